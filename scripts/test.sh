@@ -54,11 +54,15 @@ tests=(cargo test --release --workspace --locked --no-fail-fast)
 containers=$!
 code=0
 # The mutants are the sources of three packages once more: their unit tests run there.
-"${tests[@]}" --lib --bins --exclude 'axolotl-*-mutants' || code=$?
-"${tests[@]}" --test '[!du]*' || code=$?
+"${tests[@]}" --lib --bins --exclude 'axolotl-*-mutants' | tee -a "$TMPDIR/tests.log" || code=$?
+"${tests[@]}" --test '[!du]*' | tee -a "$TMPDIR/tests.log" || code=$?
 wait "$containers" || code=$?
 cat "$TMPDIR/containers.log"
 step "under attack"
-"${tests[@]}" --test 'under*' || code=$?
-((code == 0)) || exit "$code"
+"${tests[@]}" --test 'under*' | tee -a "$TMPDIR/tests.log" || code=$?
+if ((code != 0)); then
+    step "failures"
+    list_failures "$TMPDIR/tests.log" "$TMPDIR/containers.log"
+    exit "$code"
+fi
 done_all

@@ -23,6 +23,13 @@ done_all() {
     say "All passed in $SECONDS s."
 }
 
+# Prints each failed test of these outputs of `cargo test` with its error, which lies thousands of lines further up.
+list_failures() {
+    awk '/^---- .* stdout ----$/ { print }
+        /^Error: | panicked at / { left = 6 }
+        left-- > 0 { print substr($0, 1, 1500) }' "$@"
+}
+
 # Installs what is missing, where this user may.
 install_tools() {
     local missing=()
