@@ -86,6 +86,8 @@ pub enum TimerKind {
     EmptyBlock,
     /// Time for which a busy proposer lets transactions gather before it builds the block of round 0.
     Gather,
+    /// Grace period for the proposal of a leader whose connection has closed.
+    Suspect,
     /// Grace period before a sync, when others seem to be ahead.
     Behind,
     /// Interval at which the amnesia check asks again.
@@ -165,6 +167,8 @@ pub enum Input {
     Leave,
     /// Round trips to peers, as the network last measured them. They replace those known before.
     RoundTrips(Vec<(PublicKey, Duration)>),
+    /// The last connection to this peer has closed.
+    Disconnected(PublicKey),
     /// An event for the [agent](crate::agent). Only a [`Validator`](crate::Validator) has an agent; the driver alone
     /// ignores this input.
     Agent(Box<AgentInput>),

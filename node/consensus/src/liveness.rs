@@ -18,6 +18,9 @@ pub(crate) const AMNESIA_INTERVAL: Duration = Duration::from_secs(1);
 /// Parts of the propose timeout of which one is the longest time for which a proposer lets transactions gather: 60 ms
 /// of 600. The others' timeout runs meanwhile.
 const GATHER_PARTS: u32 = 10;
+/// The same for the grace period of a leader whose connection has closed: 75 ms, so that one that only gathers is heard.
+const SUSPECT_PARTS: u32 = 8;
+const _: () = assert!(SUSPECT_PARTS < GATHER_PARTS);
 
 /// Returns the duration of a timer of the protocol in a round.
 pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duration {
@@ -35,6 +38,7 @@ pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duratio
             Duration::from_millis(timing.empty_block_interval_ms - timing.min_block_interval_ms)
         }
         TimerKind::Gather => Duration::from_millis(timing.propose_ms) / GATHER_PARTS,
+        TimerKind::Suspect => Duration::from_millis(timing.propose_ms) / SUSPECT_PARTS,
         TimerKind::Behind => AHEAD_TIMEOUT,
         TimerKind::Amnesia => AMNESIA_INTERVAL,
     }
@@ -118,6 +122,7 @@ mod tests {
             (TimerKind::Rebroadcast, 1_000, 700),
             (TimerKind::EmptyBlock, 0, 5_000),
             (TimerKind::Gather, 0, 60),
+            (TimerKind::Suspect, 0, 75),
         ];
         for (kind, round, ms) in table {
             assert_eq!(

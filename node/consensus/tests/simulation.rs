@@ -9,6 +9,7 @@
 )]
 
 mod executors;
+mod failover;
 mod fleets;
 mod liars;
 mod lost_votes;

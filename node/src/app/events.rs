@@ -97,7 +97,10 @@ impl Dispatch {
                 self.engine.peer_connected(peer);
                 self.transactions.greet(peer);
             }
-            NetworkEvent::Disconnected(peer) => self.sync.peer_gone(peer),
+            NetworkEvent::Disconnected(peer) => {
+                self.engine.peer_disconnected(peer);
+                self.sync.peer_gone(peer);
+            }
         }
     }
 }

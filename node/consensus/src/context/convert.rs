@@ -235,6 +235,7 @@ pub(super) fn timer_to_core(kind: TimerKind, round: Round) -> Option<Timeout> {
         TimerKind::NextBlock
         | TimerKind::EmptyBlock
         | TimerKind::Gather
+        | TimerKind::Suspect
         | TimerKind::Behind
         | TimerKind::Amnesia => {
             return None;

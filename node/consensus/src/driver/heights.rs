@@ -100,6 +100,7 @@ impl Driver {
             .retain(&start.validators, start.previous_validators.as_deref());
         self.attendance.enter(now, start.height, &start.validators);
         self.latencies.enter(&start.validators);
+        self.suspects.retain(|key| start.validators.contains(key));
         let committee = Committee::new(&start, self.config.terms);
         let core = Core::new(start.height, committee.clone(), &self.signer, false);
         let height = start.height;
@@ -311,6 +312,7 @@ impl Driver {
                 self.gathered(id.round);
                 Ok(())
             }
+            TimerKind::Suspect => self.end_grace_period(),
             TimerKind::Amnesia => self.release(now),
             TimerKind::Behind => {
                 let pause = timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0));

@@ -155,6 +155,7 @@ impl Driver {
         if standing == Standing::Current {
             let heard = current.heard.entry(*author).or_default();
             *heard = (*heard).max(message.round());
+            self.suspects.remove(author);
         }
     }
 

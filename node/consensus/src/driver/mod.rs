@@ -11,6 +11,7 @@ mod messages;
 #[cfg(test)]
 mod seal_tests;
 mod sealing;
+mod suspicion;
 #[cfg(test)]
 mod tests;
 
@@ -128,6 +129,8 @@ pub struct Driver {
     attendance: Attendance,
     /// Distances between the validators.
     latencies: Latencies,
+    /// Validators whose connection has closed, and that were not heard since.
+    suspects: BTreeSet<PublicKey>,
     /// The last vote that this node signed, as far back as its log goes.
     last_vote: Option<SignedVote>,
     /// This epoch and all before it are sealed, durably.
@@ -167,6 +170,7 @@ impl Driver {
             highest: HighestVotes::default(),
             attendance: Attendance::new(config.key.public()),
             latencies: Latencies::new(config.key.public()),
+            suspects: BTreeSet::new(),
             last_vote: None,
             sealed: None,
             lost_seal: None,
@@ -240,6 +244,10 @@ impl Driver {
                     let validators = &current.start.validators;
                     self.latencies.note_round_trips(&found, validators);
                 }
+                Ok(())
+            }
+            Input::Disconnected(peer) => {
+                self.suspect(peer);
                 Ok(())
             }
             Input::Agent(_) => Ok(()),
@@ -428,6 +436,9 @@ impl Driver {
             CoreEvent::SetTimer(kind, round) => {
                 let after = self.step_timeout(kind, round);
                 self.set_timer(kind, round, after);
+                if kind == TimerKind::Propose {
+                    self.start_grace_period();
+                }
             }
             CoreEvent::CancelTimer(kind, round) => self.cancel_timer(kind, round),
             CoreEvent::CancelTimers => self.cancel_step_timers(),

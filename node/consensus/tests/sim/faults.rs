@@ -15,6 +15,8 @@ pub(crate) enum Fault {
     /// Power is lost after this many more effects were performed: between a record and its flush,
     /// between a flush and its messages, between a commit and its block.
     CrashAfter(usize, u32),
+    /// All others see their connection to this node close, whether it runs or not.
+    Disconnect(usize),
     /// Power is lost everywhere.
     CrashAll,
     /// The volume is copied.

@@ -118,6 +118,8 @@ enum Inbound {
     },
     /// A connected peer, which may lack the pending record or the one in force.
     Connected(PublicKey),
+    /// A peer whose last connection has closed.
+    Disconnected(PublicKey),
     /// Approvals of a planned record that waits for a block.
     Approvals {
         record: Hash,
@@ -437,6 +439,11 @@ impl Engine {
         if self.status.borrow().pending.is_some() || self.chain.newest_record().is_some() {
             drop(self.inbox.try_send(Inbound::Connected(peer)));
         }
+    }
+
+    /// Reports a peer whose last connection has closed. When the queue is full, timeouts detect its failure.
+    pub fn peer_disconnected(&self, peer: PublicKey) {
+        drop(self.inbox.try_send(Inbound::Disconnected(peer)));
     }
 
     /// Verifies, executes and stores blocks from sync; returns the new height of the head. Blocks

@@ -484,6 +484,7 @@ impl Runner {
                 tracing::debug!(%peer, "a peer connected that may lack a record");
                 self.notice(Notice::Connected).await
             }
+            Inbound::Disconnected(peer) => self.input(Input::Disconnected(peer)).await,
             Inbound::Approvals { record, approvals } => {
                 self.notice(Notice::Approved { record, approvals }).await
             }

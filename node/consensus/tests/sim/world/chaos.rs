@@ -1,6 +1,7 @@
 //! Faults, and their end.
 
 use axolotl_common::{Epoch, EpochRecord, Height, membership::RecordKind};
+use axolotl_consensus::Input;
 use rand::{Rng, seq::IndexedRandom};
 
 use super::{PROGRESS, World};
@@ -22,6 +23,12 @@ impl World {
         let all: Vec<usize> = (0..nodes).collect();
         match fault {
             Fault::Crash(node) => self.crash(node),
+            Fault::Disconnect(node) => {
+                let key = self.nodes[node].key.public();
+                for other in (0..nodes).filter(|other| *other != node) {
+                    self.step(other, Input::Disconnected(key))?;
+                }
+            }
             Fault::CrashAfter(node, effects) => {
                 if let Some(running) = self.nodes[node].running.as_mut() {
                     running.crash_in = Some(effects);
