@@ -2,6 +2,7 @@
 
 use std::{
     env,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -10,7 +11,7 @@ use axolotl_common::{membership::RecordKind, registry_api::UpgradePhase};
 use axolotl_tests::{
     KubernetesCluster, Load,
     kubernetes::{NEXT_RELEASE, RELEASE},
-    limit, rounds, soak, wait,
+    limit, processes, rounds, soak, wait,
 };
 
 const MACHINES: usize = 4;
@@ -126,6 +127,35 @@ async fn delete_a_pod(cluster: &KubernetesCluster, load: &Load) -> anyhow::Resul
     goes_on(cluster, load).await
 }
 
+/// A process that is killed (-9): the kubelet starts it again in the same pod, and the node keeps its seat.
+async fn crash_a_pod(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
+    let before = cluster.validator_pods().await?;
+    let (label, pod) = before.first_key_value().context("no validator")?;
+    let start_that_votes = async || {
+        let mut nodes = cluster.status().await?.nodes.into_values();
+        let node = nodes.find(|node| node.id.as_str() == label && node.voting);
+        anyhow::Ok(node.context("it does not vote")?.incarnation)
+    };
+    let killed = wait::until("its vote", AGAIN, &start_that_votes).await?;
+    let began = Instant::now();
+    // The name of a pod is the host name in the environment of its processes.
+    let mut found = processes::naming(Path::new(&pod.name)).into_iter();
+    let process = found.find(|process| process.variable("NODE_ID") == Some(label));
+    processes::kill(process.context("the pod has no process")?.pid).await?;
+    wait::until(&format!("another start of {label}"), AGAIN, async || {
+        ensure!(start_that_votes().await? > killed, "still {killed:?}");
+        Ok(())
+    })
+    .await?;
+    println!(
+        "MEASURED pod crashed: votes again after {:.1?}",
+        began.elapsed()
+    );
+    let after = cluster.validator_pods().await?;
+    ensure!(after == before, "{before:?}, then {after:?}");
+    goes_on(cluster, load).await
+}
+
 /// A Role that is too small when a pod has to be made: `/status` names the verb.
 async fn take_a_verb_away(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
     let without_create = r#"[
@@ -184,6 +214,17 @@ async fn lose_a_machine(cluster: &KubernetesCluster, load: &Load) -> anyhow::Res
     println!(
         "MEASURED machine off: a replacement votes after {:.1?}",
         begun.elapsed()
+    );
+    // Kubernetes takes the machine for ready, and spares the replacement only by chance.
+    let avoided = [
+        "get",
+        "pods",
+        "--output=jsonpath={..matchFields[*].values[*]}",
+    ];
+    let avoided = cluster.kubectl(&avoided).await?;
+    ensure!(
+        avoided.contains(&lost.machines[0]),
+        "pods avoid {avoided:?}"
     );
     goes_on(cluster, load).await?;
     cluster.do_to("on", &lost.machines).await?;
@@ -366,8 +407,9 @@ async fn lose_the_volume_of_the_registry(
 }
 
 /// What happens to the cluster in each round of a long run, in this order.
-const FAULTS: [&str; 13] = [
+const FAULTS: [&str; 14] = [
     "pod",
+    "crash",
     "role",
     "manifests",
     "drain",
@@ -406,6 +448,7 @@ async fn strike(
     println!("round {round}: {fault}");
     match fault {
         "pod" => delete_a_pod(cluster, load).await,
+        "crash" => crash_a_pod(cluster, load).await,
         "role" => take_a_verb_away(cluster, load).await,
         "manifests" => delete_the_manifests(cluster, load).await,
         "drain" => {

@@ -20,6 +20,7 @@ mod disruptions;
 mod events;
 mod keys;
 mod lease;
+mod machines;
 mod objects;
 mod observe;
 mod rights;
@@ -29,7 +30,6 @@ mod zones;
 
 use std::{
     collections::BTreeMap,
-    io::ErrorKind,
     sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
@@ -40,15 +40,14 @@ use axolotl_registry_runtime::{Attempt, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, ready};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use tokio::{
-    net::TcpStream,
     sync::{OnceCell, mpsc},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
 
 use self::{
     cluster::{CLAIMS, CONFIG_MAPS, Cluster, ClusterError, Listed, PODS, SECRETS},
-    objects::{GRACE_S, HTTP_PORT, NODE, Role, deletion, eviction, role},
+    objects::{GRACE_S, NODE, Role, avoiding, deletion, eviction, role},
     observe::{Process, Start, identity, is_deleted, is_retired, process},
 };
 pub use backup::{BackupFiles, read_backup};
@@ -239,12 +238,17 @@ impl Inner {
     async fn make(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
         let node = &spec.node;
         let owner = self.owner().await?;
+        let mut pod = self.options.pod(spec, owner);
         match self.cluster.create(CLAIMS, &self.options.claim(node)).await {
-            Err(error) if !error.is_taken() => return Err(error),
-            _ => {}
+            Ok(_) => {
+                let others: Vec<Pod> = self.pods().values().cloned().collect();
+                pod = avoiding(pod, &machines::unreachable(&others).await);
+            }
+            // A volume that exists may be bound to its machine, and a pod that avoids that would never start.
+            Err(error) if error.is_taken() => {}
+            Err(error) => return Err(error),
         }
         self.write_token(node, owner).await?;
-        let pod = self.options.pod(spec, owner);
         let made = self.cluster.create(PODS, &pod).await?;
         let text = |name: &str| made["metadata"][name].as_str().unwrap_or_default();
         let (name, uid) = (text("name"), text("uid"));
@@ -286,7 +290,7 @@ impl Inner {
             return Ok(());
         };
         let (name, uid) = identity(&pod);
-        if process(&pod).may_run() && !answers(&pod).await {
+        if process(&pod).may_run() && !machines::answers(&pod, MACHINE_TIMEOUT).await {
             tracing::warn!(
                 node = %instance.node,
                 pod = name,
@@ -370,25 +374,6 @@ impl Inner {
         self.cluster.delete(CLAIMS, &claim, &options).await?;
         let secret = self.options.secret_name(node);
         self.cluster.delete(SECRETS, &secret, &options).await
-    }
-}
-
-/// Whether the machine of a pod answers for its address: a connection that is refused was refused by a machine that
-/// lives. A pod without an address has none that could be silent.
-async fn answers(pod: &Pod) -> bool {
-    let ip = pod.status.as_ref().and_then(|status| status.pod_ip.clone());
-    let Some(ip) = ip else {
-        return true;
-    };
-    match timeout(
-        MACHINE_TIMEOUT,
-        TcpStream::connect((ip.as_str(), HTTP_PORT)),
-    )
-    .await
-    {
-        Ok(Ok(_)) => true,
-        Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
-        Err(_) => false,
     }
 }
 

@@ -421,6 +421,18 @@ pub(super) fn eviction(version: &str, pod: &str, uid: &str) -> Value {
     })
 }
 
+/// Returns a pod that is scheduled onto none of these machines.
+pub(super) fn avoiding(mut pod: Value, machines: &BTreeSet<&str>) -> Value {
+    // A requirement on a field takes one value; those of a term must all hold.
+    let not_on = |name| json!({ "key": "metadata.name", "operator": "NotIn", "values": [name] });
+    let fields: Vec<Value> = machines.iter().map(not_on).collect();
+    if !fields.is_empty() {
+        pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+            json!({ "nodeSelectorTerms": [{ "matchFields": fields }] });
+    }
+    pod
+}
+
 /// Returns the options of the deletion of one pod, and of no later one with its name.
 pub(super) fn deletion(uid: &str, grace_s: u32) -> Value {
     json!({

@@ -62,7 +62,10 @@ fn objects_are_those_that_are_checked_in() {
         ("claim", options.claim(node)),
         ("secret", options.secret(node, "token", uid)),
         ("backup", options.backup(&files)),
-        ("pod", options.pod(&spec, uid)),
+        (
+            "pod",
+            avoiding(options.pod(&spec, uid), &["machine3"].into()),
+        ),
         ("key_pod", options.key_pod(node, uid)),
         ("budget", options.budget("v1", 3)),
         (
