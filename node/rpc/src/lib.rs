@@ -41,6 +41,7 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 mod websocket;
+mod yielding;
 
 use std::{
     num::NonZero,

@@ -20,7 +20,7 @@ use super::raw;
 use crate::{
     Answer, Rpc,
     answers::GrowingMemory,
-    call::{CallDeadline, RpcCall},
+    call::RpcCall,
     error::RpcError,
     eth::{
         calls::refused,
@@ -28,6 +28,7 @@ use crate::{
     },
     params::{BlockParam, Count, Params, Quantity},
     state::View,
+    yielding::Yielding,
 };
 
 /// How far back geth looks for a state by default; repeated in its error.
@@ -77,10 +78,11 @@ impl Options {
         })
     }
 
-    fn deadline(&self, rpc: &RpcCall) -> CallDeadline {
-        let timeout = self.timeout.unwrap_or(Duration::MAX);
-        rpc.call_deadline
-            .within(timeout.min(rpc.limits().call_timeout))
+    /// Returns the time limit of a trace that starts now. Other threads may take half of its timeout.
+    fn deadline(&self, rpc: &RpcCall) -> Yielding {
+        let most = rpc.limits().call_timeout;
+        let timeout = self.timeout.map_or(most, |timeout| timeout.min(most));
+        Yielding::new(rpc.call_deadline.within(timeout), timeout / 2)
     }
 }
 
