@@ -491,6 +491,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// As [`Self::finish`] where two registries have started nodes: those of the first are not the second one's to stop.
+    ///
+    /// # Errors
+    /// As [`Self::stop`].
+    pub async fn finish_after_take_over(self) -> anyhow::Result<()> {
+        for node in self.node_processes().into_values() {
+            processes::signal(node.pid, Signal::TERM)?;
+        }
+        self.finish().await
+    }
+
     /// Ends a test that went well: stops everything in order.
     ///
     /// # Errors

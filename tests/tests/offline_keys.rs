@@ -172,14 +172,6 @@ async fn appoint_successor(cluster: &mut Cluster, genesis: &str) -> anyhow::Resu
     Ok(())
 }
 
-/// Ends a test whose nodes were started by two registries: what the first started is not the second one's to stop.
-async fn finish(cluster: Cluster) -> anyhow::Result<()> {
-    for node in cluster.node_processes().into_values() {
-        processes::signal(node.pid, Signal::TERM)?;
-    }
-    cluster.finish().await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_successor_of_a_stolen_key_heals_the_chain() -> anyhow::Result<()> {
     let mut cluster = start().await?;
@@ -194,7 +186,7 @@ async fn the_successor_of_a_stolen_key_heals_the_chain() -> anyhow::Result<()> {
     .await?;
     cluster.wait_healthy(4, AGAIN).await?;
     heals(&mut cluster).await?;
-    finish(cluster).await
+    cluster.finish_after_take_over().await
 }
 
 /// Adds the approvals of two holders for a loss of data to a request; until both are there, the registry refuses it.
@@ -279,7 +271,7 @@ async fn the_successor_of_a_stolen_key_recovers_a_lost_quorum() -> anyhow::Resul
     let nodes = cluster.voters().await?;
     checks::goes_on(&nodes[0], 3).await?;
     checks::same_chain(&nodes).await?;
-    finish(cluster).await
+    cluster.finish_after_take_over().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

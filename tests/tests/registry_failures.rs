@@ -123,27 +123,44 @@ async fn get<T: serde::de::DeserializeOwned>(url: &str) -> anyhow::Result<T> {
         .await?)
 }
 
-/// Makes a new store by the command of docs/disasters.md for a registry that is lost without a back-up, and has a registry
-/// on it take over, once it has learned which epoch is in force.
-async fn adopt(cluster: &mut Cluster, in_force: Epoch) -> anyhow::Result<()> {
+/// Runs the block of docs/disasters.md that holds `part` in the cluster's home, each command with `more` arguments.
+async fn as_documented(cluster: &Cluster, part: &str, more: &[&str]) -> anyhow::Result<()> {
     let page = fs::read_to_string(binaries::repository().join("docs/disasters.md"))?;
     let mut steps = document::steps(&page).into_iter();
-    let step = steps.find(|step| step.text.starts_with("axolotl registry adopt "));
-    let command = step.context("the page does not adopt")?.text;
-    let (home, lost) = (cluster.home().to_owned(), cluster.registry_data());
+    let step = steps.find(|step| step.text.contains(part));
+    let step = step.with_context(|| format!("the page has no {part:?}"))?;
+    for command in step.text.lines() {
+        let output = tokio::process::Command::new(binaries::axolotl()?)
+            .args(command.split_whitespace().skip(1))
+            .args(more)
+            .current_dir(cluster.home())
+            .output()
+            .await?;
+        ensure!(output.status.success(), "{command}: {output:?}");
+    }
+    Ok(())
+}
+
+/// Ends the registry, of which only the genesis and the authority key are kept, in the cluster's home.
+async fn lose_the_registry(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.kill_registry().await?;
     for (kept, name) in [
         ("nodes/node1/data/genesis.json", "genesis.json"),
         ("authority_key", "authority_key"),
     ] {
-        fs::copy(lost.join(kept), home.join(name))?;
+        fs::copy(
+            cluster.registry_data().join(kept),
+            cluster.home().join(name),
+        )?;
     }
-    let output = tokio::process::Command::new(binaries::axolotl()?)
-        .args(command.split_whitespace().skip(1))
-        .current_dir(&home)
-        .output()
-        .await?;
-    ensure!(output.status.success(), "{command}: {output:?}");
+    Ok(())
+}
 
+/// Makes a new store by the command of docs/disasters.md for a registry that is lost without a back-up, and has a registry
+/// on it take over, once it has learned which epoch is in force.
+async fn adopt(cluster: &mut Cluster, in_force: Epoch, more: &[&str]) -> anyhow::Result<()> {
+    as_documented(cluster, "--authority-key authority_key", more).await?;
+    let (home, lost) = (cluster.home().to_owned(), cluster.registry_data());
     let new = home.join("NEW_DIRECTORY");
     let directory = ("DATA_DIR".to_owned(), new.display().to_string());
     cluster.start_registry_with(&[directory])?;
@@ -241,15 +258,28 @@ async fn an_empty_store_that_meets_a_chain_forms_no_second_one() -> anyhow::Resu
 
     // If that is lost for good, another one adopts the chain, and goes on to heal it.
     heals(&mut cluster).await?;
-    cluster.kill_registry().await?;
-    adopt(&mut cluster, Epoch(1)).await?;
+    lose_the_registry(&mut cluster).await?;
+    adopt(&mut cluster, Epoch(1), &[]).await?;
     heals(&mut cluster).await?;
     load::transact(&client, 0, AGAIN).await?;
-    // What the first registry started is not the second one's to stop.
-    for node in cluster.node_processes().into_values() {
-        processes::signal(node.pid, Signal::TERM)?;
-    }
-    cluster.finish().await
+    cluster.finish_after_take_over().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_proves_the_epochs_to_a_new_store() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(4).await?;
+    heals(&mut cluster).await?;
+    let (client, pid) = (cluster.rpc("node1")?, cluster.pid("node4")?);
+    load::transact(&cluster.rpc("node4")?, 0, AGAIN).await?;
+    lose_the_registry(&mut cluster).await?;
+    processes::kill(pid).await?;
+    let data = cluster.registry_data().join("nodes/node4/data");
+    fs::rename(data, cluster.home().join("data"))?;
+    as_documented(&cluster, "--records records.json", &[]).await?;
+    adopt(&mut cluster, Epoch(1), &["--records", "records.json"]).await?;
+    loss::recovered(&cluster, &["node4".to_owned()], 4, &mut Timeline::begin()).await?;
+    load::transact(&client, 0, AGAIN).await?;
+    cluster.finish_after_take_over().await
 }
 
 /// In place of the node's program: the fifth node hangs at its start, all others crash.
