@@ -39,7 +39,7 @@ everything but memory and releases.
   metrics     share of a node's CPU that its metrics take at 1,000 transfers per second; 1 minute
   dashboards  memory and CPU of the registry, and heartbeats, with and without 200 open dashboards; 1 minute
   reads       latency of reads through the gateway and number of observers, from 25 to 400 reads a second and around the
-              threshold of one more observer; an estimated 15 minutes
+              threshold of one more observer, in containers of 0.15 cores each; 15 minutes
   releases    latency under 500 transfers per second while all nodes are upgraded from the release of the commit before to this
               one, and on to one with a newer protocol; 5 minutes, and an estimated 20 to build the two others
 
@@ -62,6 +62,9 @@ Environment:
 TEXT
 }
 
+# Whether nodes are processes or containers, as the start and stop scripts take it.
+mode=--local
+
 # Prints a command and runs it.
 show() {
     printf '\n$ %s\n' "$*"
@@ -72,7 +75,7 @@ stop_chain() {
     trap - EXIT
     [[ -z ${sampler:-} ]] || kill "$sampler" 2>/dev/null || true
     sampler=
-    "$repository/scripts/stop-auto-scaling.sh" --wipe >/dev/null || true
+    "$repository/scripts/stop-auto-scaling.sh" "$mode" --wipe >/dev/null || true
     rm -rf -- "$scratch"
 }
 
@@ -85,7 +88,7 @@ new_home() {
 
 start_chain() {
     new_home
-    "$repository/scripts/start-auto-scaling.sh" --local >/dev/null
+    "$repository/scripts/start-auto-scaling.sh" "$mode" >/dev/null
     bin=$(binaries)
 }
 
@@ -384,8 +387,8 @@ dashboards() {
     local with beats began report rows=() refused=
     for with in 0 200; do
         if ((with)); then
-            curl --noproxy '*' -sN --parallel --parallel-immediate --parallel-max "$with" -o /dev/null \
-                --retry 9 --retry-delay 1 "$registry_url/live?[1-$with]" 2>/dev/null &
+            # A process each: the registry refuses some of as many requests as one curl sends in the same instant.
+            seq "$with" | xargs -P "$with" -I '{}' curl --noproxy '*' -sN -o /dev/null "$registry_url/live" &
             sampler=$!
             sleep 6
             # There is no place for one more.

@@ -89,10 +89,15 @@ read_at() {
         "| \($rate) | \($observers) | \([$methods[].p50] | max | ms) | \([$methods[].p99] | max | ms) |"' "$scratch/report"
 }
 
-reads() {
+reads() (
     have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
     local rate round since before rows=() seconds=${FIGURES_DURATION:-30}
-    MAX_OBSERVERS=4 OBSERVER_TARGET_RPS=50 OBSERVER_COOL_DOWN=${seconds}s start_chain
+    # Only containers can be given a part of a core. The limit holds for those that the registry makes: the observers.
+    # Names of their own keep a user's chain out of reach of the wipe at the end.
+    # shellcheck disable=SC2034 # read by start_chain and stop_chain
+    mode=--docker
+    export AXOLOTL_PREFIX=figures- DOCKER_NETWORK=axolotl_figures COMPOSE_PROJECT_NAME=axolotl-figures
+    NODE_CPUS=0.15 MAX_OBSERVERS=4 OBSERVER_TARGET_RPS=50 OBSERVER_COOL_DOWN=${seconds}s start_chain
     for rate in 25 100 200 400; do rows+=("$(read_at "$rate" "$seconds")"); done
     since=$SECONDS
     while (($(shown .observers.healthy) > 0)); do sleep 1; done
@@ -107,4 +112,4 @@ reads() {
     stop_chain
     printf '\n%s\n%s\n' '| Reads per second | observers | p50 | p99 |' '|---|---|---|---|'
     printf '%s\n' "${rows[@]}"
-}
+)
