@@ -315,14 +315,15 @@ traces() {
         jq -e .result.error >/dev/null || die "traces: the call was not traced up to its limit"
     for with in none '50 at once'; do
         if [[ $with != none ]]; then
-            yes | xargs -P 50 -I '{}' curl --noproxy '*' -s -o /dev/null -w '%{http_code}\n' \
-                -H 'content-type: application/json' -d "@$scratch/trace.json" "$traced" >"$scratch/traced" &
+            # One process: starting one for each call would take more of the machine than the traces do.
+            curl --noproxy '*' -sN --parallel --parallel-immediate --parallel-max 50 -H 'content-type: application/json' \
+                -d "@$scratch/trace.json" "$traced/?[1-1000000]" >"$scratch/traced" 2>/dev/null &
             sampler=$!
         fi
         printf '\n$ %s\n' "axolotl bench --rate 100 # traces: $with"
         report=$("$bin/axolotl" bench --registry "$registry_url" --rpc "$(IFS=,; echo "${urls[*]}")" --rate 100 \
             --duration "${FIGURES_DURATION:-30}s" --json) || warn "traces: $with: something was not final"
-        [[ $with == none ]] || count=$(wc -l <"$scratch/traced")
+        [[ $with == none ]] || count=$(jq -rs '"\(map(select(.result)) | length) of \(length)"' "$scratch/traced")
         latency=$(jq '.final_ms.p50 // 0' <<<"$report")
         alone=${alone:-$latency}
         rows+=("$(jq -r --arg with "$with" --arg count "$count" --arg ratio "$(ratio "$latency" "$alone")" '
@@ -330,7 +331,7 @@ traces() {
             "| \($with) | \($count) | \(.final_ms.p50 | ms) | \($ratio) | \(.final_ms.p99 | ms) |"' <<<"$report")")
     done
     stop_chain
-    printf '\n%s\n%s\n' '| Traces | in all | final, p50 | of that without | p99 |' '|---|---|---|---|---|'
+    printf '\n%s\n%s\n' '| Traces | finished in time | final, p50 | of that without | p99 |' '|---|---|---|---|---|'
     printf '%s\n' "${rows[@]}"
 }
 

@@ -163,6 +163,15 @@ impl RpcCall {
         self.run(&self.heavy, work).await
     }
 
+    /// Runs a trace on a blocking thread. Traces pause for the chain, so they have places of their own: no other call
+    /// waits behind them.
+    pub(super) async fn trace<F>(&self, work: F) -> Answer
+    where
+        F: FnOnce(&Self) -> Answer + Send + 'static,
+    {
+        self.run(&self.traces, work).await
+    }
+
     /// The permit stays with the work: a client that disconnects does not free it before the work ends,
     /// at the next check of the deadline.
     async fn run<T, F>(&self, places: &Arc<Places>, work: F) -> Result<T, RpcError>

@@ -1,7 +1,8 @@
 //! The table of methods.
 //!
 //! Cheap reads are answered at once, short receipts of the newest blocks among them. What reads blocks or checks
-//! signatures runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`).
+//! signatures runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`), and
+//! traces on the fewest (`trace`).
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 
 use alloy_primitives::{B256, U64, U256};
@@ -267,7 +268,7 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
             params.at_most(2)?;
             let (HashParam(hash), options) =
                 (params.required(0)?, traces::Options::read(params, 1)?);
-            rpc.heavy(move |rpc| traces::transaction(rpc, &hash, &options))
+            rpc.trace(move |rpc| traces::transaction(rpc, &hash, &options))
                 .await
         }
         "debug_traceBlockByNumber" | "debug_traceBlockByHash" => {
@@ -277,24 +278,24 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
                 _ => blocks::by_number(params, 0)?,
             };
             let options = traces::Options::read(params, 1)?;
-            rpc.heavy(move |rpc| traces::block(rpc, block, &options))
+            rpc.trace(move |rpc| traces::block(rpc, block, &options))
                 .await
         }
         "debug_traceCall" => {
             let call = traces::TracedCall::read(rpc, params)?;
-            rpc.heavy(move |rpc| call.answer(rpc)).await
+            rpc.trace(move |rpc| call.answer(rpc)).await
         }
         "trace_transaction" => {
             let hash = one_hash(params)?;
-            rpc.heavy(move |rpc| flat::transaction(rpc, &hash)).await
+            rpc.trace(move |rpc| flat::transaction(rpc, &hash)).await
         }
         "trace_block" => {
             let block = one_block(params)?;
-            rpc.heavy(move |rpc| flat::block(rpc, block)).await
+            rpc.trace(move |rpc| flat::block(rpc, block)).await
         }
         "trace_filter" => {
             let filter = flat::Filter::read(params)?;
-            rpc.heavy(move |rpc| filter.answer(rpc)).await
+            rpc.trace(move |rpc| filter.answer(rpc)).await
         }
         _ => plain(rpc, method, params).await,
     }

@@ -99,7 +99,7 @@ pub struct RpcLimits {
     /// Answers held at one time, bytes in all, from the moment they are made until clients have taken
     /// them; the first kilobytes of each are not counted. Further ones are refused.
     pub max_answers_bytes: usize,
-    /// Calls of the EVM and log searches at one time; further ones wait.
+    /// Calls of the EVM and log searches at one time, and half as many traces beside them; further ones wait.
     pub max_heavy_calls: usize,
     /// Reads of blocks, and transactions being checked, at one time; further ones wait.
     pub max_reads: usize,
@@ -223,6 +223,7 @@ struct Rpc {
     tips: Mutex<TipCache>,
     connections: Arc<Connections>,
     heavy: Arc<Places>,
+    traces: Arc<Places>,
     reads: Arc<Places>,
     bodies: BodyBudget,
     /// Budget for answers.
@@ -257,6 +258,7 @@ impl Rpc {
             tips: Mutex::default(),
             connections,
             heavy: Places::new(heavy),
+            traces: Places::new(heavy.div_ceil(2)),
             reads: Places::new(reads),
             bodies,
             answers,
