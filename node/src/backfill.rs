@@ -4,33 +4,34 @@
 
 use std::{sync::Arc, time::Duration};
 
+use alloy_primitives::Bytes;
 use anyhow::Context;
 use axolotl_chain::{Backfill, Replacement, StorageError};
 use axolotl_common::{Height, PublicKey};
 use axolotl_engine::sync::repeat_declined;
-use axolotl_network::{Fault, Network, SyncBlock};
+use axolotl_network::{Fault, Network, SyncBlock, limits::REQUESTS_PER_S};
 use axolotl_storage::block_log::raw_transactions;
-use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::node::Node;
 
 /// Interval at which it is checked whether blocks are missing.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Blocks that are fetched at a time; fewer, once so many were larger than [`BATCH_BYTES`].
-const BLOCKS: u64 = 128;
-/// Bytes of blocks that are held at a time, but for the last answer of a peer: they come in ascending order and are verified
+/// Blocks that are fetched at a time; fewer, once so many were larger than [`BATCH_BYTES`]. Each batch costs three syncs.
+const BLOCKS: u64 = 1_024;
+/// Bytes of blocks and receipts that are held at a time, but for the last answer of a peer: they come in ascending order and are verified
 /// in descending order.
 const BATCH_BYTES: usize = 32 << 20;
-/// Pause between two batches: a chain of a million blocks is whole after ten minutes, and the peers that serve it have most
-/// of their time for the chain.
+/// Pause between two batches, in which checkpoints have the store to themselves.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Pause before the peers are asked again when none had the blocks.
 const RETRY: Duration = Duration::from_secs(5);
 /// Receipts count as lost when every connected peer was asked for them in so many rounds, a minute in all: others may be away
 /// for a moment.
 const LOST_ROUNDS: u32 = 12;
-/// Receipts that are asked for at a time.
-const OPEN_RECEIPTS: usize = 4;
+/// Pause after a request for receipts. A peer that has lost them, or runs an earlier release, is asked block by block, and bans a
+/// node that exceeds its rate.
+const REQUEST_PAUSE: Duration = Duration::from_millis(10);
+const _: () = assert!(REQUEST_PAUSE.as_secs_f64() * REQUESTS_PER_S > 1.5);
 
 /// Runs until the node ends, or its disk fails.
 pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
@@ -171,19 +172,30 @@ async fn fetch(
         bytes += more.iter().map(|block| block.block.len()).sum::<usize>();
         blocks.extend(more);
     }
-    let with_receipts = stream::iter(blocks).map(|block| async move {
-        let is_empty = raw_transactions(&block.block).is_ok_and(|all| all.is_empty());
-        let receipts = match is_empty {
-            true => Some(alloy_primitives::Bytes::new()),
-            false => repeat_declined(|| network.request_receipts(peer, block.height()))
-                .await
-                .map_err(|_| Missed::NoAnswer)?,
-        };
-        Ok::<_, Missed>(Replacement {
-            block: block.block,
-            proof: block.proof,
-            receipts,
-        })
-    });
-    with_receipts.buffered(OPEN_RECEIPTS).try_collect().await
+    let mut receipts: Vec<Option<Bytes>> = Vec::with_capacity(blocks.len());
+    while let Some(block) = blocks.get(receipts.len()) {
+        if bytes > BATCH_BYTES && !receipts.is_empty() {
+            return Err(Missed::TooLarge(receipts.len() as u64));
+        }
+        if raw_transactions(&block.block).is_ok_and(|all| all.is_empty()) {
+            receipts.push(Some(Bytes::new()));
+            continue;
+        }
+        let next = Height(first.0 + receipts.len() as u64);
+        let left = count - receipts.len() as u32;
+        let more = repeat_declined(|| network.request_receipts(peer, next, left)).await;
+        let more = more.map_err(|_| Missed::NoAnswer)?;
+        bytes += more.iter().map(|receipts| receipts.len()).sum::<usize>();
+        match more.is_empty() {
+            true => receipts.push(None),
+            false => receipts.extend(more.into_iter().map(Some)),
+        }
+        tokio::time::sleep(REQUEST_PAUSE).await;
+    }
+    let whole = |(block, receipts): (SyncBlock, _)| Replacement {
+        block: block.block,
+        proof: block.proof,
+        receipts,
+    };
+    Ok(blocks.into_iter().zip(receipts).map(whole).collect())
 }

@@ -137,11 +137,11 @@ async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::
 async fn fetch(network: &Network, peer: PublicKey, height: Height) -> Option<Replacement> {
     let blocks = network.request_blocks(peer, height, 1).await;
     let block = blocks.ok()?.pop()?;
-    let receipts = network.request_receipts(peer, height).await;
+    let receipts = network.request_receipts(peer, height, 1).await;
     Some(Replacement {
         block: block.block,
         proof: block.proof,
-        receipts: receipts.ok().flatten(),
+        receipts: receipts.unwrap_or_default().pop(),
     })
 }
 

@@ -106,9 +106,13 @@ async fn serve(network: Network, mut events: NetworkEvents, honest: PublicKey, d
     let mut unanswered = Vec::new();
     while let Some(event) = events.recv().await {
         match event {
-            NetworkEvent::ReceiptsWanted { height, reply } => {
-                let receipts = network.request_receipts(honest, height).await;
-                reply.send_item(receipts.ok().flatten());
+            NetworkEvent::ReceiptsWanted {
+                first,
+                count,
+                reply,
+            } => {
+                let receipts = network.request_receipts(honest, first, count).await;
+                reply.send_items(receipts.unwrap_or_default());
             }
             NetworkEvent::SnapshotWanted { request, reply } => {
                 let is_part = request.first() == Some(&PART);
@@ -118,7 +122,7 @@ async fn serve(network: Network, mut events: NetworkEvents, honest: PublicKey, d
                 }
                 let answer = network.request_snapshot(honest, request).await;
                 let answer = answer.ok().flatten();
-                reply.send_item(match is_part {
+                reply.send_items(match is_part {
                     true => answer.map(|part| changed(&part)),
                     false => answer,
                 });

@@ -15,6 +15,7 @@ use super::{
     error::RepairFault,
     follow::{Follower, begins_epoch, has_body},
     lock,
+    priority::at_low_priority,
     write::receipts_of,
 };
 
@@ -264,7 +265,8 @@ impl Backfill {
     pub fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
         let inner = &self.chain.inner;
         let own = |height: Height| Some(inner.raw_block(height).ok()??.proof);
-        let (verified, oldest) = self.ancestry.verify(self.oldest, blocks, &own)?;
+        let verify = || self.ancestry.verify(self.oldest, blocks, &own);
+        let (verified, oldest) = at_low_priority(verify)??;
         if inner.add_older((oldest.0, self.oldest.0), &verified)? {
             self.oldest = oldest;
         }
@@ -315,7 +317,7 @@ impl Inner {
             lock(&self.cache).remove(height);
         }
         self.blocks.sync()?;
-        store.add_index(&index)?;
+        at_low_priority(|| store.add_index(&index))??;
         // A checkpoint under way takes its view afterwards, or has taken its place.
         let order = self.layers.order_views();
         self.layers.refresh(store.base()?.1);

@@ -9,16 +9,10 @@ use std::{
 use axolotl_common::{Height, crypto::random_bytes};
 use axolotl_storage::{
     schema::Checkpoint,
-    state_store::{Pending, StateStore, StoreError},
+    state_store::{Pending, StoreError},
 };
-use rustix::process::nice;
 
-use super::{FatalFault, Inner, StorageError, lock};
-
-/// Niceness of the thread that writes to the store: after thousands of transactions it needs the processor for long,
-/// and votes must not wait behind it. It keeps a third of the share of another thread. With less it would fall behind
-/// where several nodes use one machine, and publishing waits for it then.
-const NICENESS: i32 = 5;
+use super::{FatalFault, Inner, StorageError, lock, priority::at_low_priority};
 
 /// The thread that writes a checkpoint, if one runs.
 #[derive(Debug)]
@@ -119,7 +113,7 @@ impl Inner {
             .spawn(move || {
                 let began = Instant::now();
                 blocks.sync_index()?;
-                commit_slowly(&layers.store(), &frozen, &checkpoint)?;
+                at_low_priority(|| layers.store().commit(&frozen, &checkpoint))??;
                 show(&layers)?;
                 metrics.checkpointed(began.elapsed());
                 Ok(())
@@ -173,24 +167,6 @@ impl Inner {
             scanned_from
         }
     }
-}
-
-/// Writes a checkpoint to the store with low priority, on a thread of its own: the caller keeps its priority for the
-/// locks that it shares with the threads of consensus.
-fn commit_slowly(
-    store: &StateStore,
-    frozen: &Pending,
-    checkpoint: &Checkpoint,
-) -> Result<(), StorageError> {
-    let committed = thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            // Where that is refused, the thread only delays the others.
-            let _ = nice(NICENESS);
-            store.commit(frozen, checkpoint)
-        });
-        writer.join()
-    });
-    Ok(committed.map_err(|_| StorageError::fatal(FatalFault::Panic))??)
 }
 
 /// Lets a checkpoint that was written take the place of the changes in memory.

@@ -43,6 +43,7 @@ mod lineage;
 mod logs;
 mod metrics;
 mod open;
+mod priority;
 mod proofs;
 mod prune;
 mod records;

@@ -11,8 +11,9 @@
 //! kind (0: commit certificate, 1: record that adopted the block) and the proof. `records`, left out
 //! where there are none, are the recovery and forced records that took force between the block before
 //! and this one, each in its borsh form. `locked` is the hash of a block that is not final: the answer
-//! holds that one block without a proof, or none. In the same way one item answers `receipts`, which asks for those of the
-//! block at `from`, and `snapshot`, whose bytes and answer `node/chain` defines. Gossip with transactions is the borsh form of a list
+//! holds that one block without a proof, or none. In the same way one item answers `snapshot`, whose bytes and answer
+//! `node/chain` defines. `receipts` is answered with an item for each block from `from` on; the answer may end early, and a
+//! `count` of 0 means 1. Gossip with transactions is the borsh form of a list
 //! of byte strings. Lengths are checked before anything is decoded, counts while it is; heights and epochs
 //! near overflow do not decode.
 
@@ -193,7 +194,7 @@ impl TryFrom<WireStatus> for PeerStatus {
 }
 
 /// Asks for `count` blocks from height `from` on; or, with `locked`, for the one block of that hash which
-/// is not final; or, with `receipts`, for the receipts of the block at `from`; or, with `snapshot`, for a part of the state.
+/// is not final; or, with `receipts`, for the receipts of those blocks; or, with `snapshot`, for a part of the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SyncRequest {
     pub(crate) from: Height,
@@ -218,11 +219,11 @@ impl SyncRequest {
         }
     }
 
-    /// Asks for the receipts of a block.
-    pub(crate) fn receipts(of: Height) -> Self {
+    /// Asks for the receipts of blocks.
+    pub(crate) fn receipts(from: Height, count: u32) -> Self {
         Self {
             receipts: true,
-            ..Self::blocks(of, 0)
+            ..Self::blocks(from, count)
         }
     }
 
@@ -240,6 +241,11 @@ impl SyncRequest {
             locked: Some(ByteArray::new(block.0)),
             ..Self::blocks(Height(0), 0)
         }
+    }
+
+    /// Returns how many items a request for `locked`, `receipts` or `snapshot` asks for.
+    pub(crate) fn items(&self) -> u32 {
+        self.count.max(1)
     }
 }
 
@@ -285,25 +291,21 @@ fn borsh_value<T: borsh::BorshDeserialize>(
 }
 
 impl SyncResponse {
-    /// Answers [`SyncRequest::locked`], [`SyncRequest::receipts`] and [`SyncRequest::snapshot`], which ask for one item.
-    pub(crate) fn item(item: Option<Bytes>) -> Self {
-        let proof = Bytes::new();
-        Self {
-            blocks: item
-                .into_iter()
-                .map(|block| WireBlock {
-                    records: Vec::new(),
-                    block,
-                    proof: proof.clone(),
-                })
-                .collect(),
-        }
+    /// Answers [`SyncRequest::locked`], [`SyncRequest::receipts`] and [`SyncRequest::snapshot`], which ask for items without proofs.
+    pub(crate) fn items(items: impl Iterator<Item = Bytes>) -> Self {
+        let wire = |block| WireBlock {
+            records: Vec::new(),
+            block,
+            proof: Bytes::new(),
+        };
+        let blocks = items.map(wire).collect();
+        Self { blocks }
     }
 
-    /// Returns the item that was asked for.
-    pub(crate) fn into_item(mut self) -> Result<Option<Bytes>, WireError> {
-        bounded("count of blocks", self.blocks.len(), 1)?;
-        Ok(self.blocks.pop().map(|wire| wire.block))
+    /// Returns the items, of which `most` were asked for.
+    pub(crate) fn into_items(self, most: usize) -> Result<Vec<Bytes>, WireError> {
+        bounded("count of blocks", self.blocks.len(), most)?;
+        Ok(self.blocks.into_iter().map(|wire| wire.block).collect())
     }
 }
 

@@ -188,7 +188,8 @@ impl Service {
                             reply,
                         },
                         None if request.receipts => NetworkEvent::ReceiptsWanted {
-                            height: request.from,
+                            first: request.from,
+                            count: request.items(),
                             reply,
                         },
                         None => NetworkEvent::BlocksWanted {

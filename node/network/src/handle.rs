@@ -89,13 +89,13 @@ impl BlocksReply {
         });
     }
 
-    /// Sends the one item that was asked for, a block that is not final, the receipts of a block or a part of the state, or `None` when this
-    /// node does not have it. An item that is too large for an answer is not sent.
-    pub fn send_item(self, item: Option<Bytes>) {
-        let item = item.filter(|item| item.len() <= MAX_SYNC_ITEM_BYTES);
+    /// Sends the items that were asked for, as far as this node has them: a block that is not final, the receipts of blocks, or a
+    /// part of the state. The answer ends before an item that is too large for it.
+    pub fn send_items(self, items: impl IntoIterator<Item = Bytes>) {
+        let fits = |item: &Bytes| item.len() <= MAX_SYNC_ITEM_BYTES;
         let _ = self.commands.try_send(Command::Blocks {
             channel: self.channel,
-            response: SyncResponse::item(item),
+            response: SyncResponse::items(items.into_iter().take_while(fits)),
         });
     }
 }
@@ -152,21 +152,23 @@ pub enum NetworkEvent {
     LockedWanted {
         /// Hash of the block.
         block: Hash,
-        /// The channel for the answer, with [`BlocksReply::send_item`].
+        /// The channel for the answer, with [`BlocksReply::send_items`].
         reply: BlocksReply,
     },
-    /// A peer asks for the receipts of a final block.
+    /// A peer asks for the receipts of final blocks.
     ReceiptsWanted {
-        /// Height of the block.
-        height: Height,
-        /// The channel for the answer, with [`BlocksReply::send_item`].
+        /// First height.
+        first: Height,
+        /// Largest number of blocks, from 1 to [`MAX_SYNC_BLOCKS`].
+        count: u32,
+        /// The channel for the answer, with [`BlocksReply::send_items`].
         reply: BlocksReply,
     },
     /// A peer copies the state.
     SnapshotWanted {
         /// The unchecked request.
         request: Bytes,
-        /// The channel for the answer, with [`BlocksReply::send_item`].
+        /// The channel for the answer, with [`BlocksReply::send_items`].
         reply: BlocksReply,
     },
     /// The peer exchanged its status and answered a ping.
@@ -400,21 +402,23 @@ impl Network {
         block: Hash,
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::locked(block);
-        self.request_item(peer, request, LOCKED_TIMEOUT).await
+        let found = self.request_items(peer, request, LOCKED_TIMEOUT).await;
+        Ok(found?.pop())
     }
 
-    /// Asks a peer for the receipts of a final block, as the block log stores them; `None` when it does not have them.
-    /// The bytes are unchecked.
+    /// Asks a peer for the receipts of up to `count` final blocks from `from` on, as the block log stores them. The answer may end
+    /// early, and is empty when the peer lacks those of the first block. The bytes are unchecked.
     ///
     /// # Errors
     /// When there is no valid answer; a fault of the peer has been charged to it.
     pub async fn request_receipts(
         &self,
         peer: PublicKey,
-        block: Height,
-    ) -> Result<Option<Bytes>, RequestError> {
-        let request = SyncRequest::receipts(block);
-        self.request_item(peer, request, SYNC_TIMEOUT).await
+        from: Height,
+        count: u32,
+    ) -> Result<Vec<Bytes>, RequestError> {
+        let request = SyncRequest::receipts(from, count.min(MAX_SYNC_BLOCKS as u32));
+        self.request_items(peer, request, SYNC_TIMEOUT).await
     }
 
     /// Asks a peer for a part of its state; `None` when it does not serve that. Request and answer are those of `node/chain`,
@@ -428,17 +432,18 @@ impl Network {
         request: Bytes,
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::snapshot(&request);
-        self.request_item(peer, request, SYNC_TIMEOUT).await
+        Ok(self.request_items(peer, request, SYNC_TIMEOUT).await?.pop())
     }
 
-    async fn request_item(
+    async fn request_items(
         &self,
         peer: PublicKey,
         request: SyncRequest,
         limit: Duration,
-    ) -> Result<Option<Bytes>, RequestError> {
+    ) -> Result<Vec<Bytes>, RequestError> {
+        let most = request.items() as usize;
         let response = self.request_sync(peer, request, limit).await?;
-        response.into_item().map_err(|error| {
+        response.into_items(most).map_err(|error| {
             self.report(peer, Fault::Oversized);
             RequestError::from(error)
         })

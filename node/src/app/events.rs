@@ -77,9 +77,11 @@ impl Dispatch {
                 reply,
                 ..
             } => self.sync.serve(first, count, reply),
-            NetworkEvent::ReceiptsWanted { height, reply } => {
-                self.sync.serve_receipts(height, reply);
-            }
+            NetworkEvent::ReceiptsWanted {
+                first,
+                count,
+                reply,
+            } => self.sync.serve_receipts(first, count, reply),
             NetworkEvent::SnapshotWanted { request, reply } => {
                 self.sync.serve_snapshot(request, reply);
             }
@@ -88,7 +90,7 @@ impl Dispatch {
                 if let Ok(permit) = Arc::clone(&self.serving).try_acquire_owned() {
                     let engine = self.engine.clone();
                     drop(tokio::spawn(async move {
-                        reply.send_item(engine.locked_block(block).await);
+                        reply.send_items(engine.locked_block(block).await);
                         drop(permit);
                     }));
                 }

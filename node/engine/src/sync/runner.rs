@@ -208,14 +208,28 @@ impl SyncHandle {
         self.read(move |source| reply.send(source.blocks(first, count, SYNC_ANSWER_TARGET_BYTES)));
     }
 
-    /// Answers a peer's request for the receipts of a block, within the same limit.
-    pub fn serve_receipts(&self, height: Height, reply: BlocksReply) {
-        self.read(move |source| reply.send_item(source.receipts(height)));
+    /// Answers a peer's request for the receipts of blocks, within the same limit. The answer ends before the first block whose
+    /// receipts are not there, or when it is full.
+    pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
+        self.read(move |source| {
+            let (mut found, mut bytes) = (Vec::new(), 0);
+            for height in (first.0..).take(count as usize) {
+                let Some(receipts) = source.receipts(Height(height)) else {
+                    break;
+                };
+                bytes += receipts.len();
+                if bytes > SYNC_ANSWER_TARGET_BYTES && !found.is_empty() {
+                    break;
+                }
+                found.push(receipts);
+            }
+            reply.send_items(found);
+        });
     }
 
     /// Answers a peer that copies the state, within the same limit.
     pub fn serve_snapshot(&self, request: Bytes, reply: BlocksReply) {
-        self.read(move |source| reply.send_item(source.snapshot(&request)));
+        self.read(move |source| reply.send_items(source.snapshot(&request)));
     }
 
     fn read(&self, answer: impl FnOnce(&dyn BlockSource) + Send + 'static) {

@@ -112,8 +112,8 @@ impl Source {
 
     pub(super) async fn receipts(&self, block: Height) -> Result<Option<Bytes>, Failure> {
         let (network, peer) = (&self.network, self.peer);
-        let receipts = repeat_declined(|| network.request_receipts(peer, block)).await;
-        receipts.map_err(Failure::Request)
+        let receipts = repeat_declined(|| network.request_receipts(peer, block, 1)).await;
+        Ok(receipts.map_err(Failure::Request)?.pop())
     }
 
     /// Checks that the chain of the peer begins with the genesis of this node, if the peer still has its first block. The first

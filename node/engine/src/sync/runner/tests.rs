@@ -124,8 +124,10 @@ impl BlockSource for Store {
         answer
     }
 
-    fn receipts(&self, _height: Height) -> Option<Bytes> {
-        None
+    /// The bytes of the block stand for its receipts.
+    fn receipts(&self, height: Height) -> Option<Bytes> {
+        let found = self.blocks(height, 1, 0).pop();
+        found.map(|block| block.block)
     }
 
     fn snapshot(&self, _request: &[u8]) -> Option<Bytes> {
@@ -192,6 +194,13 @@ impl Node {
                     } => {
                         handle.serve(first, count, reply);
                     }
+                    NetworkEvent::ReceiptsWanted {
+                        first,
+                        count,
+                        reply,
+                    } => {
+                        handle.serve_receipts(first, count, reply);
+                    }
                     _ => {}
                 }
             }
@@ -252,6 +261,34 @@ async fn blocks_of_the_largest_size_are_fetched() {
     let empty = Node::start(9, Store::new(Vec::new())).await;
     connect(&[&full, &empty]).await;
     empty.reaches(12).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn receipts_come_for_a_range_until_it_ends_or_the_answer_is_full() {
+    let size = |height| if height == 604 { 2 << 20 } else { 600 };
+    let chain: Vec<_> = (1..=606).map(|h| block(h, 0, size(h))).collect();
+    let full = Node::start(1, Store::new(chain.clone())).await;
+    let empty = Node::start(9, Store::new(Vec::new())).await;
+    connect(&[&full, &empty]).await;
+    empty.reaches(606).await;
+    // First height, count, and how many come. Earlier releases send a count of 0 for one block.
+    let requests = [
+        (7, 0, 1),
+        (7, 3, 3),
+        (1, 10_000, MAX_SYNC_BLOCKS),
+        (600, 7, 4),
+        (604, 3, 1),
+        (605, 9, 2),
+        (607, 9, 0),
+    ];
+    for (first, count, given) in requests {
+        let peer = full.network.key();
+        let found = empty.network.request_receipts(peer, Height(first), count);
+        let found = found.await.unwrap();
+        let expected = chain.iter().skip(first as usize - 1).take(given);
+        let is_expected = found.iter().eq(expected.map(|block| &block.block));
+        assert!(is_expected, "{count} from {first}: {} came", found.len());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -188,7 +188,7 @@ impl Bench {
             while let Some(event) = incoming.recv().await {
                 match event {
                     NetworkEvent::LockedWanted { reply, .. } => {
-                        reply.send_item(gives.lock().unwrap().clone());
+                        reply.send_items(gives.lock().unwrap().clone());
                     }
                     event => drop(sender.send(event).await),
                 }
