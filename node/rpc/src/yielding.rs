@@ -23,7 +23,7 @@ const MAX_SLOWDOWN: u32 = 16;
 
 /// The time limit of a trace. The EVM asks it between instructions, which is where the trace yields.
 #[derive(Debug)]
-pub(super) struct Yielding {
+pub(crate) struct Yielding {
     deadline: CallDeadline,
     share: Cell<Share>,
 }

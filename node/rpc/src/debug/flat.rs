@@ -71,7 +71,8 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     let stored = raw::block(rpc, BlockParam::Number(height))?;
     let before = Before::of(rpc, &stored, None)?;
     let mut list = FlatList::begin(rpc)?;
-    before.trace(rpc, &options(), index, |_, trace| {
+    let options = options();
+    before.trace(rpc, &options, &options.deadline(rpc), index, |_, trace| {
         for trace in flat_traces(trace) {
             list.push(&trace)?;
         }
@@ -88,7 +89,8 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam) -> Answer {
     let mut list = FlatList::begin(rpc)?;
     if stored.block.header.number > 0 {
         let before = Before::of(rpc, &stored, None)?;
-        before.trace(rpc, &options(), 0, |_, trace| {
+        let options = options();
+        before.trace(rpc, &options, &options.deadline(rpc), 0, |_, trace| {
             for trace in flat_traces(trace) {
                 list.push(&trace)?;
             }
@@ -168,6 +170,9 @@ impl Filter {
         let (from, to) = self.range(rpc)?;
         let matcher = self.wanted.matcher();
         let mut left_out = self.after;
+        let options = options();
+        // One for all blocks: the call as a whole pauses for half of its timeout at most.
+        let deadline = options.deadline(rpc);
         let mut list = FlatList::begin(rpc)?;
         for height in from.max(1)..=to {
             rpc.call_deadline.check()?;
@@ -181,7 +186,7 @@ impl Filter {
                 continue;
             }
             let before = Before::of(rpc, &stored, None)?;
-            before.trace(rpc, &options(), 0, |_, trace| {
+            before.trace(rpc, &options, &deadline, 0, |_, trace| {
                 for trace in flat_traces(trace) {
                     if list.count >= self.count {
                         return Ok(false);

@@ -79,7 +79,7 @@ impl Options {
     }
 
     /// Returns the time limit of a trace that starts now. Other threads may take half of its timeout.
-    fn deadline(&self, rpc: &RpcCall) -> Yielding {
+    pub(super) fn deadline(&self, rpc: &RpcCall) -> Yielding {
         let most = rpc.limits().call_timeout;
         let timeout = self.timeout.map_or(most, |timeout| timeout.min(most));
         Yielding::new(rpc.call_deadline.within(timeout), timeout / 2)
@@ -127,13 +127,14 @@ impl Before {
         &self,
         rpc: &RpcCall,
         options: &Options,
+        deadline: &Yielding,
         from: usize,
         mut each: impl FnMut(usize, GethTrace) -> Result<bool, RpcError>,
     ) -> Result<(), RpcError> {
-        let (deadline, memory) = (options.deadline(rpc), rpc.memory());
+        let memory = rpc.memory();
         let failed = |error| self.failed(rpc, &memory, error);
         let limits = TraceLimits {
-            time: &deadline,
+            time: deadline,
             memory: &memory,
         };
         let header = (&self.stored.block.header, self.stored.hash);
@@ -196,7 +197,7 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answ
     let stored = raw::block(rpc, BlockParam::Number(height))?;
     let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
     let mut answer = rpc.answer();
-    before.trace(rpc, options, index, |_, trace| {
+    before.trace(rpc, options, &options.deadline(rpc), index, |_, trace| {
         answer.push_json(&trace)?;
         Ok(false)
     })?;
@@ -209,7 +210,7 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam, options: &Options) -> Answ
     let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
     let mut answer = rpc.answer();
     answer.push(b"[")?;
-    before.trace(rpc, options, 0, |index, trace| {
+    before.trace(rpc, options, &options.deadline(rpc), 0, |index, trace| {
         if index > 0 {
             answer.push(b",")?;
         }
