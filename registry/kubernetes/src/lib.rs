@@ -47,7 +47,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::{
     cluster::{CLAIMS, CONFIG_MAPS, Cluster, ClusterError, Listed, PODS, SECRETS},
-    objects::{GRACE_S, NODE, Role, avoiding, deletion, eviction, role},
+    objects::{GRACE_S, NODE, Role, avoiding, deletion, eviction, is_placed, role},
     observe::{Process, Start, identity, is_deleted, is_retired, process},
 };
 pub use backup::{BackupFiles, read_backup};
@@ -239,14 +239,17 @@ impl Inner {
         let node = &spec.node;
         let owner = self.owner().await?;
         let mut pod = self.options.pod(spec, owner);
-        match self.cluster.create(CLAIMS, &self.options.claim(node)).await {
-            Ok(_) => {
-                let others: Vec<Pod> = self.pods().values().cloned().collect();
-                pod = avoiding(pod, &machines::unreachable(&others).await);
+        let claim = match self.cluster.create(CLAIMS, &self.options.claim(node)).await {
+            Err(error) if error.is_taken() => {
+                let name = self.options.claim_name(node);
+                self.cluster.get(CLAIMS, &name).await?
             }
-            // A volume that exists may be bound to its machine, and a pod that avoids that would never start.
-            Err(error) if error.is_taken() => {}
-            Err(error) => return Err(error),
+            made => made?,
+        };
+        // A volume may be tied to its machine, and a pod that avoids that would never start.
+        if !is_placed(&claim) {
+            let others: Vec<Pod> = self.pods().values().cloned().collect();
+            pod = avoiding(pod, &machines::unreachable(&others).await);
         }
         self.write_token(node, owner).await?;
         let made = self.cluster.create(PODS, &pod).await?;

@@ -421,6 +421,12 @@ pub(super) fn eviction(version: &str, pod: &str, uid: &str) -> Value {
     })
 }
 
+/// Returns whether a claim is bound to a volume, or the scheduler has chosen the machine for its volume.
+pub(super) fn is_placed(claim: &Value) -> bool {
+    let machine = &claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"];
+    claim["spec"]["volumeName"].is_string() || machine.is_string()
+}
+
 /// Returns a pod that is scheduled onto none of these machines.
 pub(super) fn avoiding(mut pod: Value, machines: &BTreeSet<&str>) -> Value {
     // A requirement on a field takes one value; those of a term must all hold.

@@ -141,6 +141,33 @@ async fn a_volume_stays_with_a_process_that_may_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_second_attempt_avoids_a_silent_machine_unless_its_volume_is_placed() {
+    let mut bench = Bench::new().await;
+    // The system refuses to connect to the second address, and sends nothing.
+    for (number, address) in [(1, "127.0.0.1"), (2, "255.255.255.255")] {
+        bench.runtime.spawn(&spec(number, 1)).await.unwrap();
+        let machine = format!("machine{number}");
+        let place = json!({ "spec": { "nodeName": machine }, "status": { "podIP": address } });
+        bench.server.change(&format!("t-node{number}-g1"), &place);
+    }
+    // The runtime lists the pods again, and so knows their addresses.
+    bench.server.set(|moods| moods.forgets = 1);
+    bench.hear(|change| *change == Change::Look).await;
+    let bound = json!({ "spec": { "volumeName": "volume" } });
+    for (number, claim, avoids) in [(5, json!({}), true), (6, bound, false)] {
+        let forbid = |verb| bench.server.set(|moods| moods.forbidden = verb);
+        forbid(Some(("create", "pods")));
+        bench.runtime.spawn(&spec(number, 1)).await.unwrap_err();
+        forbid(None);
+        bench.server.change(&format!("t-node{number}-data"), &claim);
+        bench.runtime.spawn(&spec(number, 2)).await.unwrap();
+        let pod = bench.server.object(&format!("t-node{number}-g2")).unwrap();
+        let affinity = pod["spec"]["affinity"].to_string();
+        assert_eq!(affinity.contains("machine2"), avoids, "{affinity}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn running_nodes_get_the_tokens_of_this_registry() {
     let bench = Bench::new().await;
     bench.runtime.spawn(&spec(5, 1)).await.unwrap();
