@@ -9,9 +9,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{membership::RecordKind, registry_api::UpgradePhase};
 use axolotl_tests::{
-    KubernetesCluster, Load,
-    kubernetes::{NEXT_RELEASE, RELEASE},
-    limit, processes, rounds, soak, wait,
+    KubernetesCluster, Load, kubernetes::NEXT_RELEASE, limit, processes, rounds, soak, wait,
 };
 
 const MACHINES: usize = 4;
@@ -323,10 +321,10 @@ async fn lose_the_api_server(cluster: &KubernetesCluster, load: &Load) -> anyhow
 }
 
 /// Another image for every node: one pod after the other, and a quorum votes all the time.
-async fn upgrade(cluster: &KubernetesCluster, load: &Load, release: &str) -> anyhow::Result<()> {
+async fn upgrade(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
     let begun = Instant::now();
     let upgraded = async {
-        let start = ["upgrade", "start", release];
+        let start = ["upgrade", "start", NEXT_RELEASE];
         cluster.operate(&start).await?;
         wait::until("the upgrade", 2 * AGAIN, async || {
             let upgrade = cluster.status().await?.upgrade;
@@ -467,15 +465,14 @@ async fn strike(
         "scale" => scale(cluster, load).await,
         "registry" => lose_the_machine_of_the_registry(cluster, load).await,
         "registry-volume" => lose_the_volume_of_the_registry(cluster, load).await,
-        "upgrade" => upgrade(cluster, load, [NEXT_RELEASE, RELEASE][round % 2]).await,
+        "upgrade" => upgrade(cluster, load).await,
         // With the registry in one of five rounds.
         _ => lose_the_quorum(cluster, load, soak() && round == 0).await,
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_chain_on_kubernetes_outlives_pods_and_machines() -> anyhow::Result<()> {
-    let faults = faults()?;
+/// Applies the manifests to an empty cluster, and strikes the chain with each fault.
+async fn play(round: usize, faults: &[&str]) -> anyhow::Result<()> {
     let cluster = KubernetesCluster::start(MACHINES).await?;
     let begun = Instant::now();
     cluster.apply().await?;
@@ -485,14 +482,21 @@ async fn a_chain_on_kubernetes_outlives_pods_and_machines() -> anyhow::Result<()
         begun.elapsed()
     );
     println!("{}", cluster.operate(&["kubernetes", "check"]).await?);
-    for round in 0..rounds(1, 5) {
-        let voters: Vec<_> = cluster.voters().await?.into_values().collect();
-        let load = Load::start(&voters, 2).await?;
-        load.wait_for_more(SOME, AGAIN).await?;
-        for fault in &faults {
-            strike(fault, round, &cluster, &load).await?;
-        }
-        cluster.nothing_lost(load).await?;
+    let voters: Vec<_> = cluster.voters().await?.into_values().collect();
+    let load = Load::start(&voters, 2).await?;
+    load.wait_for_more(SOME, AGAIN).await?;
+    for fault in faults {
+        strike(fault, round, &cluster, &load).await?;
     }
+    cluster.nothing_lost(load).await?;
     cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_on_kubernetes_outlives_pods_and_machines() -> anyhow::Result<()> {
+    let faults = faults()?;
+    for round in 0..rounds(1, 5) {
+        play(round, &faults).await?;
+    }
+    Ok(())
 }
