@@ -43,12 +43,13 @@ pub struct FilledChain {
     pub validators: Vec<FilledValidator>,
     /// Their addresses.
     addresses: Vec<String>,
-    genesis: PathBuf,
+    /// The genesis document.
+    pub genesis: PathBuf,
 }
 
 impl FilledChain {
     /// Makes a chain with these arguments of `axolotl bench fill`, and starts its validators. They admit the observers with
-    /// these labels.
+    /// these labels, and get the variables of `env`.
     ///
     /// # Errors
     /// When the chain cannot be made, or its validators do not answer.
@@ -56,9 +57,10 @@ impl FilledChain {
         cluster: &mut Cluster,
         arguments: &[&str],
         observers: &[&str],
+        env: &[(String, String)],
     ) -> anyhow::Result<Self> {
         let filled = fill(cluster, arguments).await?;
-        Self::run(cluster, &filled, observers, &[]).await
+        Self::run(cluster, &filled, observers, env).await
     }
 
     /// As [`Self::start`], with a registry that has taken over the chain: it replaces validators by processes of its own.

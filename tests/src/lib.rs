@@ -27,6 +27,7 @@ pub mod kubernetes;
 pub mod liar;
 pub mod load;
 pub mod loss;
+pub mod lost_registry;
 pub mod machines;
 pub mod membership;
 pub mod middleman;

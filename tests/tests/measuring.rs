@@ -305,7 +305,7 @@ async fn nodes_continue_a_filled_chain() -> anyhow::Result<()> {
     let blocks = FILLED_BLOCKS;
     let arguments = format!("--blocks {blocks} --accounts 100 --slots 2000");
     let arguments: Vec<&str> = arguments.split(' ').collect();
-    let chain = FilledChain::start(&mut cluster, &arguments, &[]).await?;
+    let chain = FilledChain::start(&mut cluster, &arguments, &[], &[]).await?;
     let clients = chain.clients();
     let mut old = Vec::new();
     for client in &clients {

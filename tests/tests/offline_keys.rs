@@ -12,6 +12,7 @@ use axolotl_tests::{
     cluster::START,
     document,
     loss::{self, Timeline},
+    lost_registry,
     processes::{self, Signal},
     wait,
 };
@@ -156,20 +157,7 @@ async fn appoint_successor(cluster: &mut Cluster, genesis: &str) -> anyhow::Resu
     refused.context("adopted without the appointment")?;
     axolotl(cluster, &adopt).await?;
 
-    let new = cluster.home().join("NEW_DIRECTORY");
-    let directory = ("DATA_DIR".to_owned(), new.display().to_string());
-    cluster.start_registry_with(&[directory])?;
-    let this = &*cluster;
-    wait::until("the registry of the new authority", AGAIN, async || {
-        this.get::<StatusResponse>("/status").await.map(drop)
-    })
-    .await?;
-    // Both registries have one address, and the cluster reads the token of the first.
-    std::fs::copy(
-        new.join("admin_token"),
-        cluster.registry_data().join("admin_token"),
-    )?;
-    Ok(())
+    lost_registry::start_successor(cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,8 +11,9 @@ use axolotl_common::{
 use axolotl_tests::{
     Cluster, Dice, HandNode, Load, Options, binaries, checks,
     cluster::START,
-    document, load,
+    load,
     loss::{self, Timeline},
+    lost_registry::{self, adopt, as_documented, heals},
     monitoring::Monitoring,
     ports::free_port,
     processes::{self, Signal},
@@ -123,80 +124,11 @@ async fn get<T: serde::de::DeserializeOwned>(url: &str) -> anyhow::Result<T> {
         .await?)
 }
 
-/// Runs the block of docs/disasters.md that holds `part` in the cluster's home, each command with `more` arguments.
-async fn as_documented(cluster: &Cluster, part: &str, more: &[&str]) -> anyhow::Result<()> {
-    let page = fs::read_to_string(binaries::repository().join("docs/disasters.md"))?;
-    let mut steps = document::steps(&page).into_iter();
-    let step = steps.find(|step| step.text.contains(part));
-    let step = step.with_context(|| format!("the page has no {part:?}"))?;
-    for command in step.text.lines() {
-        let output = tokio::process::Command::new(binaries::axolotl()?)
-            .args(command.split_whitespace().skip(1))
-            .args(more)
-            .current_dir(cluster.home())
-            .output()
-            .await?;
-        ensure!(output.status.success(), "{command}: {output:?}");
-    }
-    Ok(())
-}
-
-/// Ends the registry, of which only the genesis and the authority key are kept, in the cluster's home.
 async fn lose_the_registry(cluster: &mut Cluster) -> anyhow::Result<()> {
-    cluster.kill_registry().await?;
-    for (kept, name) in [
-        ("nodes/node1/data/genesis.json", "genesis.json"),
-        ("authority_key", "authority_key"),
-    ] {
-        fs::copy(
-            cluster.registry_data().join(kept),
-            cluster.home().join(name),
-        )?;
-    }
-    Ok(())
-}
-
-/// Makes a new store by the command of docs/disasters.md for a registry that is lost without a back-up, and has a registry
-/// on it take over, once it has learned which epoch is in force.
-async fn adopt(cluster: &mut Cluster, in_force: Epoch, more: &[&str]) -> anyhow::Result<()> {
-    as_documented(cluster, "--authority-key authority_key", more).await?;
-    let (home, lost) = (cluster.home().to_owned(), cluster.registry_data());
-    let new = home.join("NEW_DIRECTORY");
-    let directory = ("DATA_DIR".to_owned(), new.display().to_string());
-    cluster.start_registry_with(&[directory])?;
-    let this = &*cluster;
-    wait::until("the registry on the new store", START, async || {
-        this.get::<StatusResponse>("/status").await.map(drop)
-    })
-    .await?;
-    // Both registries have one address, and the cluster reads the token of the first.
-    fs::copy(new.join("admin_token"), lost.join("admin_token"))?;
-    wait::until("the take-over to be accepted", AGAIN, async || {
-        let over = json!({ "epoch": in_force, "take_over": true });
-        this.post::<Notice>("/recover", &over).await
-    })
-    .await?;
-    wait::until("the nodes to obey it", AGAIN, async || {
-        let status: StatusResponse = this.get("/status").await?;
-        let is_refused = status.warnings.iter().any(|w| w.code == "refused");
-        ensure!(
-            status.healthy_nodes == 4 && status.recovery.is_none() && !is_refused,
-            "{} healthy, {:?}, {:?}",
-            status.healthy_nodes,
-            status.recovery,
-            status.warnings
-        );
-        Ok(())
-    })
-    .await
-}
-
-/// Stops a validator; waits until another one votes in its place.
-async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
-    cluster.refresh().await?;
-    let gone = vec![cluster.validators().await?[1].clone()];
-    processes::signal(cluster.pid(&gone[0])?, Signal::TERM)?;
-    loss::recovered(cluster, &gone, 4, &mut Timeline::begin()).await
+    let genesis = cluster
+        .registry_data()
+        .join("nodes/node1/data/genesis.json");
+    lost_registry::lose(cluster, &genesis).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -238,23 +238,6 @@ async fn linger(target: SocketAddr, number: u8) -> anyhow::Result<()> {
     }
 }
 
-/// Times that a node has cut off peers.
-async fn bans(http: &str) -> anyhow::Result<u64> {
-    let client = axolotl_service::http_client::builder().no_proxy().build()?;
-    let text = client
-        .get(format!("{http}/metrics"))
-        .send()
-        .await?
-        .text()
-        .await?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("axolotl_network_bans_total "));
-    Ok(line
-        .with_context(|| format!("no bans in {text}"))?
-        .parse()?)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
@@ -314,7 +297,8 @@ async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()>
     drop(strangers);
 
     for target in &targets {
-        let bans = bans(&target.http).await?;
+        let bans = cluster.metric_at(&target.http, "axolotl_network_bans_total");
+        let bans = bans.await?;
         ensure!(
             bans >= u64::from(MUTANTS),
             "{} cut off {bans} peers",

@@ -112,6 +112,20 @@ impl Cluster {
         Ok(answer.json().await?)
     }
 
+    /// The value of a metric without labels at the node with this HTTP address.
+    ///
+    /// # Errors
+    /// When it does not answer, or has no such metric.
+    pub async fn metric_at(&self, url: &str, name: &str) -> anyhow::Result<u64> {
+        let answer = self.http.get(format!("{url}/metrics")).send().await?;
+        let text = answer.error_for_status()?.text().await?;
+        let mut lines = text.lines();
+        let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        Ok(value
+            .with_context(|| format!("no {name} in {text}"))?
+            .parse()?)
+    }
+
     /// Label of the node that built the head block, from what a node says.
     ///
     /// # Errors

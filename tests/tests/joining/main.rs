@@ -1,28 +1,24 @@
 //! Nodes that join a long chain copy the state of a peer, vote or serve reads at once, and fetch the older blocks
 //! afterwards. So do those that replace its validators.
 
-#[path = "../../axolotl/tests/program/tmpfs.rs"]
+mod replacements;
+#[path = "../../../axolotl/tests/program/tmpfs.rs"]
 mod tmpfs;
 
 use std::{
     fs::{self, File},
     io::{ErrorKind, Write},
-    path::Path,
     time::{Duration, Instant},
 };
 
 use alloy_primitives::B256;
 use anyhow::{Context, bail, ensure};
-use axolotl_common::{
-    Height,
-    registry_api::{NodeSelfStatus, PlanResponse, StatusResponse},
-};
-use axolotl_service::{control_socket, http_client};
+use axolotl_common::{Height, registry_api::NodeSelfStatus};
 use axolotl_tests::{
     Cluster, Dice, FilledChain, HandNode, Load, Options, checks,
-    cluster::{CALL, START},
+    cluster::START,
     filled::{CONTRACT, client_of},
-    limit, loss,
+    limit,
     middleman::{Deceit, Middleman},
     processes::{self, Signal},
     rounds, soak, wait,
@@ -33,10 +29,6 @@ use tmpfs::Tmpfs;
 
 /// Timeout for a node to join: to copy the state, and to execute the blocks since.
 const JOIN: Duration = Duration::from_secs(10);
-/// Timeout for a new validator to vote in the place of another one.
-const REPLACED: Duration = Duration::from_secs(25);
-/// Nodes that hold the old blocks at any time, at least.
-const COPIES: usize = 2;
 /// Storage slots of the chain. Each block writes to one of them, in turn, and its contract logs that.
 const SLOTS: u64 = 2_000;
 /// What is left on a full disk, bytes: enough to start, and less than the copied state takes.
@@ -122,17 +114,6 @@ async fn history(node: &JsonRpc, blocks: u64) -> anyhow::Result<Vec<Value>> {
     ensure!(count == blocks.div_ceil(SLOTS), "{count} logs");
     answers.push(logs);
     Ok(answers)
-}
-
-/// Nodes that run and hold every block.
-async fn copies(cluster: &Cluster) -> anyhow::Result<usize> {
-    let mut copies = 0;
-    for label in cluster.labels()? {
-        // Those that were replaced and have stopped do not answer.
-        let status = cluster.own_status(&label).await;
-        copies += usize::from(status.is_ok_and(|status| status.oldest_block == Height(1)));
-    }
-    Ok(copies)
 }
 
 /// Starts a node on a full disk: it says so, and joins by the state of a peer once there is room.
@@ -311,7 +292,7 @@ async fn a_node_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Res
         disks.push(Tmpfs::mount(crowded, "128m")?);
     }
     let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
-    let mut chain = FilledChain::start(&mut cluster, &arguments, &labels).await?;
+    let mut chain = FilledChain::start(&mut cluster, &arguments, &labels, &[]).await?;
     let validators = chain.clients();
     let load = Load::start(&validators, 2).await?;
     load.wait_for_more(1, START).await?;
@@ -367,125 +348,76 @@ async fn a_node_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Res
     cluster.finish().await
 }
 
-/// Drains a node as the user that runs it, who has no token.
-async fn drain(data: &Path) -> anyhow::Result<()> {
-    let socket = control_socket::find(data)?;
-    let http = http_client::builder().unix_socket(socket).timeout(CALL);
-    let answer = http.build()?.post("http://localhost/drain").send().await?;
-    let (status, text) = (answer.status(), answer.text().await?);
-    ensure!(status.is_success(), "{status}: {text}");
-    let decided: PlanResponse = serde_json::from_str(&text)?;
-    println!("{}", decided.message);
-    Ok(())
-}
-
-/// Gives the seat of one of the first validators to a new node, and waits until that votes.
-async fn replace(cluster: &mut Cluster, chain: &FilledChain, gone: &str) -> anyhow::Result<()> {
-    let started = Instant::now();
-    let key = cluster.key_of(gone)?;
-    let mut first = chain.validators.iter();
-    let one = first.find(|one| one.key == key);
-    drain(&one.with_context(|| format!("{gone} is new"))?.node.data).await?;
-    let this = &*cluster;
-    let what = format!("a new validator in the place of {gone}");
-    wait::until(&what, limit(REPLACED), async || {
-        let labels = this.validators().await?;
-        let status: StatusResponse = this.get("/status").await?;
-        let voting = status.nodes.values().filter(|node| node.voting).count();
-        ensure!(
-            labels.len() == 4 && !labels.iter().any(|label| label == gone) && voting == 4,
-            "{labels:?}, of which {voting} vote; about {:?}",
-            status.plan
-        );
-        Ok(())
-    })
-    .await?;
-    println!("MEASURED {gone} replaced after {:.2?}", started.elapsed());
-    cluster.refresh().await
-}
-
-/// Starts an observer, and stops it (SIGSTOP) as soon as it copies a state. Returns its process, too.
-async fn stops_while_it_copies(
-    cluster: &mut Cluster,
-    label: &str,
-) -> anyhow::Result<(HandNode, u32)> {
-    let mut node = cluster.hand(label)?;
-    node.env.push(("ROLE".to_owned(), "observer".to_owned()));
-    let pid = cluster.start_hand(&node)?;
-    let path = cluster.home().join(format!("{label}.log"));
+/// Starts a node, and stops it (SIGSTOP) as soon as it writes the state of a peer. Returns its process.
+async fn stops_while_it_copies(cluster: &mut Cluster, node: &HandNode) -> anyhow::Result<u32> {
+    let pid = cluster.start_hand(node)?;
+    let (copy, state) = (node.data.join("copy.redb"), async || {
+        status(cluster, node).await
+    });
     let poll = Duration::from_millis(2);
     wait::until_polling("the copy to begin", START, poll, async || {
-        let log = fs::read_to_string(&path)?;
-        ensure!(log.contains(COPY_BEGINS), "{log}");
+        // On a busy machine the test may miss the whole copy.
+        let is_over = async || !soak() && state().await.is_ok_and(|now| now.height > Height(0));
+        ensure!(copy.exists() || is_over().await, "no {}", copy.display());
         Ok(())
     })
     .await?;
     processes::signal(pid, Signal::STOP)?;
-    Ok((node, pid))
+    Ok(pid)
+}
+
+/// Lets an observer go on that was stopped, and ends it once it has reached a height.
+async fn arrives(
+    cluster: &Cluster,
+    (node, pid): (HandNode, u32),
+    height: u64,
+) -> anyhow::Result<()> {
+    processes::signal(pid, Signal::CONT)?;
+    joined_within(START, cluster, &node, height).await?;
+    processes::kill(pid).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_validators_of_a_long_chain_are_replaced_one_by_one() -> anyhow::Result<()> {
+async fn a_node_joins_while_its_peer_checkpoints_and_prunes() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default()).await?;
-    let blocks = rounds(20_000, 1_000_000) as u64;
-    // More than a registration's answer holds: the new nodes get the genesis without its accounts.
+    // Blocks are dropped in segments of 256 MiB, once a minute: only the long run has that many, and waits for it.
+    let blocks = rounds(2_000, 220_000);
     let arguments = format!("--blocks {blocks} --accounts 40000 --slots {SLOTS} --transactions 2");
     let arguments: Vec<&str> = arguments.split(' ').collect();
-    let chain = FilledChain::start_with_registry(&mut cluster, &arguments).await?;
-    let expected = history(&chain.clients()[0], blocks).await?;
-    let gateway = cluster.start_gateway().await?;
+    let labels = &["first", "second", "third", "fourth", "fifth"][..rounds(1, 5)];
+    let env = [("HISTORY_BLOCKS".to_owned(), "1000".to_owned())];
+    let chain = FilledChain::start(&mut cluster, &arguments, labels, &env).await?;
     let load = Load::start(&chain.clients(), 2).await?;
-    let first = cluster.validators().await?;
-    for (place, gone) in first.iter().enumerate() {
-        load.wait_for_more(5, START).await?;
-        // An epoch ends while this one copies a state.
-        let (observer, pid) =
-            stops_while_it_copies(&mut cluster, &format!("observer{place}")).await?;
-        replace(&mut cluster, &chain, gone).await?;
-        processes::signal(pid, Signal::CONT)?;
-        joined_within(START, &cluster, &observer, blocks).await?;
-        processes::kill(pid).await?;
-        load.follow(cluster.voters().await?);
-        let copies = copies(&cluster).await?;
-        ensure!(copies >= COPIES, "{copies} nodes hold the old blocks");
-        // The new validators still fetch them, and are asked as well.
-        let found = history(&gateway, blocks).await?;
-        ensure!(found == expected, "{found:?} is not {expected:?}");
-        if soak() && place == 1 {
-            // The quorum is lost with both new ones.
-            let mut lost = cluster.validators().await?;
-            lost.retain(|label| !first.contains(label));
-            let mut timeline = loss::take_away(&mut cluster, &lost).await?;
-            loss::recovered(&cluster, &lost, 4, &mut timeline).await?;
-            println!("MEASURED recovery: {}", timeline.text());
-            loss::blocks_again(&mut cluster, &load).await?;
+    let mut stopped = Vec::new();
+    for label in labels {
+        let node = chain.observer(&cluster, label)?;
+        let pid = stops_while_it_copies(&mut cluster, &node).await?;
+        stopped.push((node, pid));
+    }
+    // Checkpoints, and the oldest block, of each validator.
+    let progress = async || {
+        let mut all = Vec::new();
+        for one in &chain.validators {
+            let url = format!("http://127.0.0.1:{}", one.node.http);
+            let checkpoints = cluster.metric_at(&url, "axolotl_chain_checkpoint_seconds_count");
+            let oldest = status(&cluster, &one.node).await?.oldest_block;
+            all.push((checkpoints.await?, oldest));
         }
+        anyhow::Ok(all)
+    };
+    let before = progress().await?;
+    wait::until("the validators to move on", 3 * GIVEN_UP, async || {
+        let now = progress().await?;
+        let mut both = before.iter().zip(&now);
+        let have_moved = both.all(|(was, is)| is.0 > was.0 && (is.1 > was.1 || !soak()));
+        ensure!(have_moved, "{before:?}, now {now:?}");
+        Ok(())
+    })
+    .await?;
+    let head = chain.clients()[0].block_number().await?;
+    for observer in stopped {
+        arrives(&cluster, observer, head).await?;
     }
-    let acknowledged = load.stop().await?;
-
-    let labels = cluster.validators().await?;
-    ensure!(
-        !labels.iter().any(|label| first.contains(label)),
-        "{labels:?}"
-    );
-    for label in &labels {
-        wait::until("the older blocks", filling(blocks), async || {
-            let oldest = cluster.own_status(label).await?.oldest_block;
-            ensure!(
-                oldest == Height(1),
-                "{label} has the blocks from {oldest} on"
-            );
-            Ok(())
-        })
-        .await?;
-        let found = history(&cluster.rpc(label)?, blocks).await?;
-        ensure!(found == expected, "{found:?} is not {expected:?}");
-        let data = cluster.registry_data().join("nodes").join(label);
-        let has_accounts = data.join("data/genesis.json").exists();
-        ensure!(!has_accounts, "{label} fetched the accounts of the genesis");
-    }
-    let voters = cluster.voters().await?;
-    checks::all_present(&voters, &acknowledged).await?;
-    checks::same_chain(&voters).await?;
+    checks::all_present(&chain.clients(), &load.stop().await?).await?;
     cluster.finish().await
 }

@@ -1,0 +1,118 @@
+//! A registry that is lost with its store, and the one that takes its place as docs/disasters.md says.
+
+use std::{fs, path::Path};
+
+use anyhow::{Context, ensure};
+use axolotl_common::{
+    Epoch,
+    registry_api::{Notice, StatusResponse},
+};
+use serde_json::json;
+
+use crate::{
+    Cluster, binaries,
+    cluster::START,
+    document,
+    loss::{self, AGAIN, Timeline},
+    processes::{self, Signal},
+    wait,
+};
+
+/// Runs the block of docs/disasters.md that holds `part` in the cluster's home, each command with `more` arguments.
+///
+/// # Errors
+/// When the page has no such block, or a command fails.
+pub async fn as_documented(cluster: &Cluster, part: &str, more: &[&str]) -> anyhow::Result<()> {
+    let page = fs::read_to_string(binaries::repository().join("docs/disasters.md"))?;
+    let mut steps = document::steps(&page).into_iter();
+    let step = steps.find(|step| step.text.contains(part));
+    let step = step.with_context(|| format!("the page has no {part:?}"))?;
+    for command in step.text.lines() {
+        let output = tokio::process::Command::new(binaries::axolotl()?)
+            .args(command.split_whitespace().skip(1))
+            .args(more)
+            .current_dir(cluster.home())
+            .output()
+            .await?;
+        ensure!(output.status.success(), "{command}: {output:?}");
+    }
+    Ok(())
+}
+
+/// Ends the registry, of which only the authority key is kept, in the cluster's home with a copy of `genesis`.
+///
+/// # Errors
+/// When it does not run, or a file is missing.
+pub async fn lose(cluster: &mut Cluster, genesis: &Path) -> anyhow::Result<()> {
+    cluster.kill_registry().await?;
+    let key = cluster.registry_data().join("authority_key");
+    fs::copy(key, cluster.home().join("authority_key"))?;
+    fs::copy(genesis, cluster.home().join("genesis.json"))?;
+    Ok(())
+}
+
+/// Starts a registry on the store that the commands of the page have made, at the address of the lost one.
+///
+/// # Errors
+/// When it does not answer.
+pub async fn start_successor(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let (new, lost) = (
+        cluster.home().join("NEW_DIRECTORY"),
+        cluster.registry_data(),
+    );
+    let directory = ("DATA_DIR".to_owned(), new.display().to_string());
+    cluster.start_registry_with(&[directory])?;
+    let this = &*cluster;
+    wait::until("the registry on the new store", START, async || {
+        this.get::<StatusResponse>("/status").await.map(drop)
+    })
+    .await?;
+    // Both registries have one address, and the cluster reads the token of the first.
+    fs::copy(new.join("admin_token"), lost.join("admin_token"))?;
+    Ok(())
+}
+
+/// Makes a new store by the command for a registry that is lost without a back-up, and has a registry on it take over, once
+/// it has learned which epoch is in force. Waits until the nodes obey it.
+///
+/// # Errors
+/// When the take-over is not accepted, or the nodes refuse the new registry.
+pub async fn adopt(cluster: &mut Cluster, in_force: Epoch, more: &[&str]) -> anyhow::Result<()> {
+    as_documented(cluster, "--authority-key authority_key", more).await?;
+    start_successor(cluster).await?;
+    let this = &*cluster;
+    wait::until("the take-over to be accepted", AGAIN, async || {
+        let over = json!({ "epoch": in_force, "take_over": true });
+        this.post::<Notice>("/recover", &over).await
+    })
+    .await?;
+    wait::until("the nodes to obey it", AGAIN, async || {
+        let status: StatusResponse = this.get("/status").await?;
+        let is_refused = status.warnings.iter().any(|w| w.code == "refused");
+        // Nodes that have left the validators may still run.
+        let validators = this.validators().await?;
+        let nodes = status.nodes.values();
+        let healthy =
+            nodes.filter(|node| node.is_healthy && validators.contains(&node.id.to_string()));
+        let healthy = healthy.count();
+        ensure!(
+            healthy == 4 && status.recovery.is_none() && !is_refused,
+            "{healthy} healthy, {:?}, {:?}",
+            status.recovery,
+            status.warnings
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// Stops one of four validators; waits until another one votes in its place.
+///
+/// # Errors
+/// When none does.
+pub async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.refresh().await?;
+    let gone = vec![cluster.validators().await?[1].clone()];
+    processes::signal(cluster.pid(&gone[0])?, Signal::TERM)?;
+    loss::recovered(cluster, &gone, 4, &mut Timeline::begin()).await
+}
