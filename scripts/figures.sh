@@ -246,15 +246,17 @@ kill_in_turn() {
 
 subscribers() {
     have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
-    local load alone rows=() gateway=http://127.0.0.1:${GATEWAY_PORT:-8545}
+    local load with alone rows=() gateway=http://127.0.0.1:${GATEWAY_PORT:-8545}
     MIN_BLOCK_INTERVAL=250ms start_chain
     # Tokens have a log each, which goes to every subscriber; transfers have none.
     for load in "--workload erc20 --rate 20" "--rate 500"; do
         add_load "$load" ""
         add_load "$load" " --subscribers 1000"
     done
-    kill_in_turn "$gateway" >"$scratch/gateway" &
-    add_load "--rate 500" " --subscribers 1000 --rpc $gateway"
+    for with in "" " --subscribers 1000"; do
+        kill_in_turn "$gateway" >"$scratch/gateway" &
+        add_load "--rate 500 --rpc $gateway" "$with"
+    done
     stop_chain
     printf '\n%s%s\n%s\n' \
         '| Load | final, p50 | of that without | memory of a node, or of the gateway | frames | missing | duplicates | cut ' \

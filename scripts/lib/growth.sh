@@ -31,8 +31,11 @@ end_nodes() {
         until_true 20 no_voters || true
     fi
     registry_data=
-    [[ -z ${pids[*]:-} ]] || kill -KILL "${pids[@]}" 2>/dev/null || true
-    wait "${pids[@]}" 2>/dev/null || true
+    # The shell would report each of them as killed.
+    {
+        [[ -z ${pids[*]:-} ]] || kill -KILL "${pids[@]}" || true
+        wait "${pids[@]}" || true
+    } 2>/dev/null
     pids=()
 }
 
@@ -185,7 +188,7 @@ growth() {
         memory=$(most_memory "${pids[@]:2:3}")
         mapfile -t copied < <(copied_per_second "$registry_data"/nodes/*/log/node.log)
         # Under load, so that blocks stand above the last checkpoint.
-        kill -KILL "${pids[2]}"
+        { kill -KILL "${pids[2]}" && wait "${pids[2]}"; } 2>/dev/null || true
         kill -TERM "$load"
         wait "$load" || true
         end_nodes
