@@ -268,10 +268,11 @@ subscribers() {
 # Searches a whole chain for logs of one contract, by 20 topics from this one on. Prints how many logs there were at most, and
 # the median and the longest time.
 search_logs() {
-    local topic body
+    local topic body ends=('' ',"toBlock":"latest"')
     for topic in $(seq "$1" $(($1 + 19))); do
-        # The first contract of a filled chain. It logs the slot that it writes to.
-        body=$(printf '{"address":"0xfc%038d","topics":["0x%064x"],"fromBlock":"0x0"}' 0 "$topic")
+        # The first contract of a filled chain. It logs the slot that it writes to. In turn as web3.py's
+        # `get_logs(from_block=0)` asks, and as ethers' `queryFilter` does.
+        body=$(printf '{"address":"0xfc%038d","topics":["0x%064x"],"fromBlock":"0x0"%s}' 0 "$topic" "${ends[topic % 2]}")
         body="{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_getLogs\",\"params\":[$body]}"
         curl --noproxy '*' -sSf -H 'content-type: application/json' -d "$body" -o "$scratch/answer" \
             -w '%{time_total} ' "$(rpc_of 1)" || exit 1
