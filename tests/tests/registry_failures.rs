@@ -6,22 +6,20 @@ use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_common::{
     Epoch,
-    registry_api::{NodeSelfStatus, Notice, StatusResponse},
+    registry_api::{NodeSelfStatus, StatusResponse},
 };
 use axolotl_tests::{
-    Cluster, Dice, HandNode, Load, Options, binaries, checks,
+    Cluster, Dice, HandNode, Load, Options, checks,
     cluster::START,
     load,
     loss::{self, Timeline},
     lost_registry::{self, adopt, as_documented, heals},
     monitoring::Monitoring,
     ports::free_port,
-    processes::{self, Signal},
-    rounds, soak, wait,
+    processes, rounds, soak, wait,
 };
 use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use rcgen::{CertificateParams, date_time_ymd};
-use serde_json::json;
 
 /// Timeout for blocks after any fault.
 const AGAIN: Duration = Duration::from_secs(60);
