@@ -29,6 +29,8 @@ pub(crate) struct Moods {
     pub(crate) forgets: usize,
     /// Pods are made, and the answer is lost, so often.
     pub(crate) loses_answers: usize,
+    /// The next pod is refused, as by a quota.
+    pub(crate) refuses_pod: bool,
     /// A verb and a resource that the Role lacks.
     pub(crate) forbidden: Option<(&'static str, &'static str)>,
     /// Pods that are deleted keep their container: their machine is gone.
@@ -118,6 +120,9 @@ impl Inner {
         }
         object["metadata"]["uid"] = json!(format!("uid{}", self.version));
         let is_pod = path.contains("/pods/");
+        if is_pod && std::mem::take(&mut self.moods.refuses_pod) {
+            return refuse(403, "Forbidden");
+        }
         if is_pod {
             self.made.push(name);
             // The kubelet is quick.

@@ -155,10 +155,8 @@ async fn a_second_attempt_avoids_a_silent_machine_unless_its_volume_is_placed() 
     bench.hear(|change| *change == Change::Look).await;
     let bound = json!({ "spec": { "volumeName": "volume" } });
     for (number, claim, avoids) in [(5, json!({}), true), (6, bound, false)] {
-        let forbid = |verb| bench.server.set(|moods| moods.forbidden = verb);
-        forbid(Some(("create", "pods")));
+        bench.server.set(|moods| moods.refuses_pod = true);
         bench.runtime.spawn(&spec(number, 1)).await.unwrap_err();
-        forbid(None);
         bench.server.change(&format!("t-node{number}-data"), &claim);
         bench.runtime.spawn(&spec(number, 2)).await.unwrap();
         let pod = bench.server.object(&format!("t-node{number}-g2")).unwrap();
