@@ -190,8 +190,16 @@ cut | heal)
     [[ $1 == heal ]] || state=down
     ip -n axk-switch link set "port-$2" "$state"
     ;;
-api-off) stop_service api-server ;;
-api-on) start_api_server ;;
+api-off)
+    # A real scheduler ends when it cannot renew its lease. This one has none, and would go on with the machines that it
+    # knew: for up to a minute it would place pods on one that is drained.
+    stop_service api-server
+    stop_service scheduler
+    ;;
+api-on)
+    start_api_server
+    start_scheduler
+    ;;
 volumes) make_volumes "${2:-}" ;;
 kubectl) exec kubectl "${@:2}" ;;
 run-machine) run_machine "$2" ;;

@@ -80,7 +80,11 @@ start_control_plane() {
     start_service controllers kube-controller-manager --kubeconfig "$keys/controllers.conf" \
         --service-account-private-key-file "$keys/accounts.key" --root-ca-file "$keys/ca.crt" \
         --use-service-account-credentials --leader-elect=false --bind-address 127.0.0.1
-    start_service scheduler kube-scheduler --kubeconfig "$keys/scheduler.conf" --leader-elect=false \
+    start_scheduler
+}
+
+start_scheduler() {
+    start_service scheduler kube-scheduler --kubeconfig "$cluster/keys/scheduler.conf" --leader-elect=false \
         --bind-address 127.0.0.1
 }
 
