@@ -299,6 +299,18 @@ impl Layers {
         base.block(hash)
     }
 
+    /// Heights of the blocks that begin epochs, ascending.
+    pub(super) fn epoch_blocks(&self) -> Result<Vec<u64>, StoreError> {
+        let inner = self.read();
+        let above = inner.layers().rev().flat_map(|layer| &layer.epochs);
+        let mut above: Vec<u64> = above.copied().collect();
+        let base = Arc::clone(&inner.base);
+        drop(inner);
+        let mut found = base.epoch_blocks(0, usize::MAX)?;
+        found.append(&mut above);
+        Ok(found)
+    }
+
     /// Heights of a range whose blocks may hold such logs, ascending.
     pub(super) fn blocks_with_logs(
         &self,

@@ -1,13 +1,16 @@
-//! The records that began the epochs of the chain, found in the blocks.
+//! The records that began the epochs of the chain, found in the blocks that begin epochs. Every node holds these, also one that
+//! has just copied a state or drops old blocks.
 
-use axolotl_common::{Epoch, Height, SignedRecord};
+use std::sync::Arc;
+
+use axolotl_common::{Epoch, Height, SignedRecord, limits::MAX_RECORDS_AHEAD_BYTES};
 use axolotl_ledger::read_planned;
 
-use crate::{Chain, StorageError};
+use crate::{Chain, StorageError, lock};
 
 impl Chain {
-    /// Returns the record that succeeded an epoch; `None` for the epoch in force, one that never was, and one whose
-    /// blocks are not at hand. Reads as many blocks as the height has binary digits.
+    /// Returns the record that succeeded an epoch; `None` for the epoch in force. Reads as many blocks as the number of epochs
+    /// has binary digits.
     ///
     /// # Errors
     /// When a block cannot be read.
@@ -16,53 +19,37 @@ impl Chain {
         if epoch >= head.validators.epoch() {
             return Ok(None);
         }
-        // The last block that the epoch governed: epochs only grow from block to block.
-        let (mut low, mut high) = (0, head.height().0);
-        while low < high {
-            let middle = low + (high - low).div_ceil(2);
-            match self.governing(Height(middle))? {
-                Some(governing) if governing > epoch => high = middle - 1,
-                Some(_) => low = middle,
-                None => return Ok(None),
-            }
+        let is_later = |signed: &SignedRecord| signed.record.number > epoch;
+        let heights = self.inner.layers.epoch_blocks()?;
+        // Epochs only grow from block to block.
+        let mut left = &heights[..heights.partition_point(|height| *height <= head.height().0)];
+        let mut found = None;
+        while let Some(&middle) = left.get(left.len() / 2) {
+            let later = self.records_of(Height(middle))?.into_iter().find(is_later);
+            left = match later {
+                Some(_) => &left[..left.len() / 2],
+                None => &left[left.len() / 2 + 1..],
+            };
+            found = later.or(found);
         }
-        let last = Height(low);
-        let mut height = last;
-        // The search may end at an adopted block above the one that carries the record.
-        while height > Height(0)
-            && let Some(raw) = self.raw_blocks(height, 1, 1)?.pop()
-        {
-            if let Some(planned) = read_planned(&raw.block) {
-                return Ok(Some(planned));
-            }
-            if raw.proof.certificate().is_some() {
-                break;
-            }
-            height = Height(height.0 - 1);
+        if found.is_some() {
+            return Ok(found);
         }
-        // A recovery or forced record took force above the block.
-        let next = self.raw_blocks(last.next(), 1, 1)?.pop();
-        let above = next.into_iter().flat_map(|raw| raw.records);
-        let newest = self.newest_record();
-        let newest = newest.filter(|signed| signed.record.base_height == last);
-        let found = above
-            .chain(newest)
-            .find(|signed| signed.record.number > epoch);
-        Ok(found.map(|signed| SignedRecord::clone(&signed)))
+        // A recovery or forced record that no block carries yet.
+        let above = lock(&self.inner.records).at(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
+        Ok(above.into_iter().map(Arc::unwrap_or_clone).find(is_later))
     }
 
-    /// Returns the epoch that governed a block, 0 for the genesis. An adopted block has no certificate: the epoch of the
-    /// block below governed it, too, unless that one carried a record, which the adopted block's own record succeeds.
-    fn governing(&self, mut height: Height) -> Result<Option<Epoch>, StorageError> {
-        while height > Height(0) {
-            let Some(raw) = self.raw_blocks(height, 1, 1)?.pop() else {
-                return Ok(None);
-            };
-            if let Some(certificate) = raw.proof.certificate() {
-                return Ok(Some(certificate.epoch));
-            }
-            height = Height(height.0 - 1);
-        }
-        Ok(Some(Epoch(0)))
+    /// Returns the records that took force right below a block, in it, and by adopting it, in that order.
+    fn records_of(&self, height: Height) -> Result<Vec<SignedRecord>, StorageError> {
+        let Some(raw) = self.raw_blocks(height, 1, 1)?.pop() else {
+            return Ok(Vec::new());
+        };
+        let below = raw.records.into_iter().map(Arc::unwrap_or_clone);
+        let adopting = raw.proof.record().map(|signed| SignedRecord::clone(signed));
+        Ok(below
+            .chain(read_planned(&raw.block))
+            .chain(adopting)
+            .collect())
     }
 }

@@ -4,6 +4,7 @@ mod appointed;
 mod meanwhile;
 mod refused;
 mod stateless;
+mod succession;
 mod trusted;
 
 use alloy_consensus::Transaction as _;

@@ -24,7 +24,7 @@ use std::{
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_common::{
-    ChainId, KeyPair, Member, NodeId, PublicKey, Round,
+    KeyPair, Member, NodeId, PublicKey, Round,
     genesis::{DEFAULT_LEADER_TERM_BLOCKS, DEV_CHAIN_ID},
 };
 use axolotl_ledger::{BlockAttributes, Transaction, TransactionError, Tx};
@@ -220,9 +220,10 @@ fn write_blocks(
     thread::scope(|scope| {
         scope.spawn(move || {
             let each = args.transactions as u64;
+            let senders: Vec<Account> = (0..DEV_SECRETS.len()).map(Account::dev).collect();
             for block in 0..args.blocks {
                 let numbers = block * each..(block + 1) * each;
-                let transactions = numbers.map(|number| transaction(args, number));
+                let transactions = numbers.map(|number| transaction(args, &senders, number));
                 // Nobody receives any more when a block could not be written.
                 if signed.send(transactions.collect()).is_err() {
                     return;
@@ -267,12 +268,14 @@ fn append_all(
     Ok(())
 }
 
-/// Returns transaction `number` of the chain: the development accounts take turns, and so do a transfer to one of the
+/// Returns transaction `number` of the chain: the senders take turns, and so do a transfer to one of the
 /// accounts and a write to one of the slots.
-fn transaction(args: &FillArgs, number: u64) -> Result<Tx, TransactionError> {
-    let senders = DEV_SECRETS.len() as u64;
-    let (sender, nonce) = ((number % senders) as usize, number / senders);
+fn transaction(args: &FillArgs, senders: &[Account], number: u64) -> Result<Tx, TransactionError> {
     let place = number as usize;
+    let (sender, nonce) = (
+        &senders[place % senders.len()],
+        number / senders.len() as u64,
+    );
     let action = if args.slots > 0 && !place.is_multiple_of(2) {
         let slot = place / 2 % args.slots;
         let (contract, slot) = (slot % genesis::CONTRACTS, slot / genesis::CONTRACTS);
@@ -287,8 +290,9 @@ fn transaction(args: &FillArgs, number: u64) -> Result<Tx, TransactionError> {
         let to = genesis::account(place / 2 % args.accounts.max(1));
         Action::transfer(to, U256::ONE)
     };
-    let signed = action.sign(&Account::dev(sender), DEV_CHAIN_ID, nonce, FEES);
-    Transaction::decode(&signed.raw, ChainId(DEV_CHAIN_ID)).map(Arc::new)
+    let signed = action.sign(sender, DEV_CHAIN_ID, nonce, FEES);
+    // Signed right here: the sender need not be recovered.
+    Transaction::from_stored(&signed.raw, sender.address()).map(Arc::new)
 }
 
 fn names_in(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
