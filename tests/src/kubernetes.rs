@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::Write,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -21,7 +21,7 @@ use crate::{
     Load, calls, checks,
     cluster::CALL,
     docker::{docker, images, run},
-    membership, python,
+    membership, processes, python,
     setup::{states, take_turn},
     soak, wait,
 };
@@ -204,20 +204,30 @@ impl KubernetesCluster {
         Ok(list["items"].as_array().context("no list")?.clone())
     }
 
-    /// Labels of nodes with several pods whose process may run: they would write into one volume.
+    /// Labels of nodes that have several processes, or several pods whose process may run: they would write into one volume.
     ///
     /// # Errors
     /// When the API server does not answer.
     pub async fn doubles(&self) -> anyhow::Result<Vec<String>> {
-        let mut counts = BTreeMap::<String, usize>::new();
-        for pod in self.of_nodes("pods").await? {
+        let may_run = |pod: &Value| {
             let state = &pod["status"]["containerStatuses"][0]["state"];
-            if state["terminated"].is_null() {
-                *counts.entry(label(&pod, "node")).or_default() += 1;
-            }
+            // Once it has removed the container of a deleted pod, the kubelet shows it as waiting again.
+            let is_deleted = !pod["metadata"]["deletionTimestamp"].is_null();
+            let is_removed = is_deleted && !state["waiting"].is_null();
+            state["terminated"].is_null() && !is_removed
+        };
+        let pods = self.of_nodes("pods").await?.into_iter().filter(may_run);
+        let by_pods: Vec<String> = pods.map(|pod| label(&pod, "node")).collect();
+        // The name of a pod is the host name in the environment of its processes.
+        let running = processes::naming(Path::new("HOSTNAME=axolotl-node")).into_iter();
+        let by_processes = running.filter_map(|it| Some(it.variable("NODE_ID")?.to_owned()));
+        let mut several = Vec::new();
+        for mut nodes in [by_pods, by_processes.collect()] {
+            nodes.sort();
+            let same = nodes.windows(2).filter(|pair| pair[0] == pair[1]);
+            several.extend(same.map(|pair| pair[0].clone()));
         }
-        let several = counts.into_iter().filter(|(_, count)| *count > 1);
-        Ok(several.map(|(node, _)| node).collect())
+        Ok(several)
     }
 
     /// Counts the pods that the disruption budget counts: those of validators that are not being stopped.
