@@ -384,9 +384,17 @@ async fn lose_the_volume_of_the_registry(
     cluster
         .kubectl(&["delete", "deployment", "registry"])
         .await?;
-    // Waits for the end of the pod.
-    let claim = ["delete", "persistentvolumeclaim", "registry-data"];
-    cluster.kubectl(&claim).await?;
+    // Waits for the end of its pods: a kubelet that has just come back takes more than a minute for an earlier one.
+    let claim = [
+        "delete",
+        "pvc/registry-data",
+        "--ignore-not-found",
+        "--timeout=20s",
+    ];
+    wait::until("the claim to go", MOVED, async || {
+        cluster.kubectl(&claim).await
+    })
+    .await?;
     load.wait_for_more(SOME, AGAIN).await?;
     cluster.apply().await?;
     let taken = wait::until("the registry to take over", AGAIN, async || {
