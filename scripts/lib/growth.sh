@@ -237,7 +237,7 @@ serving() {
     prepare_filled
     local state=${FIGURES_STATE:-1000000} blocks=2000 filled joiner peers=() number others report round with joining urls
     local copies=0 alone_rates=() alone_latencies=() rates=() latencies=() rate latency
-    joiner=$("$bin/axolotl" keys init --json --data-dir "$scratch/prepared" | jq -r .public_key)
+    joiner=$("$bin/axolotl" keys init --json --data-dir "$scratch/prepared" | jq -r .peer_id)
     printf '\n$ %s\n' "axolotl bench fill --blocks $blocks --accounts $state --slots $state --keys node1 … node4"
     filled=$("$bin/axolotl" bench fill --blocks "$blocks" --accounts "$state" --slots "$state" --json \
         --keys "$scratch"/node{1..4})
@@ -255,7 +255,7 @@ serving() {
             BOOTSTRAP_PEERS="$(IFS=,; unset "peers[$number - 1]"; echo "${peers[*]}")"
     done
     for number in 1 2 3 4; do
-        until_true 600 has_reached "$number" $((blocks + 1)) || die "node$number stands: $(tail -n 3 "$scratch/node$number.log")"
+        until_true 60 has_reached "$number" $((blocks + 1)) || die "node$number stands: $(tail -n 3 "$scratch/node$number.log")"
     done
     urls=$(rpc_of 1),$(rpc_of 2),$(rpc_of 3),$(rpc_of 4)
     for ((round = 0; round < ${FIGURES_ROUNDS:-5}; round++)); do
