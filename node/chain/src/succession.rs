@@ -46,7 +46,7 @@ impl Chain {
             return Ok(Vec::new());
         };
         let below = raw.records.into_iter().map(Arc::unwrap_or_clone);
-        let adopting = raw.proof.record().map(|signed| SignedRecord::clone(signed));
+        let adopting = raw.proof.record().cloned();
         Ok(below
             .chain(read_planned(&raw.block))
             .chain(adopting)

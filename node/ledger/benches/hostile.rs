@@ -25,6 +25,8 @@ use support::*;
 
 /// Slots of each contract with large storage, unless `slots=N` says otherwise.
 const SLOTS: u64 = 100_000;
+/// Executions of each block, of which the median counts.
+const RUNS: usize = 5;
 
 fn main() {
     let mut gas = TRANSACTION_GAS_CAP;
@@ -111,10 +113,14 @@ fn measure(chain: &TestChain, row: &Row) -> Measured {
     assert!(receipt.success, "{} failed", row.name);
     let gas = built.block.header.gas_used;
     // Checked as another validator would, from its bytes.
-    let block = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
-    let start = Instant::now();
-    chain.execute(block).unwrap();
-    let seconds = start.elapsed().as_secs_f64();
+    let mut times = [0.0; RUNS].map(|_| {
+        let block = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
+        let start = Instant::now();
+        chain.execute(block).unwrap();
+        start.elapsed().as_secs_f64()
+    });
+    times.sort_by(f64::total_cmp);
+    let seconds = times[RUNS / 2];
     Measured {
         name: row.name,
         gas,
