@@ -114,7 +114,7 @@ pub fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
     ))
 }
 
-/// Whether a process is there and no zombie.
+/// Whether a process is there and no zombie. Its first thread may be one while others still end, and hold its locks and ports.
 pub fn is_alive(pid: u32) -> bool {
     let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
         return false;
@@ -122,7 +122,8 @@ pub fn is_alive(pid: u32) -> bool {
     let state = stat
         .rfind(')')
         .and_then(|end| stat[end + 1..].trim_start().chars().next());
-    !matches!(state, None | Some('Z' | 'X'))
+    let has_threads = || fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|all| all.count() > 1);
+    !matches!(state, None | Some('Z' | 'X')) || has_threads()
 }
 
 /// Sends a signal.
