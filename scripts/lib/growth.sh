@@ -216,17 +216,19 @@ growth() {
     clean_filled
 }
 
-# Has a node copy the state of the validators again and again, with what the processors have left. Runs until it is ended.
+# Has a node copy the state of the validators again and again, until it is ended. It stands for one on another machine: it gets
+# what the processors have left, and keeps its data in memory.
 keep_joining() {
-    local prepared=$1 height=$2 peers=$3 joiner=
-    trap 'kill -KILL "$joiner" 2>/dev/null; exit 0' TERM
+    local prepared=$1 height=$2 peers=$3 joiner='' data
+    data=$(mktemp -d -p /dev/shm)
+    trap 'kill -KILL "$joiner" 2>/dev/null; wait 2>/dev/null; rm -rf -- "$data"; exit 0' TERM
+    chrt --idle --pid 0 "$BASHPID"
     while :; do
-        rm -rf -- "$scratch/joiner"
-        cp -a -- "$prepared" "$scratch/joiner"
-        start_node 5 DATA_DIR="$scratch/joiner" NODE_ID=joiner BOOTSTRAP_PEERS="$peers" \
+        rm -rf -- "$data/joiner"
+        cp -a -- "$prepared" "$data/joiner"
+        start_node 5 DATA_DIR="$data/joiner" NODE_ID=joiner BOOTSTRAP_PEERS="$peers" \
             GENESIS_FILE="$scratch/node1/genesis.json"
         joiner=${pids[5]}
-        renice -n 19 -p "$joiner" >/dev/null || true
         until_true 600 has_reached 5 "$height" || true
         kill -KILL "$joiner" 2>/dev/null || true
         wait "$joiner" 2>/dev/null || true
@@ -283,7 +285,7 @@ serving() {
             fi
         done
     done
-    ((copies > 0)) || warn "no copy was complete: choose a longer FIGURES_DURATION"
+    ((copies > 0)) || warn "no copy was complete, so the ratios may show nothing: choose a longer FIGURES_DURATION"
     rate=$(median "${alone_rates[@]}") latency=$(median "${alone_latencies[@]}")
     printf '\n%s\n%s\n' \
         '| Median of | copies | finalised per second | of that without | final, p50 | of that without |' '|---|---|---|---|---|---|'
