@@ -8,6 +8,7 @@ use axolotl_chain::Chain;
 use axolotl_common::{Hash, Height, recovery::SealNote};
 use axolotl_consensus::SignedVote;
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
+use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
 use tokio::sync::{Semaphore, watch};
 
@@ -35,18 +36,21 @@ pub(super) const LOCKED_SERVED_MAX: usize = 4;
 impl Dispatch {
     /// Dispatches events until the network ends.
     pub(super) async fn run(self, mut events: NetworkEvents) -> anyhow::Result<()> {
+        let mut warnings = LogThrottle::default();
         while let Some(event) = events.recv().await {
-            self.hand_over(event);
+            self.hand_over(event, &mut warnings);
         }
         bail!("the network ended")
     }
 
     /// Passes an event on. Never waits: when the receiver's queue is full, the event is dropped.
-    fn hand_over(&self, event: NetworkEvent) {
+    fn hand_over(&self, event: NetworkEvent, warnings: &mut LogThrottle) {
         match event {
             NetworkEvent::Consensus { from, bytes, token } => {
                 if let Err(token) = self.engine.deliver(from, bytes, token) {
-                    tracing::warn!(%from, "a message of consensus was dropped: the engine does not keep up");
+                    warnings.log(|| {
+                        tracing::warn!(%from, "messages of consensus are dropped: the engine does not keep up");
+                    });
                     self.network.ignore(token);
                 }
             }
