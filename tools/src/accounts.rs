@@ -1,9 +1,10 @@
 //! Accounts that programs use, and transfers signed by them.
 
-use alloy_consensus::{SignableTransaction, TxEip1559, TxEnvelope};
+use alloy_consensus::{
+    SignableTransaction, TxEip1559, TxEnvelope, crypto::secp256k1::sign_message,
+};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, B256, Bytes, Signature, TxKind, U256, hex};
-use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
 use zeroize::Zeroizing;
 
@@ -112,9 +113,8 @@ impl Account {
         T: SignableTransaction<Signature>,
         TxEnvelope: From<alloy_consensus::Signed<T>>,
     {
-        let signature = self
-            .0
-            .sign_hash_sync(&transaction.signature_hash())
+        // libsecp256k1 rather than the signer's own arithmetic: the bench signs millions.
+        let signature = sign_message(self.0.to_bytes(), transaction.signature_hash())
             .expect("signing with a key in memory does not fail");
         let envelope = TxEnvelope::from(transaction.into_signed(signature));
         Signed {

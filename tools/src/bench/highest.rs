@@ -48,6 +48,8 @@ pub struct Step {
     pub unfinished: usize,
     /// Latencies until they were final, milliseconds.
     pub final_ms: Option<Percentiles>,
+    /// Largest resident set of a node on this machine, MB (10^6 bytes).
+    pub node_rss_mb_max: Option<f64>,
 }
 
 /// The highest rate that a system sustains, and how it was found.
@@ -144,12 +146,14 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
 
 impl Step {
     fn new(rate: f64, report: &Report) -> Self {
+        let nodes = report.processes.iter().filter(|process| process.is_node());
         Self {
             rate,
             in_time: report.in_time(IN_TIME_MS),
             finalised_per_s: report.finalised_per_s,
             unfinished: report.unfinished.count(),
             final_ms: report.final_ms,
+            node_rss_mb_max: nodes.map(|node| node.rss_mb_max).reduce(f64::max),
         }
     }
 }

@@ -18,6 +18,8 @@ use crate::json_rpc::{Endpoint, RpcError, refused, unexpected};
 pub(super) const MAX_IN_FLIGHT: usize = 256;
 /// Pause of a sender of a closed loop after a refusal.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
+/// Most by which the runtime's timer is late on an idle machine.
+const TIMER_SLACK: Duration = Duration::from_millis(3);
 /// Transactions in one request that closes gaps.
 const GAP_BATCH: usize = 50;
 
@@ -108,6 +110,20 @@ pub(super) async fn stopped(stop: &mut Stop) {
     if stop.wait_for(|stop| *stop).await.is_err() {
         std::future::pending::<()>().await;
     }
+}
+
+/// Waits until a request is due. The runtime's timer is late by a millisecond on average, which would count as latency
+/// of the chain: the end of a long pause is left to the system's timer.
+async fn wait_until(due: Instant) {
+    let left = move || due.saturating_duration_since(Instant::now());
+    if left() < 2 * TIMER_SLACK {
+        return tokio::time::sleep_until(due.into()).await;
+    }
+    tokio::time::sleep_until((due - TIMER_SLACK).into()).await;
+    #[expect(clippy::disallowed_methods, reason = "on a thread for blocking work")]
+    let rest = tokio::task::spawn_blocking(move || std::thread::sleep(left()));
+    // It fails only when the runtime ends.
+    drop(rest.await);
 }
 
 /// When the requests of an open loop are due.
@@ -279,7 +295,7 @@ impl Load {
         while next < count {
             let due = schedule.due(next);
             tokio::select! {
-                () = tokio::time::sleep_until(due.into()) => {}
+                () = wait_until(due) => {}
                 () = stopped(&mut stop) => break,
             }
             lateness = lateness.max(due.elapsed());

@@ -25,6 +25,17 @@ pub struct ProcessUse {
     pub rss_mb_max: f64,
 }
 
+/// Name of the registry among the processes.
+const REGISTRY: &str = "registry";
+/// Name of the bench itself.
+pub(super) const BENCH: &str = "bench";
+
+impl ProcessUse {
+    pub(super) fn is_node(&self) -> bool {
+        ![REGISTRY, BENCH].contains(&self.name.as_str())
+    }
+}
+
 /// Name under which the program runs as a registry or a node.
 const PROGRAM: &str = "axolotl";
 
@@ -46,7 +57,7 @@ pub(super) fn registry_of(nodes: &[(String, u32)]) -> Option<(String, u32)> {
         .filter_map(|(_, pid)| u32::try_from(proc_fs::running(*pid)?.ppid).ok());
     let mut registries = parents
         .filter(|pid| proc_fs::running(*pid).is_some_and(|stat| stat.comm.starts_with(PROGRAM)));
-    registries.next().map(|pid| ("registry".to_owned(), pid))
+    registries.next().map(|pid| (REGISTRY.to_owned(), pid))
 }
 
 struct Watched {

@@ -120,7 +120,7 @@ impl System {
         let mut processes = processes::of_nodes(status.as_ref().ok());
         let limit = SignatureLimit::measure(processes.len()).await?;
         processes.extend(processes::registry_of(&processes));
-        processes.push(("bench".to_owned(), std::process::id()));
+        processes.push((processes::BENCH.to_owned(), std::process::id()));
 
         let progress = output::spinner(&format!("chain {chain_id}: preparing the workload"));
         let key_file = args.funder_key_file.as_deref();
