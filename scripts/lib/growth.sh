@@ -64,12 +64,12 @@ has_reached() {
     ((height >= $2))
 }
 
-# Starts node $1 with these variables.
+# Starts node $1 with these variables, and through the command that follows them, if any does.
 start_node() {
     local number=$1 port=$((node_ports + 3 * $1))
     shift
-    env "$@" PORT=$port HTTP_PORT=$((port + 1)) RPC_PORT=$((port + 2)) BIND_ADDR=127.0.0.1 ADVERTISE_ADDR=127.0.0.1 \
-        LOG_FORMAT=json "$bin/axolotl" node >>"$scratch/node$number.log" 2>&1 &
+    env PORT=$port HTTP_PORT=$((port + 1)) RPC_PORT=$((port + 2)) BIND_ADDR=127.0.0.1 ADVERTISE_ADDR=127.0.0.1 \
+        LOG_FORMAT=json "$@" "$bin/axolotl" node >>"$scratch/node$number.log" 2>&1 &
     pids[number]=$!
 }
 
@@ -216,29 +216,27 @@ growth() {
     clean_filled
 }
 
-# Has a node copy the state of the validators again and again, until it is ended. It stands for one on another machine: it gets
-# what the processors have left, and keeps its data in memory.
-keep_joining() {
-    local prepared=$1 height=$2 peers=$3 joiner='' data
-    data=$(mktemp -d -p /dev/shm)
-    trap 'kill -KILL "$joiner" 2>/dev/null; wait 2>/dev/null; rm -rf -- "$data"; exit 0' TERM
-    chrt --idle --pid 0 "$BASHPID"
-    while :; do
-        rm -rf -- "$data/joiner"
-        cp -a -- "$prepared" "$data/joiner"
-        start_node 5 DATA_DIR="$data/joiner" NODE_ID=joiner BOOTSTRAP_PEERS="$peers" \
-            GENESIS_FILE="$scratch/node1/genesis.json"
-        joiner=${pids[5]}
-        until_true 600 has_reached 5 "$height" || true
-        kill -KILL "$joiner" 2>/dev/null || true
-        wait "$joiner" 2>/dev/null || true
-    done
+# Whether a node has this block.
+has_block() {
+    curl --noproxy '*' -sSf -m 5 -H 'content-type: application/json' "$(rpc_of "$1")" 2>/dev/null \
+        -d "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_getHeaderByNumber\",\"params\":[\"$2\"]}" | jq -e .result >/dev/null
 }
 
-serving() {
+# Sets `latency` to the median under a light load, and `rate` to the transfers per second of a closed loop that saturates
+# the validators.
+measure_validators() {
+    local load=("$bin/axolotl" bench --rpc "$(rpc_of 1),$(rpc_of 2),$(rpc_of 3),$(rpc_of 4)" --duration "${FIGURES_DURATION:-4}s" --json)
+    latency=$("${load[@]}" --rate "${FIGURES_RATE:-20}" | jq .final_ms.p50)
+    rate=$("${load[@]}" --in-flight 100 | jq '.finalised_per_s | round')
+}
+
+# The joiner stands for one on another machine: it has the last core to itself, and its data lie in memory. The baseline is the same node
+# once it follows the chain, so that the validators have the same peers.
+serving() (
     prepare_filled
-    local state=${FIGURES_STATE:-1000000} blocks=2000 filled joiner peers=() number others report round with joining urls
-    local copies=0 alone_rates=() alone_latencies=() rates=() latencies=() rate latency
+    (($(nproc) > 1)) || die "serving: the joiner needs a core of its own"
+    local state=${FIGURES_STATE:-3000000} blocks=2000 last=$(($(nproc) - 1)) filled joiner peers=() number round data is_through
+    local rate latency served_rate served_latency rates=() latencies=() rows=()
     joiner=$("$bin/axolotl" keys init --json --data-dir "$scratch/prepared" | jq -r .peer_id)
     printf '\n$ %s\n' "axolotl bench fill --blocks $blocks --accounts $state --slots $state --keys node1 … node4"
     filled=$("$bin/axolotl" bench fill --blocks "$blocks" --accounts "$state" --slots "$state" --json \
@@ -247,11 +245,13 @@ serving() {
     serves_after 5 0 DATA_DIR="$scratch/prepared" NODE_ID=joiner GENESIS_FILE="$scratch/node1/genesis.json"
     kill -TERM "${pids[5]}"
     wait "${pids[5]}" || true
-    unset 'pids[5]'
+    data=$(mktemp -d -p /dev/shm)
+    # shellcheck disable=SC2064 # the variable is gone by then
+    trap "clean_filled; rm -rf -- '$data'" EXIT
+    taskset --cpu-list --pid "0-$((last - 1))" "$BASHPID" >/dev/null
     for number in 1 2 3 4; do
         peers+=("/ip4/127.0.0.1/tcp/$((node_ports + 3 * number))/p2p/$(jq -r ".validators[$number - 1].peer_id" <<<"$filled")")
     done
-    others=$(IFS=,; echo "${peers[*]}")
     for number in 1 2 3 4; do
         start_node "$number" DATA_DIR="$scratch/node$number" ALLOW_PEERS="$joiner" \
             BOOTSTRAP_PEERS="$(IFS=,; unset "peers[$number - 1]"; echo "${peers[*]}")"
@@ -259,39 +259,23 @@ serving() {
     for number in 1 2 3 4; do
         until_true 60 has_reached "$number" $((blocks + 1)) || die "node$number stands: $(tail -n 3 "$scratch/node$number.log")"
     done
-    urls=$(rpc_of 1),$(rpc_of 2),$(rpc_of 3),$(rpc_of 4)
-    for ((round = 0; round < ${FIGURES_ROUNDS:-5}; round++)); do
-        for with in no yes; do
-            : >"$scratch/node5.log"
-            joining=
-            if [[ $with == yes ]]; then
-                keep_joining "$scratch/prepared" "$blocks" "$others" &
-                joining=$!
-            fi
-            report=$("$bin/axolotl" bench --rpc "$urls" --rate "${FIGURES_RATE:-500}" \
-                --duration "${FIGURES_DURATION:-30}s" --json) || warn "something was not final"
-            if [[ -n $joining ]]; then
-                kill -TERM "$joining"
-                wait "$joining" || true
-            fi
-            rate=$(jq '.finalised_per_s' <<<"$report")
-            latency=$(jq '.final_ms.p50 // 0' <<<"$report")
-            say "a state is served: $with; $rate per second, p50 $latency ms"
-            if [[ $with == no ]]; then
-                alone_rates+=("$rate") alone_latencies+=("$latency")
-            else
-                rates+=("$rate") latencies+=("$latency")
-                copies=$((copies + $(copied_per_second "$scratch/node5.log" | wc -l)))
-            fi
-        done
+    for ((round = 1; round <= ${FIGURES_ROUNDS:-5}; round++)); do
+        rm -rf -- "$data/joiner" "$scratch/node5.log"
+        cp -a -- "$scratch/prepared" "$data/joiner"
+        start_node 5 DATA_DIR="$data/joiner" NODE_ID=joiner GENESIS_FILE="$scratch/node1/genesis.json" \
+            BOOTSTRAP_PEERS="$(IFS=,; echo "${peers[*]}")" taskset --cpu-list "$last"
+        until_true 60 grep -qs 'it copies the state' "$scratch/node5.log" || die "no copy begins: $(tail -n 3 "$scratch/node5.log")"
+        measure_validators
+        served_rate=$rate served_latency=$latency is_through=yes
+        [[ -z $(copied_per_second "$scratch/node5.log") ]] || is_through=no
+        until_true 600 has_block 5 0x1 || die "the joiner does not arrive: $(tail -n 3 "$scratch/node5.log")"
+        measure_validators
+        rates+=("$(ratio "$served_rate" "$rate")") latencies+=("$(ratio "$served_latency" "$latency")")
+        rows+=("| $round | $(copied_per_second "$scratch/node5.log") | $is_through | $served_rate | $rate | ${rates[-1]} |$(
+            printf ' %.1f ms |' "$served_latency" "$latency") ${latencies[-1]} |")
+        { kill -KILL "${pids[5]}" && wait "${pids[5]}"; } 2>/dev/null || true
     done
-    ((copies > 0)) || warn "no copy was complete, so the ratios may show nothing: choose a longer FIGURES_DURATION"
-    rate=$(median "${alone_rates[@]}") latency=$(median "${alone_latencies[@]}")
-    printf '\n%s\n%s\n' \
-        '| Median of | copies | finalised per second | of that without | final, p50 | of that without |' '|---|---|---|---|---|---|'
-    printf '| %s | %s | %.1f | %s | %.1f ms | %s |\n' \
-        "${#alone_rates[@]} loads" 0 "$rate" 1 "$latency" 1 \
-        "${#rates[@]} while a state is served" "$copies" "$(median "${rates[@]}")" "$(ratio "$(median "${rates[@]}")" "$rate")" \
-        "$(median "${latencies[@]}")" "$(ratio "$(median "${latencies[@]}")" "$latency")"
-    clean_filled
-}
+    printf '\n%s%s\n%s\n' '| Round | leaves copied per second | copy outlasts the loads | transfers per second: while serving | without | ratio ' \
+        '| final, p50: while serving | without | ratio |' '|---|---|---|---|---|---|---|---|---|'
+    printf '%s\n' "${rows[@]}" "| median | | | | | $(median "${rates[@]}") | | | $(median "${latencies[@]}") |"
+)
