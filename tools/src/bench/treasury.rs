@@ -202,7 +202,7 @@ async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::
         }
         answer?;
     }
-    let hashes: Vec<B256> = window.iter().map(|(_, signed)| signed.hash).collect();
+    let mut hashes: Vec<B256> = window.iter().map(|(_, signed)| signed.hash).collect();
     let deadline = tokio::time::Instant::now() + WINDOW_TIMEOUT;
     loop {
         let receipts = node.receipts(&hashes).await?;
@@ -211,14 +211,17 @@ async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::
         if let Some(place) = receipts.iter().position(failed) {
             bail!("transaction {} failed in its block", hashes[place]);
         }
-        let missing = receipts.iter().filter(|r| r.is_none()).count();
-        if missing == 0 {
+        // A receipt may have hundreds of logs: each is fetched once.
+        let mut receipts = receipts.iter();
+        hashes.retain(|_| receipts.next().is_none_or(Option::is_none));
+        if hashes.is_empty() {
             return Ok(());
         }
         ensure!(
             tokio::time::Instant::now() < deadline,
-            "{missing} of {} transactions have no receipt after {} s; does the chain make blocks? See `axolotl status`",
+            "{} of {} transactions have no receipt after {} s; does the chain make blocks? See `axolotl status`",
             hashes.len(),
+            window.len(),
             WINDOW_TIMEOUT.as_secs()
         );
         tokio::time::sleep(RECEIPT_POLL).await;
