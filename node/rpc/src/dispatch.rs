@@ -1,7 +1,7 @@
 //! The table of methods.
 //!
-//! Cheap calls are answered at once, short transactions and short receipts of the newest blocks among them. What reads blocks or
-//! checks many signatures runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`), and
+//! Cheap reads are answered at once, short receipts of the newest blocks among them. What reads blocks or checks
+//! signatures runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`), and
 //! traces on the fewest (`trace`).
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 
@@ -138,7 +138,9 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "eth_sendRawTransaction" => {
             params.at_most(1)?;
             let Data(raw) = params.required(0)?;
-            rpc.json(&send::accept(rpc, raw).await?)
+            send::check_room(rpc, &raw)?;
+            rpc.read(move |rpc| rpc.json(&send::accept(rpc, &raw)?))
+                .await
         }
         "eth_sendRawTransactionSync" => send::accept_and_wait(rpc, params).await,
 

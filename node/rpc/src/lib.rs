@@ -101,7 +101,7 @@ pub struct RpcLimits {
     pub max_answers_bytes: usize,
     /// Calls of the EVM and log searches at one time, and half as many traces beside them; further ones wait.
     pub max_heavy_calls: usize,
-    /// Reads of blocks, and long transactions being checked, at one time; further ones wait.
+    /// Reads of blocks, and transactions being checked, at one time; further ones wait.
     pub max_reads: usize,
     /// Output of one `eth_call`, bytes.
     pub max_call_output_bytes: usize,

@@ -256,12 +256,6 @@ impl TxPool {
         self.journal.as_ref().map_or(Ok(()), Journal::flush)
     }
 
-    /// As [`flush`](Self::flush), but waits for no other thread. Returns whether every transaction added so far is in the
-    /// journal; if not, `flush` waits for that, or has the error.
-    pub fn try_flush(&self) -> bool {
-        self.journal.as_ref().is_none_or(Journal::try_flush)
-    }
-
     /// Sets the transactions of the journal that are not in the pool yet; the journal drops the
     /// others when they leave the pool.
     pub fn set_waiting(&self, left: Vec<Tx>) {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use alloy_primitives::{B256, Bytes, U256, keccak256};
 use axolotl_ledger::{Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
+use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPool, TxPoolError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
@@ -23,38 +23,24 @@ const DELEGATION_PREFIX: [u8; 3] = [0xef, 0x01, 0x00];
 /// Part of a call's time that is left for reading the receipt.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-/// Longest transaction that is checked on the runtime's own thread, bytes. That takes about as long as its HTTP request,
-/// and less than waking another thread. A longer one may hold a thousand authorisations (EIP-7702), each with a signature.
-const SHORT_BYTES: usize = 512;
-
-/// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it. The hash, and the
-/// error "already known", are returned only when the transaction is in the journal: clients treat both as success.
-pub(crate) async fn accept(rpc: &RpcCall, raw: Bytes) -> Result<B256, RpcError> {
-    let began = std::time::Instant::now();
-    let txpool = &rpc.context.txpool;
-    // Before the signature is checked.
-    txpool.check_room(&raw).map_err(|error| declined(&error))?;
-    let added = match raw.len() <= SHORT_BYTES {
-        true => add_to_pool(rpc, &raw)?,
-        false => rpc.read(move |rpc| add_to_pool(rpc, &raw)).await?,
-    };
-    if !txpool.try_flush() {
-        let flushed = rpc.read(|rpc| Ok(rpc.context.txpool.flush())).await?;
-        flushed.map_err(|failure| not_kept(&failure))?;
-    }
-    let hash = added.ok_or_else(|| declined(&TxPoolError::AlreadyKnown))?;
-    rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
-    Ok(hash)
+/// Refuses a transaction at the door when the pool has no room for it: before a thread is woken for it, and before
+/// its signature is checked.
+pub(crate) fn check_room(rpc: &RpcCall, raw: &Bytes) -> Result<(), RpcError> {
+    let room = rpc.context.txpool.check_room(raw);
+    room.map_err(|error| declined(&error))
 }
 
-/// Adds a transaction to the pool and returns its hash; `None` when the pool has it already. The sender is recovered here,
-/// once; the pool has the other rules.
-fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
+/// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it.
+/// The sender is recovered here, once; the pool has the other rules. The hash, and the error
+/// "already known", are returned only when the transaction is in the journal: clients treat both as
+/// success.
+pub(crate) fn accept(rpc: &RpcCall, raw: &Bytes) -> Result<B256, RpcError> {
+    let began = std::time::Instant::now();
     let txpool = &rpc.context.txpool;
     let hash = keccak256(raw);
     // Sent again, or it came from a peer first.
     if txpool.check_new(&hash).is_err() {
-        return Ok(None);
+        return Err(already_known(txpool));
     }
     let spec = rpc.chain().spec();
     let tx = txpool.decode(&hash, raw).map_err(refused)?;
@@ -83,12 +69,14 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         Ok(_) => {
             rpc.context.metrics.spans().pooled(hash.0);
             rpc.context.node.announce(tx);
-            Ok(Some(hash))
         }
-        Err(TxPoolError::AlreadyKnown) => Ok(None),
-        Err(TxPoolError::Invalid(error)) => Err(refused(error)),
-        Err(error) => Err(declined(&error)),
+        Err(TxPoolError::AlreadyKnown) => return Err(already_known(txpool)),
+        Err(TxPoolError::Invalid(error)) => return Err(refused(error)),
+        Err(error) => return Err(declined(&error)),
     }
+    txpool.flush().map_err(|failure| not_kept(&failure))?;
+    rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
+    Ok(hash)
 }
 
 /// `eth_sendRawTransactionSync` (EIP-7966): as [`accept`], and waits for the receipt, at most as long as a call may take.
@@ -103,7 +91,8 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
     let time = wanted.map_or(most, |wanted| wanted.min(most));
     let deadline = Instant::now() + time;
     let mut heads = rpc.chain().subscribe();
-    let hash = accept(rpc, raw).await?;
+    check_room(rpc, &raw)?;
+    let hash = rpc.read(move |rpc| accept(rpc, &raw)).await?;
     loop {
         if let Some((height, index)) = rpc.final_transaction(&hash)? {
             return rpc.read(move |rpc| receipt(rpc, height, index)).await;
@@ -114,6 +103,14 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
             );
             return Err(RpcError::new(ErrorKind::NotMined, text).with_data(hash.into()));
         }
+    }
+}
+
+/// Returns the error for a transaction that is in the pool; clients treat it as success, so the journal must have it.
+fn already_known(txpool: &TxPool) -> RpcError {
+    match txpool.flush() {
+        Ok(()) => declined(&TxPoolError::AlreadyKnown),
+        Err(failure) => not_kept(&failure),
     }
 }
 

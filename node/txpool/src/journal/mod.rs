@@ -376,29 +376,17 @@ impl Journal {
         }
     }
 
-    /// Appends what is pending, unless another thread is writing: to wake one, and to be woken by it, takes longer than
-    /// the write. Returns the number of entries that were pushed before.
-    fn append_if_idle(&self) -> u64 {
-        let pushed = self.handle.shared.lock().pushed;
-        if let Ok(mut writer) = self.handle.writer.try_lock() {
-            writer.append_pending();
-        }
-        pushed
-    }
-
-    /// Returns whether everything pushed so far could be handed to the system without waiting for another thread.
-    pub(super) fn try_flush(&self) -> bool {
-        let goal = self.append_if_idle();
-        self.handle.shared.lock().written >= goal
-    }
-
     /// Hands everything pushed so far to the system: on this thread, or by waiting for the one that is writing.
     ///
     /// # Errors
     /// When writing failed, or did not finish in time.
     pub(super) fn flush(&self) -> Result<(), JournalFailure> {
         let (shared, timeout) = (&self.handle.shared, self.handle.flush_timeout);
-        let goal = self.append_if_idle();
+        let goal = shared.lock().pushed;
+        // To wake another thread, and to be woken by it, takes longer than the write.
+        if let Ok(mut writer) = self.handle.writer.try_lock() {
+            writer.append_pending();
+        }
         let mut state = shared.lock();
         if state.written < goal && !state.pending.is_empty() && state.write_by(Instant::now()) {
             shared.wake_writer.notify_one();

@@ -540,20 +540,6 @@ fn a_client_does_not_wait_for_a_disk_that_hangs() {
 }
 
 #[test]
-fn a_flush_that_must_not_wait_leaves_a_busy_writer_alone() {
-    let kept = Kept::new();
-    let (pool, _) = kept.open();
-    pool.flush().unwrap();
-    let writing = pool.journal.as_ref().unwrap().handle.writer.lock().unwrap();
-    add(&pool, &cheap(0, 0), Origin::Local).unwrap();
-    assert!(!pool.try_flush(), "nobody has written the transaction");
-    drop(writing);
-    pool.flush().unwrap();
-    assert!(pool.try_flush());
-    assert_eq!(kept.file().entries.len(), 1);
-}
-
-#[test]
 fn many_clients_at_once_lose_nothing() {
     let mut kept = Kept::new();
     kept.options.floor_bytes = 2_048;
