@@ -7,6 +7,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib/growth.sh"
 # shellcheck source=scripts/lib/fleet.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/fleet.sh"
+# shellcheck source=scripts/lib/speed.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/speed.sh"
 
 usage() {
     cat <<'TEXT'
@@ -15,16 +17,21 @@ Usage: ./scripts/figures.sh [PART]...
 Measures what docs/benchmarks.md shows, on new chains of local validators that are removed
 afterwards, and prints each command with its result. Where a figure has a baseline in the same run,
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
-everything but memory and releases.
+everything but memory, steady and releases.
 
   load        latency, CPU and memory at 0, 10, 1000 and 2000 transfers per second; 4 minutes
   highest     the highest sustained rate of each workload, over the signature limit and over that of
-              transfers; 15 minutes. Writes the plot of transfers to docs/highest-rate.svg
+              transfers; 15 minutes
+  speed       highest rate, latency below it, goodput above it, CPU and memory, as medians of five chains; 15 minutes. Fails
+              when a ratio is beyond its bound in scripts/lib/speed.json. Writes a plot to docs/highest-rate.svg
+  steady      an hour at 80 % of the highest rate. Fails when a round ends without a block, or a validator is replaced
+  scale       finality, CPU and bytes with 4, 7, 10 and 16 validators; 4 minutes
+  methods     latency of each kind of read, beside few and many transactions; 1 minute
   growth      on chains of 10,000 to 1,000,000 blocks, accounts and slots, under 100 transfers per second: start after
               kill -9, from the end of a validator until another one votes, how fast a state is copied, memory; an estimated
               20 minutes. Writes the plot of all chains so far to docs/growth.svg
-  serving     transfers per second and latency while a state of 1,000,000 accounts and slots is copied from the
-              validators, over those without; an estimated 10 minutes
+  serving     transfers per second and latency while a state of 3,000,000 accounts and slots is copied from the
+              validators, over those without; 6 minutes
   memory      memory of every process under steady load; an hour. Writes the samples to
               memory.csv in the target directory, and the plot to docs/memory-500.svg
   state-root  cost of state roots over large contracts; 20 minutes
@@ -44,18 +51,19 @@ everything but memory and releases.
               one, and on to one with a newer protocol; 5 minutes, and an estimated 20 to build the two others
 
 Environment:
-  FIGURES_DURATION  seconds of `memory` (default: 3600), of each step of `highest` (default: 10), or of each load of
-                    `subscribers`, `traces`, `metrics`, `dashboards`, `reads` and `serving` (default: 30), or of `releases`
-                    (default: 60)
-  FIGURES_RATE      transfers per second of `memory`, `serving` and `releases` (default: 500)
+  FIGURES_DURATION  seconds of `memory` and `steady` (default: 3600), of each step of `highest` (10) and `speed` (5), or of each
+                    load of `scale` and `methods` (15), of `subscribers`, `traces`, `metrics`, `dashboards` and `reads` (30), of
+                    `serving` (4), or of `releases` (60)
+  FIGURES_RATE      transfers per second of `memory` and `releases` (default: 500), of `serving` (20), or of `steady` (measured)
   FIGURES_PREVIOUS, FIGURES_NEXT
                     programs of `releases` that are built already; both or none
   FIGURES_WORKLOADS workloads of `highest` (default: transfer erc20 erc20-hot swap create)
-  FIGURES_SIZES     blocks of the chains of `logs` (default: 10000 100000 1000000)
+  FIGURES_SIZES     blocks of the chains of `logs` (default: 10000 100000 1000000), or validators of `scale` (4 7 10 16)
   FIGURES_CHAINS    chains of `growth`: blocks, a colon, and accounts with as many slots (default: 10000:10000 100000:100000
                     10000:1000000 1000000:1000000)
-  FIGURES_ROUNDS    validators that `growth` ends on each chain, loads of `serving`, and starts of `gateway` (default: 5)
-  FIGURES_STATE     accounts of `serving`, and slots (default: 1000000)
+  FIGURES_ROUNDS    validators that `growth` ends on each chain, chains of `speed`, copies of `serving`, and starts of
+                    `gateway` (default: 5)
+  FIGURES_STATE     accounts of `serving`, and slots (default: 3000000)
   REGISTRY_PORT     port of the registry (default: 9090)
   AXOLOTL_BIN       directory with a program built elsewhere (default: build it here)
   CARGO_TARGET_DIR  where it is built (default: ~/.cache/axolotl/target)
@@ -108,15 +116,13 @@ ratio() {
 
 highest() {
     have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
-    local workload report rate transfers=0 plot rows=()
+    local workload report rate transfers=0 rows=()
     for workload in ${FIGURES_WORKLOADS:-transfer erc20 erc20-hot swap create}; do
         # A chain of its own: none pays for the state of another.
         start_chain
-        plot=()
-        [[ $workload != transfer ]] || plot=(--plot "$repository/docs/highest-rate.svg")
         printf '\n$ %s\n' "axolotl bench --find-max --workload $workload"
         report=$("$bin/axolotl" bench --registry "$registry_url" --find-max --workload "$workload" \
-            --duration "${FIGURES_DURATION:-10}s" --json "${plot[@]}") || warn "$workload: something was not final"
+            --duration "${FIGURES_DURATION:-10}s" --json) || warn "$workload: something was not final"
         stop_chain
         rate=$(jq '.rate // 0' <<<"$report")
         [[ $workload != transfer ]] || transfers=$rate
@@ -422,7 +428,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        reads | releases) ;;
+        speed | steady | scale | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2
@@ -430,8 +436,8 @@ for argument in "$@"; do
         ;;
     esac
 done
-(($#)) || set -- load highest growth serving state-root hostile scenarios gateway subscribers logs traces \
-    metrics dashboards reads
+(($#)) || set -- load highest speed scale methods growth serving state-root hostile scenarios gateway subscribers logs \
+    traces metrics dashboards reads
 
 say "commit $(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \
     "$(nproc) cores, $(uname -sr)"

@@ -1,0 +1,132 @@
+# How fast a chain is, how steady, and what more validators cost. To be sourced by figures.sh.
+# shellcheck shell=bash disable=SC2154
+
+# Runs `axolotl bench` with these arguments, and prints its report. One with transactions that are not final is a figure, too.
+bench_report() {
+    printf '$ %s\n' "axolotl bench $*" >&2
+    "$bin/axolotl" bench --registry "$registry_url" --json "$@" 2>>"$scratch/bench.log" ||
+        warn "something was not final: $(tail -n 1 "$scratch/bench.log")"
+}
+
+# The sum of the series of all nodes whose name and labels match a regular expression.
+sum_of_nodes() {
+    local url
+    for url in $(shown '.nodes[].http_url'); do curl --noproxy '*' -sSf -m 5 "$url/metrics"; done |
+        awk -v series="$1" '$1 ~ series { sum += $NF } END { printf "%.0f\n", sum }'
+}
+
+# Prints the figures of one round of `speed` as a line of JSON.
+speed_round() {
+    # A command substitution does not inherit it.
+    set -e
+    local step=${FIGURES_DURATION:-5}s plot=("$@") half
+    start_chain
+    bench_report --rate 10 --duration 10s >"$scratch/idle"
+    bench_report --find-max --overload --duration "$step" "${plot[@]}" >"$scratch/transfers"
+    half=$(jq '.rate / 2 | round' "$scratch/transfers")
+    bench_report --rate "$half" --duration "$step" >"$scratch/half"
+    bench_report --find-max --rate "$half" --workload erc20 --holders 100000 --duration "$step" >"$scratch/tokens"
+    jq -cs '. as [$idle, $transfers, $half, $tokens] | $transfers.report as $best | $transfers.steps[-1] as $overload |
+        [$best.processes[] | select(.name | startswith("node")) | .cpu_us_per_transaction] as $cpu |
+        {
+            limit: $best.signature_limit.transactions_per_s, highest: $transfers.rate, of_limit: $transfers.of_signature_limit,
+            idle_ms: $idle.final_ms.p50, half_ms: $half.final_ms.p50, kept: $transfers.kept_under_overload,
+            unfinished: ([$transfers.steps[].unfinished] | add), tokens: ($tokens.rate / $transfers.rate),
+            cpu: (($cpu | add / length) / (1e6 * '"$(nproc)"' / $best.signature_limit.recoveries_per_s)),
+            memory: ([$transfers.steps[] | select(.rate == $transfers.rate)][-1].node_rss_mb_max),
+            overload_memory: $overload.node_rss_mb_max
+        }' "$scratch"/{idle,transfers,half,tokens} | tee -a /dev/stderr
+    stop_chain
+}
+
+# Fails when a ratio is beyond its bound in speed.json. Times and sizes have none: they belong to the machine.
+speed() {
+    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    local round rounds=() table
+    rounds+=("$(speed_round --plot "$repository/docs/highest-rate.svg")")
+    for ((round = 1; round < ${FIGURES_ROUNDS:-5}; round++)); do rounds+=("$(speed_round)"); done
+    table=$(jq -rs --slurpfile figures "$repository/scripts/lib/speed.json" '
+        def shown: if . >= 100 then round elif . >= 5 then . * 10 | round / 10 else . * 100 | round / 100 end;
+        . as $rounds | $figures[0][] | . as $figure | [$rounds[][$figure.key]] | sort | .[(length - 1) / 2 | floor] as $median |
+        "| \($figure.name) | \($median | shown) | \(first | shown) to \(last | shown) |" +
+        if $median < ($figure.least // $median) or $median > ($figure.most // $median) then " REGRESSION" else "" end
+        ' <<<"${rounds[*]}")
+    printf '\n%s\n%s\n%s\n' "| Figure | median of ${#rounds[@]} | range |" '|---|---|---|' "$table"
+    [[ $table != *REGRESSION* ]] || die "a figure is beyond its bound in scripts/lib/speed.json"
+}
+
+# Fails when a validator is suspected or replaced under a long load.
+steady() {
+    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    local rate=${FIGURES_RATE:-} left=${FIGURES_DURATION:-3600} part late=0 epoch
+    if [[ -z $rate ]]; then
+        start_chain
+        rate=$(bench_report --find-max --duration 5s | jq '.rate * 0.8 | round')
+        stop_chain
+    fi
+    start_chain
+    printf '\n%s\n%s\n' '| Seconds left | offered per second | finalised | p50 | p99 | not final | largest node | late rounds so far |' \
+        '|---|---|---|---|---|---|---|---|'
+    while ((left > 0)); do
+        # The transactions of a part are signed beforehand, and lie in memory.
+        part=$((left < 300 ? left : 300))
+        left=$((left - part))
+        bench_report --rate "$rate" --duration "${part}s" >"$scratch/report"
+        late=$(sum_of_nodes '^axolotl_consensus_late_rounds_total')
+        jq -r --arg left "$left" --arg late "$late" '
+            "| \($left) | \(.offered_per_s | round) | \(.finalised_per_s | round) | \(.final_ms.p50 | round) ms" +
+            " | \(.final_ms.p99 | round) ms | \(.accepted - .finalised)" +
+            " | \([.processes[] | select(.name | startswith("node")) | .rss_mb_max] | max | round) MB | \($late) |"' "$scratch/report"
+    done
+    epoch=$(shown .epoch)
+    say "$(shown .height) blocks, $late late rounds summed over the nodes, epoch $epoch"
+    stop_chain
+    ((late == 0 && epoch == 0)) || die "a validator was suspected although all of them worked"
+}
+
+has_voters() { (($(voters | wc -w) == $1)); }
+
+# Runs a load, and prints its median latency, and the CPU time and the bytes sent of a node for each of `$1`: blocks, or finalised.
+cost_of() {
+    local unit=$1 sent='^libp2p_bandwidth_bytes_total.*"/ip4/tcp".*Outbound' before
+    shift
+    before=$(sum_of_nodes "$sent")
+    # Few senders: the bytes of their funding are counted, too.
+    bench_report --senders 10 "$@" >"$scratch/report"
+    jq -r --arg unit "$unit" --argjson bytes "$(($(sum_of_nodes "$sent") - before))" '
+        [.processes[] | select(.name | startswith("node")) | .cpu_us_per_transaction] as $cpu |
+        " \(.final_ms.p50 | round) ms | \(($cpu | add / length) * .finalised / .[$unit] | round) us" +
+        " | \($bytes / ($cpu | length) / .[$unit] | round) |"' "$scratch/report"
+}
+
+scale() {
+    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    local size rows=() duration=${FIGURES_DURATION:-15}s
+    for size in ${FIGURES_SIZES:-4 7 10 16}; do
+        MAX_NODES=$size TARGET_NODES=$size start_chain
+        until_true 180 has_voters "$size" || die "not all of $size validators vote: $(voters)"
+        rows+=("| $size |$(cost_of blocks --rate 4 --duration "$duration")$(cost_of finalised --rate 500 --duration "$duration"
+        ) $(sum_of_nodes '^axolotl_consensus_late_rounds_total') |")
+        stop_chain
+    done
+    printf '\n%s%s\n%s\n' '| Validators | 4 transfers a second: final, p50 | CPU of a node for each block | bytes sent ' \
+        '| 500 a second: final, p50 | CPU of a node for each transfer | bytes sent | late rounds |' '|---|---|---|---|---|---|---|---|'
+    printf '%s\n' "${rows[@]}"
+}
+
+methods() {
+    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    local load rows=()
+    start_chain
+    # The same 1,000 reads a second, beside 10 and 1,000 token transfers.
+    for load in "--rate 1010 --reads 0.99" "--rate 2000 --reads 0.5"; do
+        # shellcheck disable=SC2086 # several arguments
+        rows+=("$(bench_report --workload erc20 $load --duration "${FIGURES_DURATION:-15}s" | jq -r '
+            def ms: "\(. * 10 | round / 10) ms";
+            (.offered_per_s | round) as $beside | .reads.latency_ms | to_entries[] |
+            "| `\(.key)` | \($beside) | \(.value.p50 | ms) | \(.value.p99 | ms) |"')")
+    done
+    stop_chain
+    printf '\n%s\n%s\n' '| Method | token transfers per second beside it | p50 | p99 |' '|---|---|---|---|'
+    printf '%s\n' "${rows[@]}" | sort -s -k 2,2
+}
