@@ -17,7 +17,7 @@ Usage: ./scripts/figures.sh [PART]...
 Measures what docs/benchmarks.md shows, on new chains of local validators that are removed
 afterwards, and prints each command with its result. Where a figure has a baseline in the same run,
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
-everything but memory, steady and releases.
+everything but memory, speed, steady, scale, methods and releases.
 
   load        latency, CPU and memory at 0, 10, 1000 and 2000 transfers per second; 4 minutes
   highest     the highest sustained rate of each workload, over the signature limit and over that of
@@ -436,7 +436,7 @@ for argument in "$@"; do
         ;;
     esac
 done
-(($#)) || set -- load highest speed scale methods growth serving state-root hostile scenarios gateway subscribers logs \
+(($#)) || set -- load highest growth serving state-root hostile scenarios gateway subscribers logs \
     traces metrics dashboards reads
 
 say "commit $(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \
