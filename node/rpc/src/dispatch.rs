@@ -138,9 +138,7 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "eth_sendRawTransaction" => {
             params.at_most(1)?;
             let Data(raw) = params.required(0)?;
-            send::check_room(rpc, &raw)?;
-            rpc.read(move |rpc| rpc.json(&send::accept(rpc, &raw)?))
-                .await
+            rpc.json(&send::accept(rpc, raw).await?)
         }
         "eth_sendRawTransactionSync" => send::accept_and_wait(rpc, params).await,
 

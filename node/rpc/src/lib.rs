@@ -30,6 +30,7 @@ mod feed;
 mod filters;
 #[doc(hidden)]
 pub mod fuzzing;
+mod groups;
 mod heads;
 mod http;
 mod metrics;
@@ -99,9 +100,10 @@ pub struct RpcLimits {
     /// Answers held at one time, bytes in all, from the moment they are made until clients have taken
     /// them; the first kilobytes of each are not counted. Further ones are refused.
     pub max_answers_bytes: usize,
-    /// Calls of the EVM and log searches at one time, and half as many traces beside them; further ones wait.
+    /// Calls of the EVM and log searches at one time, and half as many traces, and threads that admit transactions, beside
+    /// them; further ones wait.
     pub max_heavy_calls: usize,
-    /// Reads of blocks, and transactions being checked, at one time; further ones wait.
+    /// Reads of blocks, and long transactions being checked, at one time; further ones wait.
     pub max_reads: usize,
     /// Output of one `eth_call`, bytes.
     pub max_call_output_bytes: usize,
@@ -225,6 +227,7 @@ struct Rpc {
     heavy: Arc<Places>,
     traces: Arc<Places>,
     reads: Arc<Places>,
+    admissions: Arc<eth::send::Admissions>,
     bodies: BodyBudget,
     /// Budget for answers.
     answers: Arc<AnswerBudget>,
@@ -260,6 +263,7 @@ impl Rpc {
             heavy: Places::new(heavy),
             traces: Places::new(heavy.div_ceil(2)),
             reads: Places::new(reads),
+            admissions: groups::Groups::new(heavy / 2, eth::send::admit),
             bodies,
             answers,
             feed: Feed::new(salt),

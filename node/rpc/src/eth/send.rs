@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use alloy_primitives::{B256, Bytes, U256, keccak256};
 use axolotl_ledger::{Role, TransactionError};
 use axolotl_metrics::spans::Stage;
-use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPool, TxPoolError};
+use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     call::RpcCall,
     error::{ErrorKind, RpcError},
     eth::{blocks::receipt, fees::next_fee},
+    groups::Groups,
     params::{BlockParam, Count, Data, Params},
     state::account_in,
 };
@@ -23,24 +24,67 @@ const DELEGATION_PREFIX: [u8; 3] = [0xef, 0x01, 0x00];
 /// Part of a call's time that is left for reading the receipt.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 
-/// Refuses a transaction at the door when the pool has no room for it: before a thread is woken for it, and before
-/// its signature is checked.
-pub(crate) fn check_room(rpc: &RpcCall, raw: &Bytes) -> Result<(), RpcError> {
-    let room = rpc.context.txpool.check_room(raw);
-    room.map_err(|error| declined(&error))
+/// Longest transaction that is admitted in a group, bytes. A longer one may hold a thousand authorisations (EIP-7702), each with
+/// a signature: nobody is to wait behind those.
+const GROUPED_BYTES_MAX: usize = 1_024;
+
+/// The queue of transactions that wait to be admitted.
+pub(crate) type Admissions = Groups<Submission, Result<B256, RpcError>>;
+
+/// A transaction that a client sent.
+pub(crate) struct Submission {
+    call: RpcCall,
+    raw: Bytes,
+    /// What is logged names the request.
+    span: tracing::Span,
 }
 
-/// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it.
-/// The sender is recovered here, once; the pool has the other rules. The hash, and the error
-/// "already known", are returned only when the transaction is in the journal: clients treat both as
-/// success.
-pub(crate) fn accept(rpc: &RpcCall, raw: &Bytes) -> Result<B256, RpcError> {
+/// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it. The hash, and the
+/// error "already known", are returned only when the transaction is in the journal: clients treat both as success.
+pub(crate) async fn accept(rpc: &RpcCall, raw: Bytes) -> Result<B256, RpcError> {
     let began = std::time::Instant::now();
+    // Before a thread is woken for it, and before its signature is checked.
+    let room = rpc.context.txpool.check_room(&raw);
+    room.map_err(|error| declined(&error))?;
+    let (call, span) = (rpc.clone(), tracing::Span::current());
+    let submission = Submission { call, raw, span };
+    let hash = if submission.raw.len() <= GROUPED_BYTES_MAX {
+        let admitted = rpc.admissions.run(rpc.caller.client, submission).await;
+        admitted.map_err(RpcError::internal)??
+    } else {
+        rpc.read(|_| admit(vec![submission]).remove(0)).await?
+    };
+    rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
+    Ok(hash)
+}
+
+/// Returns the answer to each transaction of a group. One write to the journal holds them all.
+pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
+    let pool = |Submission { call, raw, span }: &Submission| {
+        call.call_deadline.check()?;
+        span.in_scope(|| add_to_pool(call, raw))
+    };
+    let pooled: Vec<_> = group.iter().map(pool).collect();
+    let mut flushed = None;
+    let answer =
+        |(Submission { call, span, .. }, pooled): (Submission, Result<Option<B256>, _>)| {
+            let hash = pooled?;
+            if let Err(failure) = flushed.get_or_insert_with(|| call.context.txpool.flush()) {
+                return Err(span.in_scope(|| not_kept(failure)));
+            }
+            hash.ok_or_else(|| declined(&TxPoolError::AlreadyKnown))
+        };
+    group.into_iter().zip(pooled).map(answer).collect()
+}
+
+/// Adds a transaction to the pool and returns its hash; `None` when the pool has it already. The sender is recovered here,
+/// once; the pool has the other rules.
+fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
     let txpool = &rpc.context.txpool;
     let hash = keccak256(raw);
     // Sent again, or it came from a peer first.
     if txpool.check_new(&hash).is_err() {
-        return Err(already_known(txpool));
+        return Ok(None);
     }
     let spec = rpc.chain().spec();
     let tx = txpool.decode(&hash, raw).map_err(refused)?;
@@ -69,14 +113,12 @@ pub(crate) fn accept(rpc: &RpcCall, raw: &Bytes) -> Result<B256, RpcError> {
         Ok(_) => {
             rpc.context.metrics.spans().pooled(hash.0);
             rpc.context.node.announce(tx);
+            Ok(Some(hash))
         }
-        Err(TxPoolError::AlreadyKnown) => return Err(already_known(txpool)),
-        Err(TxPoolError::Invalid(error)) => return Err(refused(error)),
-        Err(error) => return Err(declined(&error)),
+        Err(TxPoolError::AlreadyKnown) => Ok(None),
+        Err(TxPoolError::Invalid(error)) => Err(refused(error)),
+        Err(error) => Err(declined(&error)),
     }
-    txpool.flush().map_err(|failure| not_kept(&failure))?;
-    rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
-    Ok(hash)
 }
 
 /// `eth_sendRawTransactionSync` (EIP-7966): as [`accept`], and waits for the receipt, at most as long as a call may take.
@@ -91,8 +133,7 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
     let time = wanted.map_or(most, |wanted| wanted.min(most));
     let deadline = Instant::now() + time;
     let mut heads = rpc.chain().subscribe();
-    check_room(rpc, &raw)?;
-    let hash = rpc.read(move |rpc| accept(rpc, &raw)).await?;
+    let hash = accept(rpc, raw).await?;
     loop {
         if let Some((height, index)) = rpc.final_transaction(&hash)? {
             return rpc.read(move |rpc| receipt(rpc, height, index)).await;
@@ -103,14 +144,6 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
             );
             return Err(RpcError::new(ErrorKind::NotMined, text).with_data(hash.into()));
         }
-    }
-}
-
-/// Returns the error for a transaction that is in the pool; clients treat it as success, so the journal must have it.
-fn already_known(txpool: &TxPool) -> RpcError {
-    match txpool.flush() {
-        Ok(()) => declined(&TxPoolError::AlreadyKnown),
-        Err(failure) => not_kept(&failure),
     }
 }
 

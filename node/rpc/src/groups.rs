@@ -1,0 +1,172 @@
+//! Short jobs that blocking threads do in groups. Waking a thread, and being woken by it, costs a third of the admission of a
+//! transfer: a job that is alone starts at once, and jobs that arrive meanwhile share the next turn.
+
+use std::{
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread,
+    time::Duration,
+};
+
+use tokio::sync::oneshot;
+
+use crate::places::{Client, Place, Places};
+
+/// Jobs that wait for a thread or are being done; further ones wait for a place, each address in turn. A job is delayed by at
+/// most so many others: some milliseconds.
+const MAX_JOBS: usize = 64;
+/// Time for which jobs gather after a group of several. One client that waits for each answer never has such a group.
+const GATHER_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Jobs of type `J` with results of type `R`.
+pub(super) struct Groups<J, R> {
+    /// Returns a result for each job, in their order.
+    work: fn(Vec<J>) -> Vec<R>,
+    places: Arc<Places>,
+    queue: Mutex<Queue<J, R>>,
+}
+
+struct Queue<J, R> {
+    jobs: Vec<J>,
+    callers: Vec<(oneshot::Sender<R>, Place)>,
+    /// Threads that may still be started. While a job waits, at least one runs.
+    spare_threads: usize,
+}
+
+impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
+    /// Creates a queue whose jobs `work` does, on at most so many threads.
+    pub(super) fn new(threads: usize, work: fn(Vec<J>) -> Vec<R>) -> Arc<Self> {
+        Arc::new(Self {
+            work,
+            places: Places::new(MAX_JOBS),
+            queue: Mutex::new(Queue {
+                jobs: Vec::new(),
+                callers: Vec::new(),
+                spare_threads: threads.max(1),
+            }),
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue<J, R>> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the result of a job.
+    ///
+    /// # Errors
+    /// When the runtime shuts down before the job is done.
+    pub(super) async fn run(
+        self: &Arc<Self>,
+        client: Client,
+        job: J,
+    ) -> Result<R, oneshot::error::RecvError> {
+        let place = self.places.take(client).await;
+        let (caller, result) = oneshot::channel();
+        let needs_thread = {
+            let mut queue = self.lock();
+            queue.jobs.push(job);
+            queue.callers.push((caller, place));
+            let is_spare = queue.spare_threads > 0;
+            queue.spare_threads -= usize::from(is_spare);
+            is_spare
+        };
+        if needs_thread {
+            let groups = Arc::clone(self);
+            tokio::task::spawn_blocking(move || groups.drain());
+        }
+        result.await
+    }
+
+    /// Does jobs until none waits.
+    fn drain(&self) {
+        loop {
+            let mut queue = self.lock();
+            if queue.jobs.is_empty() {
+                queue.spare_threads += 1;
+                return;
+            }
+            let (jobs, callers) = (mem::take(&mut queue.jobs), mem::take(&mut queue.callers));
+            drop(queue);
+            let count = jobs.len();
+            for ((caller, _place), result) in callers.into_iter().zip((self.work)(jobs)) {
+                // Its client may be gone.
+                let _ = caller.send(result);
+            }
+            if (2..MAX_JOBS / 2).contains(&count) {
+                thread::park_timeout(GATHER_INTERVAL);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    /// A number; and what the thread reports when it starts the job, and waits for before it ends it.
+    type Job = (usize, Option<(oneshot::Sender<()>, mpsc::Receiver<()>)>);
+
+    /// Returns the number of each job, and the size of its group.
+    fn work(jobs: Vec<Job>) -> Vec<(usize, usize)> {
+        let size = jobs.len();
+        let done = jobs.into_iter().map(|(number, gate)| {
+            if let Some((started, go_on)) = gate {
+                started.send(()).unwrap();
+                go_on.recv().unwrap();
+            }
+            (number, size)
+        });
+        done.collect()
+    }
+
+    #[tokio::test]
+    async fn jobs_that_arrive_while_the_thread_is_busy_form_one_bounded_group() {
+        let groups = Groups::new(1, work);
+        let mut calls = JoinSet::new();
+        let mut call = |number, gate| {
+            let groups = Arc::clone(&groups);
+            calls.spawn(async move { (number, groups.run(None, (number, gate)).await.unwrap()) });
+        };
+        let ((started, has_started), (go_on, goes_on)) =
+            (oneshot::channel(), mpsc::sync_channel(1));
+        call(0, Some((started, goes_on)));
+        has_started.await.unwrap();
+        (1..3 * MAX_JOBS).for_each(|number| call(number, None));
+        while groups.lock().jobs.len() < MAX_JOBS - 1 {
+            tokio::task::yield_now().await;
+        }
+        go_on.send(()).unwrap();
+        for (sent, (answered, size)) in calls.join_all().await {
+            assert_eq!(sent, answered);
+            let least = if (1..MAX_JOBS).contains(&sent) {
+                MAX_JOBS - 1
+            } else {
+                1
+            };
+            assert!(
+                (least..=MAX_JOBS).contains(&size),
+                "job {sent} in a group of {size}"
+            );
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_job_is_left_behind_by_a_thread_that_ends() {
+        let groups = Groups::new(2, work);
+        let mut clients = JoinSet::new();
+        for _ in 0..3 {
+            let groups = Arc::clone(&groups);
+            clients.spawn(async move {
+                for number in 0..300 {
+                    assert_eq!(groups.run(None, (number, None)).await.unwrap().0, number);
+                }
+            });
+        }
+        let all = tokio::time::timeout(Duration::from_secs(60), clients.join_all());
+        all.await.expect("a job waits without a thread");
+    }
+}
