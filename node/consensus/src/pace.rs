@@ -16,9 +16,9 @@ use crate::{
     liveness::timeout,
 };
 
-/// Pause between two transactions at which the distance is the longest. Beyond two thousand a second each block has
-/// more than a hundred transactions, so that its own cost no longer counts.
-const BUSY_SPACING: Duration = Duration::from_micros(500);
+/// Pause between two transactions at which the distance is the longest. Beyond four thousand a second each block has
+/// more than two hundred transactions, so that its own cost no longer counts.
+const BUSY_SPACING: Duration = Duration::from_micros(250);
 
 /// The distance between the blocks that this node builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,9 +96,9 @@ mod tests {
         // Idle: a block for each transaction, at once.
         assert_eq!(blocks(ms(100), ms(6)), 100);
         // Busy: 60 ms apart.
-        let busy = blocks(Duration::from_micros(500), ms(6));
+        let busy = blocks(BUSY_SPACING, ms(6));
         assert!((165..=175).contains(&busy), "{busy}");
-        let between = blocks(ms(1), ms(6));
+        let between = blocks(2 * BUSY_SPACING, ms(6));
         assert!((2 * busy - 20..=2 * busy).contains(&between), "{between}");
         // Heights that take longer are not slowed down.
         assert_eq!(blocks(ms(1), ms(80)), 125);

@@ -37,8 +37,8 @@ const DECODED_TOGETHER: usize = 16;
 /// Transactions that one batch gathers.
 const BATCH_COUNT_MAX: usize = 512;
 /// Least time between two batches. A message costs each node more than the transfers in it, so that under load
-/// they are gathered; a third of a busy chain's block time delays none by more than one block.
-const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+/// they are gathered; a sixth of a busy chain's block time delays none by more than one block.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// Batches from peers that may wait to be relayed; further ones are not. More wait only when blocks are long in
 /// coming or the pool fills, and then second copies are the first thing to save.
 const HELD_MAX: usize = 64;
