@@ -17,7 +17,7 @@ Usage: ./scripts/figures.sh [PART]...
 Measures what docs/benchmarks.md shows, on new chains of local validators that are removed
 afterwards, and prints each command with its result. Where a figure has a baseline in the same run,
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
-everything but memory, speed, steady, scale, methods and releases.
+everything but memory, speed, steady, scale, simulated, distance, methods and releases.
 
   load        latency, CPU and memory at 0, 10, 1000 and 2000 transfers per second; 4 minutes
   highest     the highest sustained rate of each workload, over the signature limit and over that of
@@ -26,6 +26,8 @@ everything but memory, speed, steady, scale, methods and releases.
               when a ratio is beyond its bound in scripts/lib/speed.json. Writes a plot to docs/highest-rate.svg
   steady      an hour at 80 % of the highest rate. Fails when a round ends without a block, or a validator is replaced
   scale       finality, CPU and bytes with 4, 7, 10 and 16 validators; 4 minutes
+  simulated   the same with up to 100 validators in the simulator, by a model of costs; 1 minute
+  distance    finality and throughput with round trips of 50 and 150 ms and 1 % loss; needs root; 3 minutes
   methods     latency of each kind of read, beside few and many transactions; 1 minute
   growth      on chains of 10,000 to 1,000,000 blocks, accounts and slots, under 100 transfers per second: start after
               kill -9, from the end of a validator until another one votes, how fast a state is copied, memory; an estimated
@@ -63,6 +65,7 @@ Environment:
                     10000:1000000 1000000:1000000)
   FIGURES_ROUNDS    validators that `growth` ends on each chain, chains of `speed`, copies of `serving`, and starts of
                     `gateway` (default: 5)
+  FIGURES_PLOT      file for the plot of `speed` (default: docs/highest-rate.svg)
   FIGURES_STATE     accounts of `serving`, and slots (default: 3000000)
   REGISTRY_PORT     port of the registry (default: 9090)
   AXOLOTL_BIN       directory with a program built elsewhere (default: build it here)
@@ -120,18 +123,15 @@ highest() {
     for workload in ${FIGURES_WORKLOADS:-transfer erc20 erc20-hot swap create}; do
         # A chain of its own: none pays for the state of another.
         start_chain
-        printf '\n$ %s\n' "axolotl bench --find-max --workload $workload"
-        report=$("$bin/axolotl" bench --registry "$registry_url" --find-max --workload "$workload" \
-            --duration "${FIGURES_DURATION:-10}s" --json) || warn "$workload: something was not final"
+        report=$(bench_report --find-max --workload "$workload" --duration "${FIGURES_DURATION:-10}s")
         stop_chain
         rate=$(jq '.rate // 0' <<<"$report")
         [[ $workload != transfer ]] || transfers=$rate
-        rows+=("$(jq -r --arg name "$workload" --arg ratio "$(ratio "$rate" "$transfers")" '
-            def ms: if . == null then "-" else "\(. * 10 | round / 10) ms" end;
-            .report as $best | ($best.processes // [] | map(select(.name | startswith("node")))) as $nodes |
+        rows+=("$(jq -r --arg name "$workload" --arg ratio "$(ratio "$rate" "$transfers")" "$report_filters"'
+            .report as $best |
             "| \($name) | \(.rate // 0 | round) | \(.of_signature_limit // 0 | . * 100 | round / 100) | \($ratio)" +
             " | \($best.final_ms.p50 | ms) | \($best.final_ms.p99 | ms)" +
-            " | \([$nodes[].cpu_us_per_transaction // 0] | add / ([length, 1] | max) | round) us |"' <<<"$report")")
+            " | \($best | node_cpu | round) us |"' <<<"$report")")
     done
     printf '\n%s\n%s\n' \
         '| Workload | per second | of the signature limit | of transfers | p50 | p99 | CPU of a node for each |' \
@@ -179,20 +179,22 @@ scenarios() {
     AXOLOTL_SOAK=1 measured_by --test sync --test cluster_failures -- a_node_with_an_empty_disk the_next_block_comes_soon
 }
 
-# Calls a method at the gateway; fails where the result is null.
-at_gateway() {
-    curl --noproxy '*' -sSf -m 5 -H 'content-type: application/json' "http://127.0.0.1:${GATEWAY_PORT:-8545}" \
-        -d "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"$1\",\"params\":[$2]}" | jq -e .result
+distance() {
+    AXOLOTL_SOAK=1 measured_by --test partitions -- distant_validators
+}
+
+simulated() {
+    measured_by --test simulation -- scale::
 }
 
 # Starts a new chain of $1 validators, and sets `took` to the seconds until a first transfer has its receipt.
 first_receipt() {
-    local began hash account=\"0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266\"
+    local began hash url=http://127.0.0.1:${GATEWAY_PORT:-8545} account=\"0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266\"
     new_home
     began=$EPOCHREALTIME
     "$bin/axolotl" up --detach --json --nodes "$1" >/dev/null
-    hash=$(at_gateway eth_sendTransaction "{\"from\":$account,\"to\":$account}")
-    until_true 20 at_gateway eth_getTransactionReceipt "$hash" >/dev/null || die "$hash has no receipt"
+    hash=$(rpc_call "$url" eth_sendTransaction "{\"from\":$account,\"to\":$account}")
+    until_true 20 rpc_call "$url" eth_getTransactionReceipt "\"$hash\"" >/dev/null || die "$hash has no receipt"
     took=$(seconds_since "$began")
     stop_chain
 }
@@ -225,9 +227,8 @@ add_load() {
     [[ -n $with ]] || alone=$latency
     wait
     rows+=("$(jq -r --arg load "$load$with" --arg ratio "$(ratio "$latency" "$alone")" \
-        --arg gateway "$(cat "$scratch/gateway" 2>/dev/null)" '
-        def ms: if . == null then "-" else "\(. * 10 | round / 10) ms" end;
-        [.processes[] | select(.name | startswith("node")) | .rss_mb_max] as $memory | .subscribers as $all |
+        --arg gateway "$(cat "$scratch/gateway" 2>/dev/null)" "$report_filters"'
+        [nodes[].rss_mb_max] as $memory | .subscribers as $all |
         "| `\($load)` | \(.final_ms.p50 | ms) | \($ratio)" +
         " | \(if $gateway == "" then $memory | max // 0 | round else $gateway end) MB" +
         " | \($all.frames // "-") | \($all.missing // "-") | \($all.duplicates // "-")" +
@@ -335,8 +336,7 @@ traces() {
         [[ $with == none ]] || count=$(jq -rs '"\(map(select(.result)) | length) of \(length)"' "$scratch/traced")
         latency=$(jq '.final_ms.p50 // 0' <<<"$report")
         alone=${alone:-$latency}
-        rows+=("$(jq -r --arg with "$with" --arg count "$count" --arg ratio "$(ratio "$latency" "$alone")" '
-            def ms: if . == null then "-" else "\(. * 10 | round / 10) ms" end;
+        rows+=("$(jq -r --arg with "$with" --arg count "$count" --arg ratio "$(ratio "$latency" "$alone")" "$report_filters"'
             "| \($with) | \($count) | \(.final_ms.p50 | ms) | \($ratio) | \(.final_ms.p99 | ms) |"' <<<"$report")")
     done
     stop_chain
@@ -428,7 +428,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        speed | steady | scale | methods | reads | releases) ;;
+        speed | steady | scale | simulated | distance | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2

@@ -10,8 +10,9 @@ usage() {
     cat <<'TEXT'
 Usage: ./scripts/soak.sh [--fuzz] [FILTER]
 
-Runs the simulator over many seeds and every cluster scenario with its full counts, with output. Then feeds every
-decoder of bytes from outside and from disk with libFuzzer's inputs, one decoder on each core.
+Runs the simulator over many seeds and every cluster scenario with its full counts, with output, and compares
+ratios of speed with their bounds. Then feeds every decoder of bytes from outside and from disk with libFuzzer's inputs,
+one decoder on each core.
 With FILTER only tests and decoders whose name contains it; with --fuzz only decoders.
 
 Environment:
@@ -85,6 +86,8 @@ run_tests() {
             --skip a_far_validator ${1:+"$1"}
     done
     [[ -z ${1:-} ]] || return 0
+    step "ratios of speed, beside their bounds"
+    FIGURES_PLOT=$CARGO_TARGET_DIR/highest-rate.svg "$repository/scripts/figures.sh" speed
     step "upgrades from the commit before, and to a newer protocol"
     "$repository/scripts/figures.sh" releases
 }

@@ -55,12 +55,16 @@ seconds_since() {
 
 rpc_of() { printf 'http://127.0.0.1:%s' $((node_ports + 3 * $1 + 2)); }
 
+# Calls a method ($2) at a URL ($1) with parameters ($3), and prints the result; fails where that is null.
+rpc_call() {
+    curl --noproxy '*' -sSf -m 5 -H 'content-type: application/json' "$1" \
+        -d "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"$2\",\"params\":[${3:-}]}" | jq -er .result
+}
+
 # Whether the head of a node is at a height.
 has_reached() {
-    local answer height
-    answer=$(curl --noproxy '*' -sSf -m 5 -H 'content-type: application/json' "$(rpc_of "$1")" \
-        -d '{"jsonrpc":"2.0","id":1,"method":"eth_blockNumber","params":[]}' 2>/dev/null) || return 1
-    height=$(jq -r '.result // "0x0"' <<<"$answer")
+    local height
+    height=$(rpc_call "$(rpc_of "$1")" eth_blockNumber 2>/dev/null) || return 1
     ((height >= $2))
 }
 
@@ -218,8 +222,13 @@ growth() {
 
 # Whether a node has this block.
 has_block() {
-    curl --noproxy '*' -sSf -m 5 -H 'content-type: application/json' "$(rpc_of "$1")" 2>/dev/null \
-        -d "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_getHeaderByNumber\",\"params\":[\"$2\"]}" | jq -e .result >/dev/null
+    rpc_call "$(rpc_of "$1")" eth_getHeaderByNumber "\"$2\"" >/dev/null 2>&1
+}
+
+# Whether a node is copying the state of a peer.
+is_copying() {
+    curl --noproxy '*' -sf -m 5 "http://127.0.0.1:$((node_ports + 3 * $1 + 1))/metrics" |
+        awk '$1 == "axolotl_copied_accounts" { accounts = $2 } END { exit !(accounts > 0) }'
 }
 
 # Sets `latency` to the median under a light load, and `rate` to the transfers per second of a closed loop that saturates
@@ -264,7 +273,7 @@ serving() (
         cp -a -- "$scratch/prepared" "$data/joiner"
         start_node 5 DATA_DIR="$data/joiner" NODE_ID=joiner GENESIS_FILE="$scratch/node1/genesis.json" \
             BOOTSTRAP_PEERS="$(IFS=,; echo "${peers[*]}")" taskset --cpu-list "$last"
-        until_true 60 grep -qs 'it copies the state' "$scratch/node5.log" || die "no copy begins: $(tail -n 3 "$scratch/node5.log")"
+        until_true 60 is_copying 5 || die "no copy begins: $(tail -n 3 "$scratch/node5.log")"
         measure_validators
         served_rate=$rate served_latency=$latency is_through=yes
         [[ -z $(copied_per_second "$scratch/node5.log") ]] || is_through=no

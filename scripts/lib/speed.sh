@@ -1,6 +1,12 @@
 # How fast a chain is, how steady, and what more validators cost. To be sourced by figures.sh.
 # shellcheck shell=bash disable=SC2154
 
+# What the filters for reports share: the processes of the nodes, the mean CPU time of one for a transaction, and a time as text.
+report_filters='
+    def nodes: [.processes[]? | select(.name | startswith("node"))];
+    def node_cpu: [nodes[].cpu_us_per_transaction // 0] | add / ([length, 1] | max);
+    def ms: if . == null then "-" elif . >= 100 then "\(round) ms" else "\(. * 10 | round / 10) ms" end;'
+
 # Runs `axolotl bench` with these arguments, and prints its report. One with transactions that are not final is a figure, too.
 bench_report() {
     printf '$ %s\n' "axolotl bench $*" >&2
@@ -26,13 +32,12 @@ speed_round() {
     half=$(jq '.rate / 2 | round' "$scratch/transfers")
     bench_report --rate "$half" --duration "$step" >"$scratch/half"
     bench_report --find-max --rate "$half" --workload erc20 --holders 100000 --duration "$step" >"$scratch/tokens"
-    jq -cs '. as [$idle, $transfers, $half, $tokens] | $transfers.report as $best | $transfers.steps[-1] as $overload |
-        [$best.processes[] | select(.name | startswith("node")) | .cpu_us_per_transaction] as $cpu |
+    jq -cs "$report_filters"' . as [$idle, $transfers, $half, $tokens] | $transfers.report as $best | $transfers.steps[-1] as $overload |
         {
             limit: $best.signature_limit.transactions_per_s, highest: $transfers.rate, of_limit: $transfers.of_signature_limit,
             idle_ms: $idle.final_ms.p50, half_ms: $half.final_ms.p50, kept: $transfers.kept_under_overload,
             unfinished: ([$transfers.steps[].unfinished] | add), tokens: ($tokens.rate / $transfers.rate),
-            cpu: (($cpu | add / length) / (1e6 * '"$(nproc)"' / $best.signature_limit.recoveries_per_s)),
+            cpu: (($best | node_cpu) / (1e6 * '"$(nproc)"' / $best.signature_limit.recoveries_per_s)),
             memory: ([$transfers.steps[] | select(.rate == $transfers.rate)][-1].node_rss_mb_max),
             overload_memory: $overload.node_rss_mb_max
         }' "$scratch"/{idle,transfers,half,tokens} | tee -a /dev/stderr
@@ -43,7 +48,7 @@ speed_round() {
 speed() {
     have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
     local round rounds=() table
-    rounds+=("$(speed_round --plot "$repository/docs/highest-rate.svg")")
+    rounds+=("$(speed_round --plot "${FIGURES_PLOT:-$repository/docs/highest-rate.svg}")")
     for ((round = 1; round < ${FIGURES_ROUNDS:-5}; round++)); do rounds+=("$(speed_round)"); done
     table=$(jq -rs --slurpfile figures "$repository/scripts/lib/speed.json" '
         def shown: if . >= 100 then round elif . >= 5 then . * 10 | round / 10 else . * 100 | round / 100 end;
@@ -65,18 +70,17 @@ steady() {
         stop_chain
     fi
     start_chain
-    printf '\n%s\n%s\n' '| Seconds left | offered per second | finalised | p50 | p99 | not final | largest node | late rounds so far |' \
-        '|---|---|---|---|---|---|---|---|'
+    printf '\n%s\n%s\n' '| Seconds left | offered per second | finalised | p50 | p99 | not final | CPU of a node for each | largest node | late rounds so far |' \
+        '|---|---|---|---|---|---|---|---|---|'
     while ((left > 0)); do
         # The transactions of a part are signed beforehand, and lie in memory.
         part=$((left < 300 ? left : 300))
         left=$((left - part))
         bench_report --rate "$rate" --duration "${part}s" >"$scratch/report"
         late=$(sum_of_nodes '^axolotl_consensus_late_rounds_total')
-        jq -r --arg left "$left" --arg late "$late" '
-            "| \($left) | \(.offered_per_s | round) | \(.finalised_per_s | round) | \(.final_ms.p50 | round) ms" +
-            " | \(.final_ms.p99 | round) ms | \(.accepted - .finalised)" +
-            " | \([.processes[] | select(.name | startswith("node")) | .rss_mb_max] | max | round) MB | \($late) |"' "$scratch/report"
+        jq -r --arg left "$left" --arg late "$late" "$report_filters"'
+            "| \($left) | \(.offered_per_s | round) | \(.finalised_per_s | round) | \(.final_ms.p50 | ms) | \(.final_ms.p99 | ms)" +
+            " | \(.accepted - .finalised) | \(node_cpu | round) us | \([nodes[].rss_mb_max] | max | round) MB | \($late) |"' "$scratch/report"
     done
     epoch=$(shown .epoch)
     say "$(shown .height) blocks, $late late rounds summed over the nodes, epoch $epoch"
@@ -88,15 +92,14 @@ has_voters() { (($(voters | wc -w) == $1)); }
 
 # Runs a load, and prints its median latency, and the CPU time and the bytes sent of a node for each of `$1`: blocks, or finalised.
 cost_of() {
-    local unit=$1 sent='^libp2p_bandwidth_bytes_total.*"/ip4/tcp".*Outbound' before
+    local unit=$1 sent='^libp2p_bandwidth_bytes_total.*Outbound' before
     shift
     before=$(sum_of_nodes "$sent")
     # Few senders: the bytes of their funding are counted, too.
     bench_report --senders 10 "$@" >"$scratch/report"
-    jq -r --arg unit "$unit" --argjson bytes "$(($(sum_of_nodes "$sent") - before))" '
-        [.processes[] | select(.name | startswith("node")) | .cpu_us_per_transaction] as $cpu |
-        " \(.final_ms.p50 | round) ms | \(($cpu | add / length) * .finalised / .[$unit] | round) us" +
-        " | \($bytes / ($cpu | length) / .[$unit] | round) |"' "$scratch/report"
+    jq -r --arg unit "$unit" --argjson bytes "$(($(sum_of_nodes "$sent") - before))" "$report_filters"'
+        " \(.final_ms.p50 | ms) | \(node_cpu * .finalised / .[$unit] | round) us | \($bytes / (nodes | length) / .[$unit] | round) |"
+        ' "$scratch/report"
 }
 
 scale() {
@@ -121,8 +124,7 @@ methods() {
     # The same 1,000 reads a second, beside 10 and 1,000 token transfers.
     for load in "--rate 1010 --reads 0.99" "--rate 2000 --reads 0.5"; do
         # shellcheck disable=SC2086 # several arguments
-        rows+=("$(bench_report --workload erc20 $load --duration "${FIGURES_DURATION:-15}s" | jq -r '
-            def ms: "\(. * 10 | round / 10) ms";
+        rows+=("$(bench_report --workload erc20 $load --duration "${FIGURES_DURATION:-15}s" | jq -r "$report_filters"'
             (.offered_per_s | round) as $beside | .reads.latency_ms | to_entries[] |
             "| `\(.key)` | \($beside) | \(.value.p50 | ms) | \(.value.p99 | ms) |"')")
     done

@@ -285,6 +285,17 @@ async fn a_far_validator_keeps_its_seat_and_one_whose_votes_are_lost_does_not() 
     machines.finish().await
 }
 
+/// Returns the machine of the validator that leads.
+async fn leader(machines: &Machines) -> anyhow::Result<u8> {
+    let leader = own(machines, 1).await?.leader;
+    for number in 1..=4 {
+        if Some(own(machines, number).await?.public_key) == leader {
+            return Ok(number);
+        }
+    }
+    anyhow::bail!("none of the four is {leader:?}")
+}
+
 /// The round trip from a zone to the last validator of the nearest quorum, in milliseconds: to the second of the others.
 fn to_quorum(zone: usize) -> u64 {
     let others = (0..ZONES.len()).filter(|other| *other != zone);
@@ -317,14 +328,7 @@ async fn four_zones_are_fast_and_go_on_without_that_of_the_leader() -> anyhow::R
     )
     .await?;
 
-    let leader = own(&machines, 1).await?.leader;
-    let mut leads = None;
-    for number in 1..=4 {
-        if Some(own(&machines, number).await?.public_key) == leader {
-            leads = Some(number);
-        }
-    }
-    let leads = leads.with_context(|| format!("none of the four is {leader:?}"))?;
+    let leads = leader(&machines).await?;
     let report = machines.run(leads, BENCH).await?;
     let report: serde_json::Value = serde_json::from_str(&report)?;
     let p50 = report["final_ms"]["p50"].as_f64();
@@ -344,4 +348,42 @@ async fn four_zones_are_fast_and_go_on_without_that_of_the_leader() -> anyhow::R
     println!("MEASURED the leader's zone is lost: next transfer final after {took:.1?}");
     ensure!(took <= limit(ZONE_LOST), "{took:.1?}");
     machines.finish().await
+}
+
+/// The bench fails when a transfer that was accepted does not become final.
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_validators_finalise_all_of_a_load() -> anyhow::Result<()> {
+    let (round_trips, rates, seconds): (&[u64], &[u32], _) = match soak() {
+        true => (&[0, 50, 150], &[2, 500, 1_500], 10),
+        false => (&[150], &[100], 2),
+    };
+    for round_trip in round_trips {
+        let mut machines = four(&[]).await?;
+        // A packet passes the cables of two machines.
+        let one_way = Duration::from_millis(*round_trip) / 4;
+        for number in (1..=4).filter(|_| *round_trip > 0) {
+            machines.move_away(number, one_way, ZONE_LOSS / 2.0).await?;
+        }
+        for rate in rates {
+            let bench = format!(
+                "axolotl bench --rate {rate} --duration {seconds}s --rpc http://127.0.0.1:8545 --json"
+            );
+            let report = machines.run(leader(&machines).await?, &bench).await?;
+            let report: serde_json::Value = serde_json::from_str(&report)?;
+            let figure = |path| {
+                let found = report.pointer(path).and_then(serde_json::Value::as_f64);
+                found.with_context(|| format!("no {path} in {report}"))
+            };
+            println!(
+                "MEASURED round trip of {round_trip} ms, {rate} transfers a second: {:.0} finalised, p50 {:.0} ms, p99 {:.0} ms",
+                figure("/finalised_per_s")?,
+                figure("/final_ms/p50")?,
+                figure("/final_ms/p99")?
+            );
+        }
+        let status = status(&machines).await?;
+        ensure!(status.epoch == Epoch(0), "{:?}", status.decisions);
+        machines.finish().await?;
+    }
+    Ok(())
 }

@@ -14,6 +14,7 @@ mod fleets;
 mod liars;
 mod lost_votes;
 mod quorum_loss;
+mod scale;
 mod sim;
 
 use rand::{Rng, SeedableRng};
@@ -21,7 +22,7 @@ use rand_chacha::ChaCha8Rng;
 use sim::{
     faults::{Change, Fault, Plan},
     random_setup, run, run_seeds, schedules,
-    world::Setup,
+    world::{Outcome, Setup},
 };
 
 /// As the product. A run allocates so much that it takes a tenth less time with it.
@@ -143,12 +144,16 @@ fn a_rolled_back_volume_signs_nothing() {
     assert!(found >= 55, "only {found} of 60 rollbacks were found out");
 }
 
+/// Returns the outcome of a run that must break no invariant.
+fn outcome(setup: Setup) -> Outcome {
+    let seed = setup.seed;
+    run(setup).unwrap_or_else(|(violation, trace)| panic!("seed {seed}: {violation:?}\n{trace}"))
+}
+
 /// Runs the first seeds of a schedule.
 fn holds(seeds: u64, setup: impl Fn(u64) -> Setup) {
     for seed in 0..seeds {
-        if let Err((violation, trace)) = run(setup(seed)) {
-            panic!("seed {seed}: {violation:?}\n{trace}");
-        }
+        outcome(setup(seed));
     }
 }
 

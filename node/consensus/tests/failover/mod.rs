@@ -4,13 +4,8 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
-    holds,
-    sim::{
-        faults::{Fault, Plan},
-        net::Micros,
-        random_setup, run,
-        world::{Outcome, Setup},
-    },
+    holds, outcome,
+    sim::{faults::Fault, net::Micros, random_setup, steady_setup, world::Setup},
 };
 
 /// Leads the first term.
@@ -23,20 +18,9 @@ const DELIVERED: usize = 20_000;
 
 /// Four validators that always have work, with one leader throughout.
 fn busy(seed: u64) -> Setup {
-    let mut setup = Setup {
-        plan: Plan::quiet(4),
-        learners: 0,
-        ..random_setup(seed, 4, 0)
-    };
+    let mut setup = steady_setup(seed, 4);
     setup.plan.transaction_every = 10_000;
-    (setup.turns.term, setup.turns.min_term) = (1_000, None);
-    setup.turns.whims = false;
     setup
-}
-
-fn outcome(setup: Setup) -> Outcome {
-    let seed = setup.seed;
-    run(setup).unwrap_or_else(|(violation, _)| panic!("seed {seed}: {violation:?}"))
 }
 
 /// Returns the median time from these faults of the leader, one after the other, to the next block.

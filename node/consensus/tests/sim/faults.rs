@@ -111,6 +111,8 @@ pub(crate) struct Plan {
     /// Cost of an empty block on the fastest node, and of each transaction.
     pub(crate) block_cost: Micros,
     pub(crate) transaction_cost: Micros,
+    /// What messages cost; `None` where they take no time.
+    pub(crate) costs: Option<super::world::costs::Costs>,
     /// Whether a registry needs the lease of a cluster to act: see `World::keep_lease`.
     pub(crate) leased: bool,
 }
@@ -130,6 +132,7 @@ impl Plan {
             speeds: Vec::new(),
             block_cost: 0,
             transaction_cost: 0,
+            costs: None,
             leased: false,
         }
     }
@@ -214,6 +217,7 @@ impl Plan {
             speeds: Vec::new(),
             block_cost: 0,
             transaction_cost: 0,
+            costs: None,
             leased: false,
         }
     }

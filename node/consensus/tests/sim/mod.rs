@@ -63,6 +63,18 @@ pub(crate) fn random_setup(seed: u64, n: usize, byzantine: usize) -> Setup {
     }
 }
 
+/// A run of `n` validators without faults, with one leader throughout.
+pub(crate) fn steady_setup(seed: u64, n: usize) -> Setup {
+    let mut setup = Setup {
+        plan: Plan::quiet(n),
+        learners: 0,
+        ..random_setup(seed, n, 0)
+    };
+    (setup.turns.term, setup.turns.min_term) = (1_000, None);
+    setup.turns.whims = false;
+    setup
+}
+
 /// Runs to the end. A run that fails is repeated with a trace.
 ///
 /// # Errors

@@ -315,15 +315,22 @@ impl World {
                 broken[at] ^= 1 << self.rng.random_range(0..8);
                 bytes = broken.into();
             }
-            self.after(
-                copy.delay,
-                Event::Deliver {
+            let duplicate = copy.duplicate;
+            let event = match self.setup.plan.costs {
+                Some(costs) => Event::Receive {
                     from,
                     to,
                     bytes,
-                    duplicate: copy.duplicate,
+                    costs,
                 },
-            );
+                None => Event::Deliver {
+                    from,
+                    to,
+                    bytes,
+                    duplicate,
+                },
+            };
+            self.after(copy.delay, event);
         }
     }
 

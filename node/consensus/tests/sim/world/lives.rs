@@ -138,6 +138,7 @@ impl World {
         {
             self.late.insert(certificate.height);
         }
+        self.meter_stored(node, &stored.block.transactions);
         if self.healed && self.first_block.is_none() {
             self.first_block = Some(self.now);
         }
@@ -161,6 +162,7 @@ impl World {
         self.submitted.insert(transaction);
         let node = self.rng.random_range(0..self.nodes.len());
         if self.nodes[node].running.is_some() {
+            self.meter_submitted(node, transaction);
             self.pool(node, transaction);
             self.gossip(node, transaction);
             self.tell_work(node)?;

@@ -6,6 +6,7 @@ mod callers;
 mod chaos;
 mod cluster;
 pub(crate) mod copies;
+pub(crate) mod costs;
 mod deliveries;
 mod disruptions;
 mod effects;
@@ -41,7 +42,11 @@ use bytes::Bytes;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use self::{copies::Copying, turns::Turns};
+use self::{
+    copies::Copying,
+    costs::{Costs, Meter},
+    turns::Turns,
+};
 use super::{
     execution::Judged,
     faults::{Fault, Plan},
@@ -69,6 +74,13 @@ const MAX_EVENTS: usize = 100_000;
 
 #[derive(Clone, Debug)]
 enum Event {
+    /// Bytes reach a node that needs time for each message.
+    Receive {
+        from: usize,
+        to: usize,
+        bytes: Arc<[u8]>,
+        costs: Costs,
+    },
     /// Bytes reach a node.
     Deliver {
         from: usize,
@@ -257,6 +269,7 @@ pub(crate) struct Outcome {
     pub(crate) shown: Shown,
     /// How many blocks each validator built in each complete cycle of terms.
     pub(crate) cycles: Vec<BTreeMap<usize, u64>>,
+    pub(crate) meter: Meter,
 }
 
 /// Validators with the faults that others found ("equivocates", or the code of a fault of a proposal), and the honest
@@ -310,6 +323,7 @@ pub(crate) struct World {
     traps: Vec<Trap>,
     judged: Judged,
     tally: Tally,
+    meter: Meter,
     phase: Phase,
     healed_at: Micros,
     healed: bool,
@@ -369,6 +383,7 @@ impl World {
                 .collect(),
             judged: Judged::default(),
             tally: Tally::new(),
+            meter: Meter::default(),
             phase: Phase::Faults,
             healed_at: 0,
             healed: false,
@@ -384,6 +399,9 @@ impl World {
             evidence: BTreeMap::new(),
             setup,
         };
+        if let Some(costs) = world.setup.plan.costs {
+            world.net.delay = costs.delay;
+        }
         world.host_genesis();
         for (at, fault) in world.setup.plan.events.clone() {
             world.at(at, Event::Fault(fault));
@@ -411,6 +429,7 @@ impl World {
                 tally: self.tally,
                 missing: self.missing,
                 shown: self.shown,
+                meter: self.meter,
             }),
             Err(violation) => Err((violation, self.trace)),
         }
@@ -451,6 +470,15 @@ impl World {
 
     fn handle(&mut self, event: Event) -> Result<(), Violation> {
         match event {
+            Event::Receive {
+                from,
+                to,
+                bytes,
+                costs,
+            } => {
+                self.receive(from, to, bytes, costs);
+                Ok(())
+            }
             Event::Deliver {
                 from,
                 to,

@@ -1,0 +1,46 @@
+//! What more validators cost, beyond the sets that one machine can run. docs/benchmarks.md has the figures, and the measurements
+//! that the costs are fitted to.
+
+use crate::{
+    outcome,
+    sim::{faults::Plan, net::Micros, steady_setup, world::costs::Costs},
+};
+
+/// Machines of one data centre.
+const COSTS: Costs = Costs {
+    message: 150,
+    framing: 100,
+    delay: (100, 300),
+};
+/// CPU time of a node for a block, apart from its messages.
+const BLOCK_COST: Micros = 2_000;
+
+#[test]
+fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
+    for n in [4, 7, 10, 16, 50, 100] {
+        let mut setup = steady_setup(0, n);
+        setup.plan = Plan {
+            costs: Some(COSTS),
+            block_cost: BLOCK_COST,
+            execution: 200,
+            transaction_every: 250_000,
+            ..setup.plan
+        };
+        let mut outcome = outcome(setup);
+        let meter = &mut outcome.meter;
+        meter.finality.sort_unstable();
+        let finality = meter.finality[meter.finality.len() / 2];
+        let stored = outcome.height.0 * n as u64;
+        let messages = meter.messages as f64 / stored as f64;
+        println!(
+            "MEASURED {n} simulated validators: final after {:.0} ms; for each block and node {messages:.0} messages, \
+             {:.1} ms of CPU, {} bytes",
+            finality as f64 / 1e3,
+            (BLOCK_COST as f64 + messages * COSTS.message as f64) / 1e3,
+            meter.bytes as u64 / stored
+        );
+        assert_eq!(outcome.late_rounds, 0, "{n} validators");
+        // The proposal, and two votes of each other validator.
+        assert!(messages < 2.0 * n as f64, "{n} validators: {messages}");
+    }
+}
