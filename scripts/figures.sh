@@ -22,7 +22,7 @@ everything but memory, speed, steady, scale, simulated, distance, methods and re
   load        latency, CPU and memory at 0, 10, 1000 and 2000 transfers per second; 4 minutes
   highest     the highest sustained rate of each workload, over the signature limit and over that of
               transfers; 15 minutes
-  speed       highest rate, latency below it, goodput above it, CPU and memory, as medians of five chains; 15 minutes. Fails
+  speed       highest rate, latency below it, goodput above it, CPU and memory, as medians of five chains; 20 minutes. Fails
               when a ratio is beyond its bound in scripts/lib/speed.json. Writes a plot to docs/highest-rate.svg
   steady      an hour at 80 % of the highest rate. Fails when a round ends without a block, or a validator is replaced
   scale       finality, CPU and bytes with 4, 7, 10 and 16 validators; 4 minutes

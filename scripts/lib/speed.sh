@@ -40,11 +40,12 @@ speed_round() {
             cpu: (($best | node_cpu) / (1e6 * '"$(nproc)"' / $best.signature_limit.recoveries_per_s)),
             memory: ([$transfers.steps[] | select(.rate == $transfers.rate)][-1].node_rss_mb_max),
             overload_memory: $overload.node_rss_mb_max
-        }' "$scratch"/{idle,transfers,half,tokens} | tee -a /dev/stderr
+        }' "$scratch"/{idle,transfers,half,tokens}
     stop_chain
 }
 
-# Fails when a ratio is beyond its bound in speed.json. Times and sizes have none: they belong to the machine.
+# Fails when a median is beyond its bound in speed.json, which lies just beyond the worst round in docs/benchmarks.md.
+# Times and sizes have none: they belong to the machine.
 speed() {
     have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
     local round rounds=() table

@@ -6,14 +6,14 @@ use crate::{
     sim::{faults::Plan, net::Micros, steady_setup, world::costs::Costs},
 };
 
-/// Machines of one data centre.
+/// Fitted to 4 to 16 validators on one machine (`scripts/figures.sh scale`); the delays are those within a data centre.
 const COSTS: Costs = Costs {
-    message: 150,
-    framing: 100,
+    message: 380,
+    overhead: 650,
     delay: (100, 300),
 };
 /// CPU time of a node for a block, apart from its messages.
-const BLOCK_COST: Micros = 2_000;
+const BLOCK_COST: Micros = 2_500;
 
 #[test]
 fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {

@@ -11,8 +11,8 @@ use crate::sim::net::Micros;
 pub(crate) struct Costs {
     /// CPU time to receive and verify one, and to send one copy of an own one.
     pub(crate) message: Micros,
-    /// Bytes that the transport adds to each copy.
-    pub(crate) framing: usize,
+    /// Further bytes for each copy: its framing, and its share of what the network relays and exchanges beside consensus.
+    pub(crate) overhead: usize,
     /// Shortest and longest delay of the network.
     pub(crate) delay: (Micros, Micros),
 }
@@ -34,7 +34,7 @@ impl World {
     /// Queues a message behind those that its receiver has not handled yet.
     pub(super) fn receive(&mut self, from: usize, to: usize, bytes: Arc<[u8]>, costs: Costs) {
         self.meter.messages += 1;
-        self.meter.bytes += bytes.len() + costs.framing;
+        self.meter.bytes += bytes.len() + costs.overhead;
         let busy_until = self.meter.busy_until.entry(to).or_default();
         let handled = self.now.max(*busy_until) + costs.message;
         *busy_until = handled;
