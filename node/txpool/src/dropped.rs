@@ -30,6 +30,9 @@ pub enum DropReason {
     /// Empty blocks passed while it was executable.
     #[error("no block included it, though blocks had room")]
     GivenUp,
+    /// The gap before it was not closed.
+    #[error("an earlier nonce of its account was missing for too long")]
+    Expired,
     /// Its execution did not end in time, twice.
     #[error("its execution does not end in the time of a block")]
     SetAside,

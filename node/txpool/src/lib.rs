@@ -34,7 +34,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
 use alloy_primitives::{Address, B256, keccak256};
@@ -72,6 +72,7 @@ pub struct TxPool {
     fork: Arc<AtomicU64>,
     counters: PoolCounters,
     journal: Option<Journal>,
+    created: Instant,
 }
 
 impl TxPool {
@@ -88,6 +89,7 @@ impl TxPool {
             fork: Arc::new(AtomicU64::new(Fork::default().0)),
             counters: PoolCounters::default(),
             journal: None,
+            created: Instant::now(),
         }
     }
 
@@ -363,7 +365,10 @@ impl TxPool {
 
     /// Applies a block: see [`Pool::on_block`].
     pub fn on_block(&self, txs: &[Tx], state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
-        self.change(|pool| pool.on_block(txs, state, base_fee));
+        self.change(|pool| {
+            pool.on_block(txs, state, base_fee);
+            pool.expire(self.created.elapsed());
+        });
     }
 
     /// Applies the state of a much later block: see [`Pool::on_jump`].

@@ -18,7 +18,7 @@ pub struct TxPoolLimits {
     pub max_nonce_gap: u64,
 }
 
-/// The part of the pool that clients of this node may fill is one over this number: by default 5,000 transactions,
+/// The part of the pool that clients of this node may fill is one over this number: by default 4,096 transactions,
 /// which is seconds of a busy chain. The rest is for what other nodes have accepted by then: refusing that leaves gaps
 /// in the nonces of its senders, and room in blocks.
 const CLIENTS_PART: usize = 4;

@@ -5,7 +5,7 @@
 //!
 //! - `heads`: the first executable transaction of each, by what it pays, best first; blocks are filled
 //!   from here (see [`super::best`]).
-//! - `tails`: the last transaction of each, queued ones first, then the cheapest first; room is made
+//! - `tails`: the last transaction of each, by [`Rank`](super::queue::Rank), then the cheapest first; room is made
 //!   from here, so that a sender never loses a nonce in the middle.
 //!
 //! What a transaction pays is min(tip cap, fee cap - base fee), which may be negative, at the base fee
@@ -13,10 +13,9 @@
 //! fast as the base fee rises, an order that is exact for the block is found with a slack of the
 //! difference. The indexes are rebuilt when the base fee has moved by a quarter.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, HashMap},
-};
+mod bounds;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use alloy_primitives::{Address, B256, U256};
 use axolotl_ledger::Tx;
@@ -26,13 +25,10 @@ use super::{
     dropped::{DropReason, DroppedSet},
     interrupted::{InterruptReason, Interrupted, InterruptedSet, Standing},
     limits::{Origin, SenderState, TxPoolError, TxPoolLimits},
-    queue::{HeadKey, Pooled, Queue, TailKey, price, replaces, size_of},
+    queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
-    room::Room,
 };
 
-/// Most transactions that one new transaction may evict.
-const MAX_EVICTIONS: usize = 256;
 /// Senders whose account is checked again with the next block; further ones are not recorded.
 const MAX_SUSPECTS: usize = 1_024;
 /// Transactions at the top of the order that are checked when a block was empty.
@@ -63,6 +59,7 @@ pub struct Pool {
     pub(super) dropped: DroppedSet,
     interrupted: InterruptedSet,
     suspects: BTreeSet<Address>,
+    sweep: bounds::Sweep,
 }
 
 impl Pool {
@@ -84,6 +81,7 @@ impl Pool {
             dropped: DroppedSet::default(),
             interrupted: InterruptedSet::default(),
             suspects: BTreeSet::new(),
+            sweep: bounds::Sweep::default(),
         }
     }
 
@@ -141,13 +139,14 @@ impl Pool {
     /// Records that a client of this node has sent a transaction, too: this node reminds leaders of it from now on.
     /// Returns whether the transaction is in the pool.
     pub fn adopt(&mut self, hash: &B256) -> bool {
-        let Some((sender, nonce)) = self.by_hash.get(hash) else {
+        let Some(&(sender, nonce)) = self.by_hash.get(hash) else {
             return false;
         };
-        let queue = self.senders.get_mut(sender);
-        if let Some(pooled) = queue.and_then(|queue| queue.txs.get_mut(nonce)) {
+        let queue = self.senders.get_mut(&sender);
+        if let Some(pooled) = queue.and_then(|queue| queue.txs.get_mut(&nonce)) {
             pooled.is_own = true;
         }
+        self.reindex(&sender);
         true
     }
 
@@ -249,7 +248,7 @@ impl Pool {
             empty_blocks: 0,
         };
         self.put(pooled, state);
-        let evicted = match self.make_room(&tx) {
+        let evicted = match self.make_room(&tx, origin) {
             Some(evicted) => evicted,
             None => {
                 self.take(&sender, nonce, replaced.is_none());
@@ -284,54 +283,6 @@ impl Pool {
             promoted,
             evicted,
         })
-    }
-
-    /// Returns the room for transactions of clients.
-    pub(super) fn room(&self) -> Room {
-        // Executable ones are behind all others in the index.
-        let first = TailKey {
-            executable: true,
-            price: i128::MIN,
-            seq: Reverse(u64::MAX),
-            sender: Address::ZERO,
-        };
-        Room {
-            places: self.limits.for_clients(),
-            executable: self.executable,
-            senders: self.senders.len(),
-            cheapest: self.tails.range(first..).next().map(|tail| tail.price),
-            base_fee: self.base_fee,
-        }
-    }
-
-    /// Evicts transactions that pay less than the new one, which is already in the pool, until the
-    /// bounds hold. Returns `None`, and evicts none, when that is not enough.
-    fn make_room(&mut self, new: &Tx) -> Option<Vec<Tx>> {
-        let ready = self.senders.get(&new.sender()).map_or(0, |q| q.ready);
-        let worth = (new.nonce() < ready, price(new, self.base_fee));
-        let mut out: Vec<(Pooled, SenderState)> = Vec::new();
-        while self.len() > self.limits.max_count || self.bytes > self.limits.max_bytes {
-            let victim = self.tails.first().copied().filter(|victim| {
-                victim.sender != new.sender()
-                    && (victim.executable, victim.price) < worth
-                    && out.len() < MAX_EVICTIONS
-            });
-            let taken = victim.and_then(|victim| {
-                let queue = self.senders.get(&victim.sender)?;
-                let (state, nonce) = (queue.state, *queue.txs.last_key_value()?.0);
-                Some((self.take(&victim.sender, nonce, true)?, state))
-            });
-            match taken {
-                Some(taken) => out.push(taken),
-                None => {
-                    for (pooled, state) in out.into_iter().rev() {
-                        self.put(pooled, state);
-                    }
-                    return None;
-                }
-            }
-        }
-        Some(out.into_iter().map(|(pooled, _)| pooled.tx).collect())
     }
 
     /// Inserts a transaction at a free nonce.

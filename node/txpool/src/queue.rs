@@ -60,10 +60,31 @@ pub(super) struct HeadKey {
     pub(super) sender: Address,
 }
 
+/// The order in which transactions make room, whatever they pay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    /// Behind a missing nonce, and from a peer: that node keeps it, and sends it to the leader when its turn has come.
+    QueuedOfPeer,
+    /// Behind a missing nonce, and accepted by this node. Its loss would leave a gap that the client does not know of.
+    QueuedOfClient,
+    /// A block could hold it.
+    Executable,
+}
+
+impl Rank {
+    pub(super) fn of(is_executable: bool, is_own: bool) -> Self {
+        match (is_executable, is_own) {
+            (true, _) => Self::Executable,
+            (false, true) => Self::QueuedOfClient,
+            (false, false) => Self::QueuedOfPeer,
+        }
+    }
+}
+
 /// Place of a sender's last transaction: ascending is first to go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TailKey {
-    pub(super) executable: bool,
+    pub(super) rank: Rank,
     pub(super) price: i128,
     pub(super) seq: Reverse<u64>,
     pub(super) sender: Address,
@@ -104,7 +125,7 @@ impl Queue {
     /// Returns the place of the sender by its last transaction, if it has one.
     pub(super) fn tail_key(&self, sender: Address, base_fee: u64) -> Option<TailKey> {
         self.txs.last_key_value().map(|(nonce, pooled)| TailKey {
-            executable: *nonce < self.ready,
+            rank: Rank::of(*nonce < self.ready, pooled.is_own),
             price: price(&pooled.tx, base_fee),
             seq: Reverse(pooled.seq),
             sender,

@@ -4,6 +4,9 @@
 //! as full. So clients have a part of the places ([`TxPoolLimits::for_clients`](super::TxPoolLimits)). Once half of them are
 //! taken, nothing behind a missing nonce is accepted, and from each sender its share only; once all are, only what
 //! pays more than the cheapest.
+//!
+//! Transactions behind a missing nonce have as many places again. Without that bound, clients that send on after a refusal
+//! fill the pool with them. Each that is evicted then leaves another gap, until hardly a sender has an executable transaction.
 
 use axolotl_ledger::transaction::FeeCaps;
 
@@ -16,6 +19,8 @@ pub(super) struct Room {
     pub(super) places: usize,
     /// Executable transactions in the pool.
     pub(super) executable: usize,
+    /// Transactions behind a missing nonce in the pool.
+    pub(super) queued: usize,
     /// Senders in the pool.
     pub(super) senders: usize,
     /// The least that the last transaction of a sender pays, if it is executable.
@@ -46,6 +51,9 @@ impl Room {
         count: usize,
         is_behind_gap: bool,
     ) -> Result<(), TxPoolError> {
+        if is_behind_gap && self.queued >= self.places {
+            return Err(TxPoolError::Full);
+        }
         if self.executable < self.places / 2 {
             return Ok(());
         }

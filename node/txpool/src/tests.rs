@@ -29,7 +29,7 @@ pub(super) fn tx(from: u8, nonce: u64, fee_cap: u128, tip: u128) -> Tx {
     .sign()
 }
 
-fn limits(max_count: usize) -> TxPoolLimits {
+pub(super) fn limits(max_count: usize) -> TxPoolLimits {
     TxPoolLimits {
         max_count,
         max_bytes: 1 << 20,

@@ -1,0 +1,108 @@
+//! What keeps the pool within its bounds, in size and in time.
+
+use std::{cmp::Reverse, time::Duration};
+
+use alloy_primitives::Address;
+use axolotl_ledger::Tx;
+
+use super::Pool;
+use crate::{
+    dropped::DropReason,
+    limits::{Origin, SenderState},
+    queue::{Pooled, Rank, TailKey, price},
+    room::Room,
+};
+
+/// Most transactions that one new transaction may evict.
+const MAX_EVICTIONS: usize = 256;
+/// A transaction behind a missing nonce stays at least this long, and at most twice as long. Clients that send out of order
+/// close their gaps within seconds; while abandoned transactions fill the places, such clients are refused.
+const QUEUED_TTL: Duration = Duration::from_secs(10 * 60);
+
+/// The last search for expired transactions.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sweep {
+    at: Duration,
+    /// Number of the last arrival before it.
+    seq: u64,
+}
+
+impl Pool {
+    /// Returns the room for transactions of clients.
+    pub(crate) fn room(&self) -> Room {
+        // Executable ones are behind all others in the index.
+        let first = TailKey {
+            rank: Rank::Executable,
+            price: i128::MIN,
+            seq: Reverse(u64::MAX),
+            sender: Address::ZERO,
+        };
+        Room {
+            places: self.limits.for_clients(),
+            executable: self.executable,
+            queued: self.len() - self.executable,
+            senders: self.senders.len(),
+            cheapest: self.tails.range(first..).next().map(|tail| tail.price),
+            base_fee: self.base_fee,
+        }
+    }
+
+    /// Evicts transactions that rank lower or pay less than the new one, which is already in the pool, until the
+    /// bounds hold. Returns `None`, and evicts none, when that is not enough.
+    pub(super) fn make_room(&mut self, new: &Tx, origin: Origin) -> Option<Vec<Tx>> {
+        let ready = self.senders.get(&new.sender()).map_or(0, |q| q.ready);
+        let worth = (
+            Rank::of(new.nonce() < ready, origin != Origin::Peer),
+            price(new, self.base_fee),
+        );
+        let mut out: Vec<(Pooled, SenderState)> = Vec::new();
+        while self.len() > self.limits.max_count || self.bytes > self.limits.max_bytes {
+            let victim = self.tails.first().copied().filter(|victim| {
+                victim.sender != new.sender()
+                    && (victim.rank, victim.price) < worth
+                    && out.len() < MAX_EVICTIONS
+            });
+            let taken = victim.and_then(|victim| {
+                let queue = self.senders.get(&victim.sender)?;
+                let (state, nonce) = (queue.state, *queue.txs.last_key_value()?.0);
+                Some((self.take(&victim.sender, nonce, true)?, state))
+            });
+            match taken {
+                Some(taken) => out.push(taken),
+                None => {
+                    for (pooled, state) in out.into_iter().rev() {
+                        self.put(pooled, state);
+                    }
+                    return None;
+                }
+            }
+        }
+        Some(out.into_iter().map(|(pooled, _)| pooled.tx).collect())
+    }
+
+    /// Drops transactions that have been in the pool for too long and still wait for a missing nonce. `now` is the age of the
+    /// pool.
+    pub fn expire(&mut self, now: Duration) {
+        let Sweep { at, seq } = self.sweep;
+        if now < at + QUEUED_TTL {
+            return;
+        }
+        self.sweep = Sweep {
+            at: now,
+            seq: self.seq,
+        };
+        let queues = self.senders.values();
+        let queued = queues.flat_map(|queue| queue.txs.range(queue.ready..));
+        let expired: Vec<Tx> = queued
+            .filter(|(_, pooled)| pooled.seq <= seq)
+            .map(|(_, pooled)| pooled.tx.clone())
+            .collect();
+        for tx in expired {
+            self.take(&tx.sender(), tx.nonce(), true);
+            self.dropped.insert(tx.hash(), DropReason::Expired);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,65 @@
+use super::*;
+use crate::{
+    Added, TxPoolError,
+    test_chain::GWEI,
+    tests::{BASE_FEE, limits, rich, tx},
+};
+
+fn transfer(from: u8, nonce: u64) -> Tx {
+    tx(from, nonce, 9 * GWEI, GWEI)
+}
+
+fn add(pool: &mut Pool, origin: Origin, from: u8, nonce: u64) -> Result<Added, TxPoolError> {
+    pool.add(transfer(from, nonce), origin, rich(0))
+}
+
+#[test]
+fn clients_that_send_on_after_a_refusal_do_not_fill_the_pool() {
+    // Four places for executable transactions, and four for others.
+    let mut pool = Pool::new(limits(16), BASE_FEE);
+    for nonce in 1..=4 {
+        add(&mut pool, Origin::Local, 0, nonce).unwrap();
+    }
+    assert_eq!(add(&mut pool, Origin::Local, 0, 5), Err(TxPoolError::Full));
+    assert_eq!(add(&mut pool, Origin::Local, 1, 1), Err(TxPoolError::Full));
+    // Others are served, and what a peer has accepted has a place.
+    add(&mut pool, Origin::Local, 1, 0).unwrap();
+    add(&mut pool, Origin::Peer, 2, 1).unwrap();
+    let closed = add(&mut pool, Origin::Local, 0, 0).unwrap();
+    assert_eq!(closed.promoted.len(), 5);
+}
+
+#[test]
+fn queued_transactions_of_peers_make_room_before_those_of_clients() {
+    let mut pool = Pool::new(limits(8), BASE_FEE);
+    // The oldest and dearest one, which would stay longest among equals.
+    let of_peer = tx(0, 1, 9 * GWEI, 5 * GWEI);
+    pool.add(of_peer.clone(), Origin::Peer, rich(0)).unwrap();
+    add(&mut pool, Origin::Local, 1, 1).unwrap();
+    add(&mut pool, Origin::Peer, 2, 1).unwrap();
+    assert!(pool.adopt(&transfer(2, 1).hash()));
+    for nonce in 0..5 {
+        add(&mut pool, Origin::Peer, 3, nonce).unwrap();
+    }
+    let added = add(&mut pool, Origin::Peer, 4, 0).unwrap();
+    assert_eq!(added.evicted, [of_peer]);
+}
+
+#[test]
+fn only_old_transactions_behind_a_gap_expire() {
+    let mut pool = Pool::new(limits(32), BASE_FEE);
+    for nonce in [0, 2] {
+        add(&mut pool, Origin::Local, 0, nonce).unwrap();
+    }
+    pool.expire(QUEUED_TTL);
+    add(&mut pool, Origin::Local, 0, 3).unwrap();
+    pool.expire(2 * QUEUED_TTL - Duration::from_secs(1));
+    assert_eq!(pool.len(), 3);
+    pool.expire(2 * QUEUED_TTL);
+    assert_eq!(pool.by_arrival(), [transfer(0, 0), transfer(0, 3)]);
+    let reason = pool.dropped(&transfer(0, 2).hash());
+    assert_eq!(reason, Some(DropReason::Expired));
+    pool.expire(3 * QUEUED_TTL);
+    assert_eq!(pool.by_arrival(), [transfer(0, 0)]);
+    assert_eq!(pool.stats().executable, 1);
+}
