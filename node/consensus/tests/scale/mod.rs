@@ -23,6 +23,7 @@ fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
             costs: Some(COSTS),
             block_cost: BLOCK_COST,
             execution: 200,
+            heal_at: 5_000_000,
             transaction_every: 250_000,
             ..setup.plan
         };
@@ -40,7 +41,7 @@ fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
             meter.bytes as u64 / stored
         );
         assert_eq!(outcome.late_rounds, 0, "{n} validators");
-        // The proposal, and two votes of each other validator.
-        assert!(messages < 2.0 * n as f64, "{n} validators: {messages}");
+        // Two votes of each other validator and the proposal, with a margin for the height that is under way at the end.
+        assert!(messages < 2.5 * n as f64, "{n} validators: {messages}");
     }
 }
