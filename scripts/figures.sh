@@ -184,7 +184,7 @@ distance() {
 }
 
 simulated() {
-    measured_by --test simulation -- scale::
+    AXOLOTL_SOAK=1 measured_by --test simulation -- scale::
 }
 
 # Starts a new chain of $1 validators, and sets `took` to the seconds until a first transfer has its receipt.

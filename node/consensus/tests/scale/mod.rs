@@ -8,16 +8,19 @@ use crate::{
 
 /// Fitted to 4 to 16 validators on one machine (`scripts/figures.sh scale`); the delays are those within a data centre.
 const COSTS: Costs = Costs {
-    message: 380,
-    overhead: 650,
+    message: 285,
+    overhead: 450,
     delay: (100, 300),
 };
 /// CPU time of a node for a block, apart from its messages.
-const BLOCK_COST: Micros = 2_500;
+const BLOCK_COST: Micros = 3_250;
 
 #[test]
 fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
-    for n in [4, 7, 10, 16, 50, 100] {
+    // The two largest sets take a minute.
+    let is_long_run = std::env::var_os("AXOLOTL_SOAK").is_some();
+    let sizes = [4, 7, 10, 16, 50, 100].into_iter();
+    for n in sizes.filter(|n| *n <= 16 || is_long_run) {
         let mut setup = steady_setup(0, n);
         setup.plan = Plan {
             costs: Some(COSTS),
@@ -41,7 +44,7 @@ fn the_messages_of_a_node_grow_in_proportion_to_the_validators() {
             meter.bytes as u64 / stored
         );
         assert_eq!(outcome.late_rounds, 0, "{n} validators");
-        // Two votes of each other validator and the proposal, with a margin for the height that is under way at the end.
-        assert!(messages < 2.5 * n as f64, "{n} validators: {messages}");
+        // Of each other validator two votes, and its certificate when a precommit reached it after its decision.
+        assert!(messages < 3.0 * n as f64, "{n} validators: {messages}");
     }
 }
