@@ -14,7 +14,7 @@ use axolotl_ledger::snapshot::{Part, PartLimits, PartRequest, read_part};
 use axolotl_storage::state_store::Base;
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{Chain, Inner, RawBlock, StorageError, lock};
+use super::{Chain, Inner, RawBlock, StorageError, lock, priority::at_low_priority};
 
 /// Checkpoints that are served at a time; further nodes ask elsewhere. The oldest view alone decides how far the file of the
 /// store grows. As many nodes copy as a machine serves without being slower for the chain.
@@ -217,7 +217,8 @@ impl Chain {
                 let Some(base) = at(*head) else {
                     return Ok(None);
                 };
-                let part = read_part(&*base, part, PartLimits::default())?;
+                // On a busy machine the copy takes longer, and the chain keeps its pace.
+                let part = at_low_priority(|| read_part(&*base, part, PartLimits::default()))??;
                 Ok(part.map(SnapshotAnswer::Part))
             }
         }
