@@ -165,7 +165,7 @@ pub const MAX_NEGOTIATING_STREAMS: usize = 64;
 /// Commands that wait for the service; a full queue refuses (publish) or makes the caller wait.
 pub const COMMAND_QUEUE: usize = 4_096;
 /// Messages with transactions that wait for the service, in a queue of their own, so that votes do not wait behind
-/// them. A node sends about fifty a second under load, and as many to a peer that connects; a full queue refuses.
+/// them. A node sends a hundred a second under load, and some to a peer that connects; a full queue refuses.
 pub const TRANSACTION_QUEUE: usize = 256;
 /// Events that wait for the node; when full, events are dropped and counted.
 pub const EVENT_QUEUE: usize = 8_192;
