@@ -371,7 +371,7 @@ fn a_busy_proposer_lets_transactions_gather() {
             round: Round(0),
             block: hash,
             bytes,
-            transactions: 10,
+            transactions: 20,
         };
         driver.step(now, built);
     }
