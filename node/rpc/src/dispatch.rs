@@ -1,7 +1,7 @@
 //! The table of methods.
 //!
-//! Cheap reads are answered at once, short receipts of the newest blocks among them. What reads blocks or checks
-//! signatures runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`), and
+//! Cheap reads are answered at once, short receipts of the newest blocks among them. Transactions are admitted in
+//! groups (`groups`). What reads blocks runs on blocking threads (`read`), what runs the EVM or searches logs on fewer of them (`heavy`), and
 //! traces on the fewest (`trace`).
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 

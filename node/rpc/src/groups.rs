@@ -92,6 +92,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
                 // Its client may be gone.
                 let _ = caller.send(result);
             }
+            // After a large group the next one is likely to wait already.
             if (2..MAX_JOBS / 2).contains(&count) {
                 thread::park_timeout(GATHER_INTERVAL);
             }
@@ -103,9 +104,11 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
 mod tests {
     use std::sync::mpsc;
 
-    use tokio::task::JoinSet;
+    use tokio::{task::JoinSet, time::timeout};
 
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     /// A number; and what the thread reports when it starts the job, and waits for before it ends it.
     type Job = (usize, Option<(oneshot::Sender<()>, mpsc::Receiver<()>)>);
@@ -136,9 +139,14 @@ mod tests {
         call(0, Some((started, goes_on)));
         has_started.await.unwrap();
         (1..3 * MAX_JOBS).for_each(|number| call(number, None));
-        while groups.lock().jobs.len() < MAX_JOBS - 1 {
-            tokio::task::yield_now().await;
-        }
+        let queued = async {
+            while groups.lock().jobs.len() < MAX_JOBS - 1 {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(DEADLINE, queued)
+            .await
+            .expect("the jobs are not queued");
         go_on.send(()).unwrap();
         for (sent, (answered, size)) in calls.join_all().await {
             assert_eq!(sent, answered);
@@ -166,7 +174,7 @@ mod tests {
                 }
             });
         }
-        let all = tokio::time::timeout(Duration::from_secs(60), clients.join_all());
+        let all = timeout(DEADLINE, clients.join_all());
         all.await.expect("a job waits without a thread");
     }
 }
