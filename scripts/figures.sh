@@ -76,6 +76,10 @@ TEXT
 # Whether nodes are processes or containers, as the start and stop scripts take it.
 mode=--local
 
+need_jq() {
+    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+}
+
 # Prints a command and runs it.
 show() {
     printf '\n$ %s\n' "$*"
@@ -118,7 +122,7 @@ ratio() {
 }
 
 highest() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local workload report rate transfers=0 rows=()
     for workload in ${FIGURES_WORKLOADS:-transfer erc20 erc20-hot swap create}; do
         # A chain of its own: none pays for the state of another.
@@ -200,7 +204,7 @@ first_receipt() {
 }
 
 gateway() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local nodes round took times
     measured_by --test gateway --test own_chain -- the_gateway_costs_little a_program_and_a_wallet a_chain_with_fees
     bin=$(binaries)
@@ -252,7 +256,7 @@ kill_in_turn() {
 }
 
 subscribers() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local load with alone rows=() gateway=http://127.0.0.1:${GATEWAY_PORT:-8545}
     MIN_BLOCK_INTERVAL=250ms start_chain
     # Tokens have a log each, which goes to every subscriber; transfers have none.
@@ -310,7 +314,7 @@ logs() {
 }
 
 traces() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     start_chain
     local with report latency alone='' urls traced count=0 to rows=()
     mapfile -t urls < <(shown '.nodes[].rpc_url')
@@ -361,7 +365,7 @@ ticks_of() {
 }
 
 metrics() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     need_cargo
     local each url updates report pid ticks scrapes=1000
     each=$(cd "$repository" && cargo bench --quiet --locked -p axolotl-metrics --bench updates)
@@ -392,7 +396,7 @@ metrics() {
 }
 
 dashboards() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     start_chain
     local with beats began report rows=() refused=
     for with in 0 200; do

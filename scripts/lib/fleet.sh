@@ -38,7 +38,7 @@ longest_turn() {
 }
 
 releases() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local releases=$CARGO_TARGET_DIR/releases current previous=${FIGURES_PREVIOUS:-} next=${FIGURES_NEXT:-}
     local name release load height phase rows=() failed=
     current=$(binaries)/axolotl
@@ -90,7 +90,7 @@ read_at() {
 }
 
 reads() (
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local rate round since before rows=() seconds=${FIGURES_DURATION:-30}
     # Only containers can be given a part of a core. The limit holds for those that the registry makes: the observers.
     # Names of their own keep a user's chain out of reach of the wipe at the end.

@@ -7,7 +7,7 @@ pids=()
 
 # Builds the program, and makes a directory for the chains that is removed at the end.
 prepare_filled() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     have curl || die "curl is missing; on Debian or Ubuntu: apt-get install curl"
     if [[ -z ${AXOLOTL_BIN:-} ]]; then
         need_cargo

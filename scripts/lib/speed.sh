@@ -47,7 +47,7 @@ speed_round() {
 # Fails when a median is beyond its bound in speed.json, which lies just beyond the worst round in docs/benchmarks.md.
 # Times and sizes have none: they belong to the machine.
 speed() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local round rounds=() table
     rounds+=("$(speed_round --plot "${FIGURES_PLOT:-$repository/docs/highest-rate.svg}")")
     for ((round = 1; round < ${FIGURES_ROUNDS:-5}; round++)); do rounds+=("$(speed_round)"); done
@@ -63,7 +63,7 @@ speed() {
 
 # Fails when a validator is suspected or replaced under a long load.
 steady() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local rate=${FIGURES_RATE:-} left=${FIGURES_DURATION:-3600} part late=0 epoch
     if [[ -z $rate ]]; then
         start_chain
@@ -104,7 +104,7 @@ cost_of() {
 }
 
 scale() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local size rows=() duration=${FIGURES_DURATION:-15}s
     for size in ${FIGURES_SIZES:-4 7 10 16}; do
         MAX_NODES=$size TARGET_NODES=$size start_chain
@@ -119,7 +119,7 @@ scale() {
 }
 
 methods() {
-    have jq || die "jq is missing; on Debian or Ubuntu: apt-get install jq"
+    need_jq
     local load rows=()
     start_chain
     # The same 1,000 reads a second, beside 10 and 1,000 token transfers.
