@@ -83,19 +83,21 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
         let (mut added, mut were_missing) = (false, false);
         turn += 1;
         for peer in peers_with(&node.network, first, turn) {
-            let blocks = match fetch(&node.network, peer, first, count as u32).await {
+            let needs_receipts = without_receipts < LOST_ROUNDS;
+            let blocks = match fetch(&node.network, peer, first, count as u32, needs_receipts).await
+            {
                 Ok(blocks) => blocks,
                 Err(Missed::NoAnswer) => continue,
+                Err(Missed::NoReceipts) => {
+                    were_missing = true;
+                    continue;
+                }
                 Err(Missed::TooLarge(fetched)) => {
                     most = (fetched / 2).max(1);
                     continue 'batches;
                 }
             };
-            let are_missing = blocks.iter().any(|block| block.receipts.is_none());
-            were_missing |= are_missing;
-            if are_missing && without_receipts < LOST_ROUNDS {
-                continue;
-            }
+            were_missing |= blocks.iter().any(|block| block.receipts.is_none());
             let work = tokio::task::spawn_blocking(move || {
                 let outcome = backfill.add(&blocks);
                 (backfill, outcome)
@@ -148,16 +150,19 @@ fn peers_with(network: &Network, first: Height, turn: usize) -> Vec<PublicKey> {
 enum Missed {
     /// A request has no answer, or the peer does not have the blocks.
     NoAnswer,
+    /// The peer lacks the receipts of a block.
+    NoReceipts,
     /// So many blocks are too large to be held at a time.
     TooLarge(u64),
 }
 
-/// Asks a peer for so many blocks, with their receipts.
+/// Asks a peer for so many blocks, with their receipts; unless `needs_receipts`, with those that it has.
 async fn fetch(
     network: &Network,
     peer: PublicKey,
     first: Height,
     count: u32,
+    needs_receipts: bool,
 ) -> Result<Vec<Replacement>, Missed> {
     let (mut blocks, mut bytes): (Vec<SyncBlock>, usize) = (Vec::new(), 0);
     while blocks.len() < count as usize {
@@ -187,6 +192,7 @@ async fn fetch(
         let more = more.map_err(|_| Missed::NoAnswer)?;
         bytes += more.iter().map(|receipts| receipts.len()).sum::<usize>();
         match more.is_empty() {
+            true if needs_receipts => return Err(Missed::NoReceipts),
             true => receipts.push(None),
             false => receipts.extend(more.into_iter().map(Some)),
         }
