@@ -157,6 +157,10 @@ async fn storage(cluster: &Cluster, options: &KubernetesOptions, report: &mut Re
                 ),
             }
         }
+        (Err(ClusterError::Forbidden { .. }), _) => report.add(
+            Mark::Unknown,
+            "the storage class: this account may not read them, and need not; see: kubectl get storageclasses",
+        ),
         (Err(error), _) => {
             report.add(Mark::Unknown, format!("the storage class: {error}"));
         }
