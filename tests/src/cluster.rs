@@ -1,6 +1,7 @@
 //! A cluster of real processes: a registry with the process runtime, the nodes that it starts, and
 //! nodes started by hand.
 
+mod container;
 mod nodes;
 
 use std::{

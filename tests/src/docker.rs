@@ -66,6 +66,11 @@ pub async fn docker(arguments: &[&str]) -> anyhow::Result<String> {
     run(Command::new("docker").args(arguments)).await
 }
 
+/// Name of the node's image, which [`images`] builds.
+pub(crate) fn node_image() -> String {
+    format!("axolotl-node:{TAG}")
+}
+
 /// Builds the images of the programs under test, once for each test program.
 ///
 /// # Errors
@@ -146,7 +151,7 @@ impl DockerCluster {
             ),
             ("AXOLOTL_PREFIX", prefix.clone()),
             ("DOCKER_NETWORK", format!("{prefix}net")),
-            ("DOCKER_IMAGE", format!("axolotl-node:{TAG}")),
+            ("DOCKER_IMAGE", node_image()),
             ("REGISTRY_IMAGE", format!("axolotl-registry:{TAG}")),
             ("DOCKER_GID", group.to_string()),
             ("REGISTRY_PORT", ports.registry.to_string()),

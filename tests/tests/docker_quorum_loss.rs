@@ -34,6 +34,8 @@ const AGAIN: Duration = Duration::from_secs(60);
 const A_WHILE: Duration = Duration::from_secs(30);
 /// Transfers that must be acknowledged before and after.
 const SOME: usize = 10;
+/// Blocks of a chain whose state a new node copies: it executes up to a thousand.
+const LONG_CHAIN: u64 = 1_200;
 /// Files of a data directory that say who the node is, not what it signed.
 const IDENTITY: [&str; 6] = [
     "version",
@@ -143,6 +145,42 @@ async fn two_of_five_containers_gone_for_good() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn four_of_seven_containers_gone_for_good() -> anyhow::Result<()> {
     lose_for_good("four of seven", 7, 4).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacements_that_copy_the_state_recover_a_quorum() -> anyhow::Result<()> {
+    let mut dice = Dice::new("replacements_that_copy_the_state_recover_a_quorum");
+    let (cluster, traffic) = chain(4).await?;
+    let first = cluster.rpc("node1").await?;
+    wait::until("a long chain", 5 * AGAIN, async || {
+        let height = first.block_number().await?;
+        ensure!(height > LONG_CHAIN, "{height} blocks");
+        Ok(())
+    })
+    .await?;
+    let oldest = first.block(1).await?;
+    for _ in 0..rounds(1, 5) {
+        let (gone, kept) = draw(&cluster, &mut dice, 2).await?;
+        let loss = Loss::begin(&cluster).await?;
+        cluster.lose(&gone).await?;
+        let what = format!("{} of a long chain removed", gone.join(", "));
+        recovered(&loss, &cluster, &what, &gone, &kept[0], RECOVERED).await?;
+        cluster.follow(&traffic).await?;
+        let mut new = cluster.validators().await?;
+        new.retain(|label| !kept.contains(label));
+        for label in &new {
+            let log = cluster.log(label).await?;
+            ensure!(log.contains("the state of the peer is copied"), "{log}");
+            let client = cluster.rpc(label).await?;
+            wait::until("the older blocks", AGAIN, async || {
+                let found = client.block(1).await?;
+                ensure!(found == oldest, "{label} has {found:?}");
+                Ok(())
+            })
+            .await?;
+        }
+    }
+    well_ended(cluster, traffic).await
 }
 
 /// Waits until nodes wait to be used, without a vote.

@@ -8,6 +8,7 @@ mod tmpfs;
 use std::{
     fs::{self, File},
     io::{ErrorKind, Write},
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
@@ -28,7 +29,7 @@ use serde_json::{Value, json};
 use tmpfs::Tmpfs;
 
 /// Timeout for a node to join: to copy the state, and to execute the blocks since.
-const JOIN: Duration = Duration::from_secs(10);
+const JOIN: Duration = Duration::from_secs(20);
 /// Storage slots of the chain. Each block writes to one of them, in turn, and its contract logs that.
 const SLOTS: u64 = 2_000;
 /// What is left on a full disk, bytes: enough to start, and less than the copied state takes.
@@ -41,6 +42,23 @@ const COPY_FAILS: &str = "the state of a peer could not be copied";
 const COPIED: &str = "the state of the peer is copied";
 /// What a node logs when it begins to copy, with the key of the peer.
 const COPY_BEGINS: &str = "it copies the state of a peer";
+
+/// Where a node that joins runs.
+#[derive(Clone, Copy, Debug)]
+enum Host {
+    Process,
+    Container,
+}
+
+impl Host {
+    /// Starts a node, and returns its process.
+    async fn start(self, cluster: &mut Cluster, node: &HandNode) -> anyhow::Result<u32> {
+        match self {
+            Self::Process => cluster.start_hand(node),
+            Self::Container => cluster.start_in_container(node).await,
+        }
+    }
+}
 
 /// Timeout for the older blocks, which four nodes fetch at the same time beside the load: each some hundred in a second.
 fn filling(blocks: u64) -> Duration {
@@ -118,6 +136,7 @@ async fn history(node: &JsonRpc, blocks: u64) -> anyhow::Result<Vec<Value>> {
 
 /// Starts a node on a full disk: it says so, and joins by the state of a peer once there is room.
 async fn joins_once_there_is_room(
+    host: Host,
     cluster: &mut Cluster,
     chain: &FilledChain,
     label: &str,
@@ -127,7 +146,7 @@ async fn joins_once_there_is_room(
     // Without peers it only writes the accounts of the genesis.
     let mut alone = node.clone();
     alone.env.retain(|(name, _)| name != "BOOTSTRAP_PEERS");
-    let pid = cluster.start_hand(&alone)?;
+    let pid = host.start(cluster, &alone).await?;
     joined(cluster, &alone, 0).await?;
     processes::kill(pid).await?;
 
@@ -143,7 +162,7 @@ async fn joins_once_there_is_room(
     file.set_len(file.metadata()?.len().saturating_sub(ROOM))?;
     drop(file);
 
-    let pid = cluster.start_hand(&node)?;
+    let pid = host.start(cluster, &node).await?;
     let log = cluster.home().join(format!("{label}.log"));
     wait::until("the node to say that its disk is full", START, async || {
         let log = fs::read_to_string(&log)?;
@@ -155,7 +174,7 @@ async fn joins_once_there_is_room(
         processes::kill(pid).await?;
     }
     fs::remove_file(&ballast)?;
-    let pid = cluster.start_hand(&node)?;
+    let pid = host.start(cluster, &node).await?;
     let oldest = joined(cluster, &node, blocks).await?;
     ensure!(oldest > Height(blocks / 2), "it executed the old blocks");
     processes::kill(pid).await
@@ -164,6 +183,7 @@ async fn joins_once_there_is_room(
 /// Starts a node that knows a peer with a changed state and one that falls silent: it takes the state of neither. Then it knows a
 /// third one, which is killed while it gives its state: it joins once that is back.
 async fn joins_despite_liars(
+    host: Host,
     cluster: &mut Cluster,
     chain: &mut FilledChain,
     (label, liar, staller): (&str, &str, &str),
@@ -183,7 +203,7 @@ async fn joins_despite_liars(
     let mut known = known.filter(|(name, _)| name == "BOOTSTRAP_PEERS");
     let (_, addresses) = known.next().context("it knows no peers")?;
     let honest = std::mem::replace(addresses, peers.join(","));
-    let pid = cluster.start_hand(&node)?;
+    let pid = host.start(cluster, &node).await?;
     let log = cluster.home().join(format!("{label}.log"));
     // It may hear of honest peers from them, and join by one of those.
     wait::until(
@@ -216,7 +236,7 @@ async fn joins_despite_liars(
     let third = honest.rsplit(',').next().context("no validator")?;
     let known = format!("{},{third}", peers.join(","));
     node.env.push(("BOOTSTRAP_PEERS".to_owned(), known));
-    let pid = cluster.start_hand(&node)?;
+    let pid = host.start(cluster, &node).await?;
     let third = source(cluster, label, chain).await?;
     chain.kill(third).await?;
     chain.start_again(cluster, third)?;
@@ -225,34 +245,75 @@ async fn joins_despite_liars(
     processes::kill(pid).await
 }
 
-/// Kills a node (-9) again and again while it joins. Each start goes on with what the one before has copied, or begins again.
+/// Starts a node. Returns its process, and whether it begins to copy a state: otherwise it has one.
+async fn starts_copying(
+    host: Host,
+    cluster: &mut Cluster,
+    node: &HandNode,
+    blocks: u64,
+) -> anyhow::Result<(u32, bool)> {
+    let log = node.data.with_extension("log");
+    let copies = || fs::read_to_string(&log).map_or(0, |log| log.matches(COPY_BEGINS).count());
+    let before = copies();
+    let pid = host.start(cluster, node).await?;
+    let poll = Duration::from_millis(2);
+    wait::until_polling("a copy, or a state", START, poll, async || {
+        if copies() == before {
+            let height = status(cluster, node).await?.height;
+            ensure!(height >= Height(blocks), "it is at {height}");
+        }
+        Ok((pid, copies() > before))
+    })
+    .await
+}
+
+/// Kills a node (-9) at a random moment of its copy, many times in a row; each start goes on with what the one before has
+/// copied, or begins again. A node that gets its state before the series is over loses it, and the next series has earlier moments.
 async fn joins_although_killed(
+    host: Host,
     cluster: &mut Cluster,
     node: &HandNode,
     dice: &mut Dice,
-    took: Duration,
+    mut latest: Duration,
     blocks: u64,
 ) -> anyhow::Result<()> {
-    for kill in 1..=rounds(5, 20) {
-        let moment = dice.moment(took);
-        println!("kill {kill}: after {moment:.2?}");
-        let pid = cluster.start_hand(node)?;
-        wait::span(moment).await;
-        processes::kill(pid).await?;
+    let files = || -> std::io::Result<Vec<PathBuf>> {
+        let entries = fs::read_dir(&node.data)?;
+        entries.map(|entry| Ok(entry?.path())).collect()
+    };
+    let (identity, mut moments) = (files()?, Vec::new());
+    loop {
+        let (pid, is_copying) = starts_copying(host, cluster, node, blocks).await?;
+        if !is_copying {
+            println!("it has the state, killed after {moments:.2?}");
+            processes::kill(pid).await?;
+            for path in files()?.iter().filter(|path| !identity.contains(path)) {
+                fs::remove_file(path).or_else(|_| fs::remove_dir_all(path))?;
+            }
+            (latest, moments) = (latest * 2 / 3, Vec::new());
+            ensure!(latest >= Duration::from_millis(1), "no kill meets a copy");
+        } else if moments.len() < rounds(5, 20) {
+            let moment = dice.moment(latest);
+            moments.push(moment);
+            wait::span(moment).await;
+            processes::kill(pid).await?;
+        } else {
+            println!("MEASURED {host:?} killed during its copy: after {moments:.2?}");
+            return joined(cluster, node, blocks).await.map(drop);
+        }
     }
-    cluster.start_hand(node)?;
-    joined(cluster, node, blocks).await.map(drop)
 }
 
 /// Kills the peer whose state a node copies.
 async fn joins_without_its_peer(
+    host: Host,
     cluster: &mut Cluster,
     chain: &mut FilledChain,
     label: &str,
     blocks: u64,
 ) -> anyhow::Result<HandNode> {
     let node = chain.observer(cluster, label)?;
-    cluster.start_hand(&node)?;
+    host.start(cluster, &node).await?;
     let peer = source(cluster, label, chain).await?;
     chain.kill(peer).await?;
     let oldest = joined(cluster, &node, blocks).await?;
@@ -280,10 +341,22 @@ const OBSERVERS: [&str; 6] = ["killed", "bereft", "crowded", "deceived", "liar",
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Result<()> {
-    let mut dice = Dice::new("a_node_joins_by_the_state_of_a_peer_whatever_is_killed");
+    joins_whatever_is_killed(Host::Process).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Result<()> {
+    joins_whatever_is_killed(Host::Container).await
+}
+
+async fn joins_whatever_is_killed(host: Host) -> anyhow::Result<()> {
+    let mut dice = Dice::new(&format!("{host:?} joins whatever is killed"));
     let mut cluster = Cluster::prepare(Options::default()).await?;
     let blocks = rounds(5_000, 20_000) as u64;
-    let arguments = format!("--blocks {blocks} --accounts 20000 --slots {SLOTS} --transactions 2");
+    // A copy is saved every 50,000 accounts: only in the long run can a start go on with one.
+    let accounts = rounds(20_000, 120_000);
+    let arguments =
+        format!("--blocks {blocks} --accounts {accounts} --slots {SLOTS} --transactions 2");
     let arguments: Vec<&str> = arguments.split(' ').collect();
     let (mut labels, mut disks) = (vec!["undisturbed".to_owned()], Vec::new());
     for round in 1..=rounds(1, 5) {
@@ -298,12 +371,12 @@ async fn a_node_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Res
     load.wait_for_more(1, START).await?;
 
     let undisturbed = chain.observer(&cluster, "undisturbed")?;
+    starts_copying(host, &mut cluster, &undisturbed, blocks).await?;
     let started = Instant::now();
-    cluster.start_hand(&undisturbed)?;
     let oldest = joined(&cluster, &undisturbed, blocks).await?;
     let took = started.elapsed();
     println!(
-        "MEASURED joined a chain of {blocks} blocks after {took:.2?}, with the blocks from {oldest} on"
+        "MEASURED joined a chain of {blocks} blocks {took:.2?} after its copy began, with the blocks from {oldest} on"
     );
     ensure!(oldest > Height(blocks / 2), "it executed the old blocks");
 
@@ -317,12 +390,15 @@ async fn a_node_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Res
             nodes.clear();
         }
         let killed = chain.observer(&cluster, killed)?;
-        joins_although_killed(&mut cluster, &killed, &mut dice, took, blocks).await?;
+        joins_although_killed(host, &mut cluster, &killed, &mut dice, took, blocks).await?;
         nodes.push(killed);
-        nodes.push(joins_without_its_peer(&mut cluster, &mut chain, bereft, blocks).await?);
-        joins_once_there_is_room(&mut cluster, &chain, crowded, blocks).await?;
-        let deceived = (deceived, liar, staller);
-        joins_despite_liars(&mut cluster, &mut chain, deceived, blocks).await?;
+        nodes.push(joins_without_its_peer(host, &mut cluster, &mut chain, bereft, blocks).await?);
+        joins_once_there_is_room(host, &mut cluster, &chain, crowded, blocks).await?;
+        // Mostly a wait for the silent peer, which is the same in a container.
+        if soak() || matches!(host, Host::Process) {
+            let deceived = (deceived, liar, staller);
+            joins_despite_liars(host, &mut cluster, &mut chain, deceived, blocks).await?;
+        }
     }
     drop(disks);
 

@@ -1,0 +1,56 @@
+//! A node in a container, among the processes of a cluster.
+
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, time::Duration};
+
+use anyhow::Context;
+use tokio::process::Command;
+
+use super::{Cluster, START, hand_env};
+use crate::{HandNode, docker, processes, wait};
+
+/// The user of the image.
+const USER: &str = "65532:65532";
+/// The limits of `docker-compose.registry.yml`. The network is the machine's, so that the node meets the cluster on loopback.
+const RUN: &str = "run --rm --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
+                   --pids-limit 256 --memory 512m --memory-swap 512m --env BIND_ADDR=127.0.0.1";
+/// Short, since tests choose moments from the node's start on.
+const POLL: Duration = Duration::from_millis(2);
+
+impl Cluster {
+    /// As [`Self::start_hand`], in a container of the node's image. Its directory and its genesis are mounted at their paths.
+    /// Returns the id of its process, or of another one that is gone if the node has ended at once.
+    ///
+    /// # Errors
+    /// When there is no engine, or this user is not root.
+    pub async fn start_in_container(&mut self, node: &HandNode) -> anyhow::Result<u32> {
+        docker::images().await?;
+        docker::run(Command::new("chown").args(["-R", USER]).arg(&node.data)).await?;
+        let (env, label) = hand_env(node);
+        let mut arguments: Vec<String> = RUN.split(' ').map(str::to_owned).collect();
+        for (name, value) in env {
+            match name.as_str() {
+                "DATA_DIR" => arguments.push(format!("--volume={value}:{value}")),
+                "GENESIS_FILE" => {
+                    fs::set_permissions(&value, fs::Permissions::from_mode(0o644))?;
+                    arguments.push(format!("--volume={value}:{value}:ro"));
+                }
+                _ => {}
+            }
+            arguments.push(format!("--env={name}={value}"));
+        }
+        arguments.push(docker::node_image());
+        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let env = ["PATH", "DOCKER_HOST"].into_iter();
+        let env = env.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
+        let (env, log) = (env.collect::<Vec<_>>(), format!("{label}.log"));
+        let child = self.spawn(Path::new("docker"), &arguments, &env, &log)?;
+        let client = child.id().context("docker ended at once")?;
+        self.hands.push(child);
+        wait::until_polling("a container", START, POLL, async || {
+            let pid = self.node_processes().remove(&label).map(|node| node.pid);
+            let ended = || (!processes::is_alive(client)).then_some(client);
+            pid.or_else(ended).context("it has no process yet")
+        })
+        .await
+    }
+}
