@@ -44,7 +44,7 @@ speed_round() {
     stop_chain
 }
 
-# Fails when a median is beyond its bound in speed.json, which lies just beyond the worst round in docs/benchmarks.md.
+# Fails when a median is beyond its bound in speed.json, which lies just beyond the median of the slowest machine in docs/benchmarks.md.
 # Times and sizes have none: they belong to the machine.
 speed() {
     need_jq
