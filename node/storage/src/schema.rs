@@ -11,12 +11,13 @@
 //! | `storage_history` | keccak(address), keccak(slot), height | the value before that block, as in `storage` |
 //! | `changes` | height | what the block changed: [`Changed`](super::state_store::Changed) |
 //! | `logs` | [`LogTerm`](super::state_store::LogTerm), height | that block and the next ones with such logs |
-//! | `transactions` | hash | height, index |
+//! | `transactions_0` to `_3`, `transactions` | hash | height, index; new entries come into the first and move on towards the last |
 //! | `addresses` | [`AddressKey`](super::state_store::AddressKey) | nothing; the table is there only while the node keeps it |
-//! | `blocks` | hash | height |
+//! | `blocks_0` to `_3`, `blocks` | hash | height; the same |
 //! | `epochs` | height | a block that carries the record of an epoch, or was adopted by one |
 //! | `meta` | `checkpoint` | [`Checkpoint`] |
 //! | `meta` | `addresses_from` | lowest height from which on `addresses` is complete |
+//! | `meta` | `transactions_0` and so on | the last hash that was moved from that table to the next |
 //! | `meta` | `copy` | how far the copy of another node's state has come; only before the first checkpoint |
 //!
 //! The last key part of a history table is big-endian: the first entry above a height is what stood there at that height.
@@ -31,7 +32,14 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use redb::TableDefinition;
 
 /// Version of this schema.
-pub(super) const SCHEMA_VERSION: u32 = 8;
+pub(super) const SCHEMA_VERSION: u32 = 9;
+/// The version that is converted when it is opened. It has only the last table of each index by hash.
+pub(super) const CONVERTED_VERSION: u32 = 8;
+
+/// Tables of an index by hash.
+pub(super) const HASH_TABLES: usize = 5;
+/// Those tables, from the smallest to the largest.
+pub(super) type HashTables<V> = [TableDefinition<'static, &'static [u8; 32], V>; HASH_TABLES];
 
 pub(super) const ACCOUNTS: TableDefinition<'_, &[u8; 32], &[u8]> = TableDefinition::new("accounts");
 pub(super) const STORAGE: TableDefinition<'_, &[u8; 64], &[u8]> = TableDefinition::new("storage");
@@ -46,9 +54,20 @@ pub(super) const STORAGE_HISTORY: TableDefinition<'_, &[u8; 72], &[u8]> =
     TableDefinition::new("storage_history");
 pub(super) const CHANGES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("changes");
 pub(super) const LOGS: TableDefinition<'_, &[u8; 16], &[u8]> = TableDefinition::new("logs");
-pub(super) const TRANSACTIONS: TableDefinition<'_, &[u8; 32], (u64, u32)> =
-    TableDefinition::new("transactions");
-pub(super) const BLOCKS: TableDefinition<'_, &[u8; 32], u64> = TableDefinition::new("blocks");
+pub(super) const TRANSACTIONS: HashTables<(u64, u32)> = [
+    TableDefinition::new("transactions_0"),
+    TableDefinition::new("transactions_1"),
+    TableDefinition::new("transactions_2"),
+    TableDefinition::new("transactions_3"),
+    TableDefinition::new("transactions"),
+];
+pub(super) const BLOCKS: HashTables<u64> = [
+    TableDefinition::new("blocks_0"),
+    TableDefinition::new("blocks_1"),
+    TableDefinition::new("blocks_2"),
+    TableDefinition::new("blocks_3"),
+    TableDefinition::new("blocks"),
+];
 pub(super) const EPOCHS: TableDefinition<'_, u64, ()> = TableDefinition::new("epochs");
 /// Only where the node keeps the index by address: another version of the store need not know it.
 pub(super) const ADDRESSES: TableDefinition<'_, &[u8; 32], ()> = TableDefinition::new("addresses");
@@ -136,7 +155,7 @@ impl Checkpoint {
     /// When the bytes are anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, CheckpointFault> {
         let stored = Stored::try_from_slice(bytes)?;
-        if stored.version != SCHEMA_VERSION {
+        if !(CONVERTED_VERSION..=SCHEMA_VERSION).contains(&stored.version) {
             return Err(CheckpointFault::Version(stored.version));
         }
         let header = Header::decode(&mut &stored.header[..])?;

@@ -9,6 +9,7 @@
 
 mod addresses;
 mod base;
+mod hashes;
 mod history;
 mod logs;
 #[cfg(test)]
@@ -22,7 +23,7 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_ledger::{StateDiff, StateError, Tx, state::Branch};
-use redb::{Database, ReadableDatabase};
+use redb::{Database, ReadableDatabase, ReadableTable};
 
 pub use super::checked_file::{DamagedBlock, FoundDamage};
 use super::{
@@ -283,13 +284,14 @@ impl StateStore {
         Ok(store)
     }
 
-    /// Creates all tables in a new store.
+    /// Creates all tables in a new store, and those that a store of the version before lacks.
     fn create_tables(&self) -> Result<(), redb::Error> {
-        match self.database.begin_read()?.open_table(META) {
+        match self.database.begin_read()?.open_table(TRANSACTIONS[0]) {
             Err(redb::TableError::TableDoesNotExist(_)) => {}
             existing => return Ok(existing.map(drop)?),
         }
-        let write = self.database.begin_write()?;
+        let mut write = self.database.begin_write()?;
+        write.set_quick_repair(true);
         write.open_table(ACCOUNTS)?;
         write.open_table(STORAGE)?;
         write.open_table(ACCOUNT_BRANCHES)?;
@@ -299,10 +301,17 @@ impl StateStore {
         write.open_table(STORAGE_HISTORY)?;
         write.open_table(CHANGES)?;
         write.open_table(LOGS)?;
-        write.open_table(TRANSACTIONS)?;
-        write.open_table(BLOCKS)?;
+        hashes::create(&write, &TRANSACTIONS)?;
+        hashes::create(&write, &BLOCKS)?;
         write.open_table(EPOCHS)?;
-        write.open_table(META)?;
+        // The checkpoint gets this version: an earlier release would miss the entries of the new tables.
+        let mut meta = write.open_table(META)?;
+        let stored = meta.get(CHECKPOINT)?;
+        let stored = stored.and_then(|bytes| Checkpoint::decode(bytes.value()).ok());
+        if let Some(checkpoint) = stored {
+            meta.insert(CHECKPOINT, checkpoint.encode().as_slice())?;
+        }
+        drop(meta);
         Ok(write.commit()?)
     }
 
@@ -458,18 +467,7 @@ fn write_index(write: &redb::WriteTransaction, pending: &Pending) -> Result<(), 
     for height in &pending.epochs {
         epochs.insert(height, ())?;
     }
-    // In order of their keys, neighbours share pages.
-    let mut entries: Vec<_> = pending.transactions.iter().collect();
-    entries.sort_unstable();
-    let mut transactions = write.open_table(TRANSACTIONS)?;
-    for (hash, place) in entries {
-        transactions.insert(&hash.0, *place)?;
-    }
-    let mut entries: Vec<_> = pending.blocks.iter().collect();
-    entries.sort_unstable();
-    let mut blocks = write.open_table(BLOCKS)?;
-    for (hash, height) in entries {
-        blocks.insert(&hash.0, *height)?;
-    }
-    Ok(())
+    let capacities = &hashes::CAPACITIES;
+    hashes::add(write, &TRANSACTIONS, capacities, &pending.transactions)?;
+    hashes::add(write, &BLOCKS, capacities, &pending.blocks)
 }

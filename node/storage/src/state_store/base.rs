@@ -9,7 +9,7 @@ use axolotl_ledger::{
 };
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable};
 
-use super::{StoreError, StoreFile, addresses::AddressTable};
+use super::{StoreError, StoreFile, addresses::AddressTable, hashes::HashIndex};
 use crate::schema::{
     ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CODE, EPOCHS, LOGS, STORAGE,
     STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_value, slot_key,
@@ -33,8 +33,8 @@ pub struct Base {
     pub(super) storage_history: ReadOnlyTable<&'static [u8; 72], Slice>,
     pub(super) changes: ReadOnlyTable<u64, Slice>,
     pub(super) logs: ReadOnlyTable<&'static [u8; 16], Slice>,
-    transactions: ReadOnlyTable<Bytes32, (u64, u32)>,
-    blocks: ReadOnlyTable<Bytes32, u64>,
+    transactions: HashIndex<(u64, u32)>,
+    blocks: HashIndex<u64>,
     epochs: ReadOnlyTable<u64, ()>,
     pub(super) addresses: Option<AddressTable>,
 }
@@ -69,8 +69,8 @@ impl Base {
             storage_history: read.open_table(STORAGE_HISTORY)?,
             changes,
             logs: read.open_table(LOGS)?,
-            transactions: read.open_table(TRANSACTIONS)?,
-            blocks: read.open_table(BLOCKS)?,
+            transactions: HashIndex::open(read, &TRANSACTIONS)?,
+            blocks: HashIndex::open(read, &BLOCKS)?,
             epochs: read.open_table(EPOCHS)?,
             addresses: AddressTable::open(read, height)?,
         })
@@ -95,8 +95,7 @@ impl Base {
     /// # Errors
     /// When the store fails.
     pub fn transaction(&self, hash: &B256) -> Result<Option<(u64, u32)>, StoreError> {
-        let found = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
-        Ok(found.map(|value| value.value()))
+        self.transactions.get(hash).map_err(|e| self.failed(e))
     }
 
     /// Height of a block.
@@ -104,8 +103,7 @@ impl Base {
     /// # Errors
     /// When the store fails.
     pub fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
-        let found = self.blocks.get(&hash.0).map_err(|e| self.failed(e))?;
-        Ok(found.map(|value| value.value()))
+        self.blocks.get(hash).map_err(|e| self.failed(e))
     }
 
     /// Returns the heights above `after`, ascending, of blocks by which the epochs can be followed; at most so many.

@@ -9,6 +9,7 @@ use axolotl_ledger::{
 };
 
 use super::*;
+use crate::schema::{CONVERTED_VERSION, SCHEMA_VERSION};
 
 const CACHE_BYTES: usize = 64 << 10;
 
@@ -100,6 +101,44 @@ fn blocks_with_logs_are_found_in_every_range() {
             assert_eq!(found, expected, "{range:?}");
         }
     }
+}
+
+#[test]
+fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || StateStore::open(&dir.path().join("state"), CACHE_BYTES, StateHistory::All);
+    let (old, new) = (B256::repeat_byte(1), B256::repeat_byte(2));
+    let store = open().unwrap();
+    store.commit(&pending(10), &checkpoint(1)).unwrap();
+    let write = store.database.begin_write().unwrap();
+    let ([small @ .., transactions], [other @ .., blocks]) = (TRANSACTIONS, BLOCKS);
+    for (small, other) in small.into_iter().zip(other) {
+        assert!(write.delete_table(small).unwrap() && write.delete_table(other).unwrap());
+    }
+    let mut stored = checkpoint(1).encode();
+    stored[..4].copy_from_slice(&CONVERTED_VERSION.to_le_bytes());
+    {
+        let mut transactions = write.open_table(transactions).unwrap();
+        transactions.insert(&old.0, (1, 7)).unwrap();
+        write.open_table(blocks).unwrap().insert(&old.0, 1).unwrap();
+        let mut meta = write.open_table(META).unwrap();
+        meta.insert(CHECKPOINT, stored.as_slice()).unwrap();
+    }
+    write.commit().unwrap();
+    drop(store);
+
+    let store = open().unwrap();
+    let mut older = Pending::default();
+    older.transactions.insert(new, (0, 3));
+    store.add_index(&older).unwrap();
+    let (found, base) = store.base().unwrap();
+    assert_eq!((found, read(&base).unwrap()), (Some(checkpoint(1)), 20));
+    assert_eq!(base.transaction(&old).unwrap(), Some((1, 7)));
+    assert_eq!(base.transaction(&new).unwrap(), Some((0, 3)));
+    assert_eq!(base.block(&old).unwrap(), Some(1));
+    // The release before must not take it for its own.
+    let stored = read_checkpoint(&store.database.begin_read().unwrap()).unwrap();
+    assert_eq!(stored.unwrap()[..4], SCHEMA_VERSION.to_le_bytes());
 }
 
 /// Reads every account and slot.
