@@ -81,9 +81,9 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
         };
         let (first, count) = (Height(*wanted.start()), wanted.end() - wanted.start() + 1);
         let (mut added, mut were_missing) = (false, false);
+        let needs_receipts = without_receipts < LOST_ROUNDS;
         turn += 1;
         for peer in peers_with(&node.network, first, turn) {
-            let needs_receipts = without_receipts < LOST_ROUNDS;
             let blocks = match fetch(&node.network, peer, first, count as u32, needs_receipts).await
             {
                 Ok(blocks) => blocks,
