@@ -17,6 +17,7 @@ use axolotl_tests::{
         COMPOSE_NODES,
         loss::{Found, Loss},
     },
+    filled::COPIED,
     limit, rounds,
     times::median,
     wait,
@@ -170,7 +171,7 @@ async fn replacements_that_copy_the_state_recover_a_quorum() -> anyhow::Result<(
         new.retain(|label| !kept.contains(label));
         for label in &new {
             let log = cluster.log(label).await?;
-            ensure!(log.contains("the state of the peer is copied"), "{log}");
+            ensure!(log.contains(COPIED), "{log}");
             let client = cluster.rpc(label).await?;
             wait::until("the older blocks", AGAIN, async || {
                 let found = client.block(1).await?;
