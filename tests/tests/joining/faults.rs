@@ -208,7 +208,8 @@ async fn joins_despite_liars(
     [liar, staller]: [&str; 2],
     mut honest: Joiner,
 ) -> anyhow::Result<()> {
-    let height = Height(joiner.blocks);
+    // Who claims the greatest height is asked first.
+    let height = Height(chain.clients()[0].block_number().await? + 10_000);
     let liar = chain.middleman(cluster, (liar, label), height, Deceit::Lies);
     let liar = liar.await?;
     let staller = chain.middleman(cluster, (staller, label), height, Deceit::Stalls);
@@ -219,26 +220,26 @@ async fn joins_despite_liars(
     let peers = format!("{},{},{address}", liar.address, staller.address);
     joiner.set("BOOTSTRAP_PEERS", peers);
 
-    // The third stays away until the node has asked the two others.
+    // The third answers only once the node waits for the silent one: otherwise it might be the only one that is asked.
     let peer = honest.start(cluster).await?;
     honest.joined(cluster, limit(JOIN)).await?;
-    processes::kill(peer).await?;
+    processes::signal(peer, Signal::STOP)?;
     let pid = joiner.start(cluster).await?;
-    let lied = joiner.logs(WRONG_PART, liar.key).await?;
-    let stalled = joiner.logs(COPY_FAILS, staller.key).await?;
-
-    let peer = honest.start(cluster).await?;
+    joiner.logs(COPY_BEGINS, staller.key).await?;
+    processes::signal(peer, Signal::CONT)?;
     joiner.logs(COPY_BEGINS, key).await?;
     processes::kill(peer).await?;
-    println!("{lied}\n{stalled}");
+    println!("{}", joiner.logs(WRONG_PART, liar.key).await?);
+    println!("{}", joiner.logs(COPY_FAILS, staller.key).await?);
     // On a busy machine the copy of the short run's small state may be over before the kill.
     if soak() {
         println!("{}", joiner.logs(COPY_FAILS, key).await?);
     }
 
+    // No peer has given a state, so it may take blocks now.
     let peer = honest.start(cluster).await?;
-    // The silent one may be asked once more.
-    joiner.joined(cluster, 2 * GIVEN_UP).await?;
+    let head = chain.clients()[0].block_number().await?;
+    joined(cluster, &joiner.node, head, 2 * GIVEN_UP).await?;
     let copied = joiner.logged(COPIED);
     let is_honest = |line: &String| line.contains(&key.to_string());
     ensure!(copied.iter().all(is_honest), "{copied:?}");
