@@ -221,7 +221,7 @@ async fn joins_despite_liars(
     joiner.set("BOOTSTRAP_PEERS", peers);
 
     // The third answers only once the node waits for the silent one: otherwise it might be the only one that is asked.
-    let peer = honest.start(cluster).await?;
+    let (peer, _) = honest.start_copying(cluster).await?;
     honest.joined(cluster, limit(JOIN)).await?;
     processes::signal(peer, Signal::STOP)?;
     let pid = joiner.start(cluster).await?;
