@@ -168,7 +168,7 @@ async fn joins_once_there_is_room(cluster: &mut Cluster, joiner: &Joiner) -> any
     let mut alone = joiner.clone();
     alone.node.env.retain(|(name, _)| name != "BOOTSTRAP_PEERS");
     let pid = alone.start(cluster).await?;
-    joined(cluster, &alone.node, 0, limit(JOIN)).await?;
+    joined(cluster, &alone.node, 0, START).await?;
     processes::kill(pid).await?;
 
     let ballast = joiner.node.data.join("ballast");
