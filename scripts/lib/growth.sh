@@ -105,12 +105,8 @@ voters() {
 
 no_voters() { [[ -z $(voters) ]]; }
 
-# Whether four nodes vote, and this one does not.
-is_replaced() {
-    local now
-    now=" $(voters) "
-    [[ $now != *" $1 "* && $(wc -w <<<"$now") -eq 4 ]]
-}
+# Waits until four nodes vote, and this one does not.
+await_replacement() { python3 "$repository/scripts/lib/replaced.py" "$registry_url" "$1"; }
 
 # Starts a registry that takes over the filled chain in directory $1, and its four validators.
 start_filled() {
@@ -129,7 +125,7 @@ start_filled() {
     for number in 1 2 3 4; do
         until_true 600 has_reached "$number" "$height" || die "node$number does not start: $(tail -n 3 "$scratch/node$number.log")"
     done
-    until_true 60 is_replaced nobody || die "the validators do not vote: $(voters)"
+    await_replacement nobody || die "the validators do not vote: $(voters)"
 }
 
 # Sends 100 transfers a second to two validators, until it is ended.
@@ -153,7 +149,7 @@ replace_some() {
         gone=$(voters | tr ' ' '\n' | grep -vx 'node[234]')
         began=$EPOCHREALTIME
         kill -TERM "$(curl --noproxy '*' -sSf "$registry_url/status" | jq --arg gone "$gone" '.nodes[$gone].runtime.pid')"
-        until_true 600 is_replaced "$gone" || die "$gone is not replaced: $(tail -n 3 "$scratch/registry.log")"
+        await_replacement "$gone" || die "$gone is not replaced: $(tail -n 3 "$scratch/registry.log")"
         times+=("$(seconds_since "$began")")
     done
 }
@@ -165,6 +161,7 @@ most_memory() {
 }
 
 growth() {
+    have python3 || die "python3 is missing; on Debian or Ubuntu: apt-get install python3"
     prepare_filled
     local rounds=${FIGURES_ROUNDS:-5} points=$CARGO_TARGET_DIR/growth.csv
     local size blocks state chain authority filled start starts times middle copied memory round load took rows=()
@@ -185,7 +182,7 @@ growth() {
         load=$!
         # From here on one validator is a process of the registry, which sees at once that it has ended.
         "$bin/axolotl" registry nodes drain node1 --data-dir "$registry_data" --port "$registry_port" >/dev/null
-        until_true 600 is_replaced node1 || die "node1 is not replaced: $(tail -n 3 "$scratch/registry.log")"
+        await_replacement node1 || die "node1 is not replaced: $(tail -n 3 "$scratch/registry.log")"
         times=()
         replace_some "$rounds"
         until_true 90 test -s "$scratch/load.json" || die "no transfers were sent: $(tail -n 3 "$scratch/node3.log")"
