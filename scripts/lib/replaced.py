@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """Waits until four nodes vote and a given one does not; exits with 1 if that takes ten minutes.
 
 Usage: replaced.py REGISTRY_URL LABEL
