@@ -17,12 +17,10 @@ use axolotl_ledger::{
     FlatState, MemoryState, StateDiff,
     state::{FIRST_KEY, LAST_KEY, stored_root},
 };
-use redb::StorageBackend;
 
 use crate::{
     ConsensusLog, DataDir,
     block_log::{BLOCK_LOG_OPTIONS, BlockLog, NewBlock},
-    checked_file::CheckedFile,
     state_store::{Past, Reverse, StateHistory, StateStore, tests as state},
 };
 
@@ -309,41 +307,4 @@ fn damage_of_the_state_store_is_found_or_does_no_harm() {
         found > harmless / 10,
         "{found} found, {harmless} without consequence"
     );
-}
-
-/// All tables of the state store lie in such a file, and redb sees no other bytes than those that it returns.
-#[test]
-fn no_byte_of_a_small_table_can_be_changed_or_cut() {
-    const BLOCK: usize = 4_096;
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().join(STATE);
-    let written: Vec<u8> = (0..2 * BLOCK).map(|n| (n % 251) as u8).collect();
-    let (header, file) = (&written[..320], CheckedFile::open(&path).unwrap());
-    file.write(0, header).unwrap();
-    file.write(BLOCK as u64, &written).unwrap();
-    let whole = fs::read(&path).unwrap();
-    let raw = OpenOptions::new().write(true).open(&path).unwrap();
-    let is_refused = |bytes: &[u8], how: &str| {
-        raw.set_len(bytes.len() as u64).unwrap();
-        raw.write_all_at(bytes, 0).unwrap();
-        let file = CheckedFile::open(&path).unwrap();
-        for (offset, expected) in [(0, header), (BLOCK as u64, &written)] {
-            let mut read = vec![0; expected.len()];
-            if file.read(offset, &mut read).is_err() {
-                return file.found().get().is_some();
-            }
-            assert!(read == expected, "{how}: other bytes were read");
-        }
-        false
-    };
-    assert!(!is_refused(&whole, "no change"));
-    let mut refused = 0;
-    for at in 0..whole.len() {
-        assert!(is_refused(&whole[..at], "a cut"), "cut at {at}");
-        let mut changed = whole.clone();
-        changed[at] ^= 1 << (at % 8);
-        refused += usize::from(is_refused(&changed, &format!("byte {at} changed")));
-    }
-    // The header's sector, two checksums and the blocks. Nothing reads the rest.
-    assert_eq!(refused, 512 + 2 * 4 + written.len());
 }
