@@ -81,16 +81,17 @@ impl Joiner {
     async fn logs(&self, message: &str, peer: PublicKey) -> anyhow::Result<String> {
         let (what, key) = (format!("`{message}` about {peer}"), peer.to_string());
         wait::until_polling(&what, GIVEN_UP, POLL, async || {
-            let mut lines = self.logged(message).into_iter();
-            let line = lines.find(|line| line.contains(&key));
-            line.with_context(|| self.log())
+            let log = self.log();
+            let mut lines = log.lines();
+            let line = lines.find(|line| line.contains(message) && line.contains(&key));
+            line.map(str::to_owned).context(log)
         })
         .await
     }
 
     /// Waits until it has joined, and checks that it has copied a state for that.
-    async fn joined(&self, cluster: &Cluster, deadline: Duration) -> anyhow::Result<()> {
-        joined(cluster, &self.node, self.blocks, deadline).await?;
+    async fn joined(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        joined(cluster, &self.node, self.blocks, limit(JOIN)).await?;
         wait::until("the end of a copy", START, async || {
             ensure!(!self.logged(COPIED).is_empty(), "{}", self.log());
             Ok(())
@@ -141,7 +142,7 @@ async fn joins_although_killed(
         } else {
             let host = joiner.host;
             println!("MEASURED {host:?} killed during its copy: after {moments:.2?}");
-            return joiner.joined(cluster, limit(JOIN)).await;
+            return joiner.joined(cluster).await;
         }
     }
 }
@@ -158,7 +159,7 @@ async fn joins_without_its_peer(
     let peer = validators.position(|one| line.contains(&one.key.to_string()));
     let peer = peer.context(line)?;
     chain.kill(peer).await?;
-    joiner.joined(cluster, limit(JOIN)).await?;
+    joiner.joined(cluster).await?;
     chain.start_again(cluster, peer)
 }
 
@@ -195,7 +196,7 @@ async fn joins_once_there_is_room(cluster: &mut Cluster, joiner: &Joiner) -> any
     }
     fs::remove_file(&ballast)?;
     let pid = joiner.start(cluster).await?;
-    joiner.joined(cluster, limit(JOIN)).await?;
+    joiner.joined(cluster).await?;
     processes::kill(pid).await
 }
 
@@ -222,7 +223,7 @@ async fn joins_despite_liars(
 
     // The third answers only once the node waits for the silent one: otherwise it might be the only one that is asked.
     let (peer, _) = honest.start_copying(cluster).await?;
-    honest.joined(cluster, limit(JOIN)).await?;
+    honest.joined(cluster).await?;
     processes::signal(peer, Signal::STOP)?;
     let pid = joiner.start(cluster).await?;
     joiner.logs(COPY_BEGINS, staller.key).await?;
@@ -295,7 +296,7 @@ async fn joins_whatever_is_killed(host: Host) -> anyhow::Result<()> {
     let undisturbed = observer(&cluster, &chain, "undisturbed")?;
     undisturbed.start_copying(&mut cluster).await?;
     let started = Instant::now();
-    undisturbed.joined(&cluster, limit(JOIN)).await?;
+    undisturbed.joined(&cluster).await?;
     let took = started.elapsed();
     println!("MEASURED joined a chain of {blocks} blocks {took:.2?} after its copy began");
 
