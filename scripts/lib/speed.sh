@@ -85,6 +85,8 @@ steady() {
     done
     epoch=$(shown .epoch)
     say "$(shown .height) blocks, $late late rounds summed over the nodes, epoch $epoch"
+    # What may explain them; the logs go with the chain.
+    grep -hE ' (WARN|ERROR) |more than one round' "$AXOLOTL_HOME"/nodes/*/log/node.log | sort | tail -n 100 || true
     stop_chain
     ((late == 0 && epoch == 0)) || die "a validator was suspected although all of them worked"
 }

@@ -1,6 +1,9 @@
 //! Nodes are killed under load: the chain goes on, and nothing that was acknowledged is lost.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, ensure};
 use axolotl_tests::{
@@ -15,6 +18,8 @@ const NEXT_BLOCK: Duration = Duration::from_millis(1_500);
 const OBSERVER: usize = 9;
 /// Timeout for blocks after any fault.
 const AGAIN: Duration = Duration::from_secs(60);
+/// What a node logs when a leader has missed its round.
+const LATE_ROUND: &str = "a block needed more than one round";
 
 /// Who crashes three times within a minute is replaced; these tests are about the four that there are.
 async fn no_third_within_a_minute(kills: &[Instant]) {
@@ -55,6 +60,13 @@ async fn the_next_block_comes_soon_after_the_leader_is_killed() -> anyhow::Resul
     let clients = cluster.rpcs()?;
     checks::all_present(&clients, &acknowledged).await?;
     checks::same_chain(&clients).await?;
+    let names_late_round =
+        |path| fs::read_to_string(path).is_ok_and(|log| log.contains(LATE_ROUND));
+    let logs = processes::logs_under(cluster.home());
+    ensure!(
+        logs.iter().any(names_late_round),
+        "none of {logs:?} has {LATE_ROUND:?}"
+    );
     ensure!(median <= limit(NEXT_BLOCK), "the median is {median:?}");
     cluster.finish().await
 }

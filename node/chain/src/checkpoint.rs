@@ -3,7 +3,7 @@
 use std::{
     sync::{Arc, PoisonError},
     thread::{self, JoinHandle},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use axolotl_common::{Height, crypto::random_bytes};
@@ -13,6 +13,9 @@ use axolotl_storage::{
 };
 
 use super::{FatalFault, Inner, StorageError, lock, priority::at_low_priority};
+
+/// A wait for a checkpoint that is logged: a third of the default propose timeout.
+const LONG_WAIT: Duration = Duration::from_millis(200);
 
 /// The thread that writes a checkpoint, if one runs.
 #[derive(Debug)]
@@ -97,7 +100,16 @@ impl Inner {
         if !checkpointer.finished() && size.bytes < 2 * self.options.overlay_bytes {
             return Ok(());
         }
+        let began = Instant::now();
         checkpointer.join()?;
+        let waited = began.elapsed();
+        if waited >= LONG_WAIT {
+            let waited_ms = waited.as_millis();
+            tracing::warn!(
+                waited_ms,
+                "blocks waited for a checkpoint: the state changes faster than this machine stores it"
+            );
+        }
         lock(&self.served).expire(Instant::now());
         if !due {
             return Ok(());

@@ -32,9 +32,9 @@ pub struct StorageOptions {
     pub awaits_state_from: Option<u64>,
     /// Bytes of a segment of the block log: old blocks are dropped in whole segments.
     pub segment_bytes: u64,
-    /// Bytes of decoded blocks that are kept.
+    /// Bytes of decoded blocks that are kept: by default a second of a busy chain.
     pub block_cache_bytes: usize,
-    /// Cache of the state store, bytes.
+    /// Cache of the state store, bytes. It is small, since the system's page cache lies below it.
     pub store_cache_bytes: usize,
 }
 
@@ -48,8 +48,8 @@ impl Default for StorageOptions {
             address_index: None,
             awaits_state_from: None,
             segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
-            block_cache_bytes: 8 << 20,
-            store_cache_bytes: 16 << 20,
+            block_cache_bytes: 4 << 20,
+            store_cache_bytes: 8 << 20,
         }
     }
 }

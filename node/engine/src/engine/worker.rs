@@ -501,7 +501,11 @@ impl Worker {
                 });
             }
         };
-        self.metrics.decided_in(certificate.round.0);
+        let (height, round) = (certificate.height, certificate.round);
+        self.metrics.decided_in(round.0);
+        if round > Round(0) {
+            tracing::info!(%height, %round, "a block needed more than one round");
+        }
         self.blame_heavy(&executed.hash);
         let transactions = executed.block.transactions.clone();
         self.chain.append(executed, certificate)?;

@@ -32,6 +32,7 @@ use std::{
         Arc, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
     },
+    time::{Duration, Instant},
 };
 
 use super::files::{At, FileError, create_private_dir, sync_dir};
@@ -50,6 +51,9 @@ use segment::{
 
 /// Records beyond this are written without waiting for the sync, and a write buffer that grew beyond it is freed.
 const KEPT_BUFFER_BYTES: usize = 256 << 10;
+
+/// A sync that takes this long is logged. A leader syncs the last block and its proposal within the propose timeout, 600 ms by default.
+const SLOW_SYNC: Duration = Duration::from_millis(200);
 
 /// Sizes of a log.
 #[derive(Clone, Copy, Debug)]
@@ -318,8 +322,14 @@ impl RecordLog {
         self.check()?;
         self.write()?;
         if self.durable < self.active.end() {
+            let began = Instant::now();
             let synced = self.file.sync_data();
             self.guard(synced, "sync")?;
+            let took = began.elapsed();
+            if took >= SLOW_SYNC {
+                let (log, took_ms) = (self.dir.display(), took.as_millis());
+                tracing::warn!(%log, took_ms, "a sync to disk was slow, and votes wait for it; check what else writes to this disk");
+            }
             self.durable = self.active.end();
         }
         Ok(())
