@@ -14,6 +14,10 @@
 //! behind each block, a write would touch two. After a crash a block and its checksum may not fit together, but then no
 //! commit names the block: redb writes blocks to free places, syncs, and only then writes the header.
 //!
+//! A file that is shorter than its header says has lost its end: redb syncs a longer file before the header names it, and
+//! shortens a file after the header. redb checks this only in a file that it closed. After a crash it would take the length
+//! as it finds it, and panic over the pages that are missing.
+//!
 //! A store that was found damaged loses its header, so that the next open fails at once instead of at the next read of the
 //! damaged block: the store is derived data and is built again then.
 
@@ -37,7 +41,7 @@ const SECTOR_BYTES: usize = 512;
 
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the block at byte {offset} does not have its checksum")]
+#[error("the block at byte {offset} is missing or does not have its checksum")]
 pub struct DamagedBlock {
     /// Place in the file.
     pub offset: u64,
@@ -77,6 +81,10 @@ impl CheckedFile {
         let read = self.file.read_exact_at(&mut sector, 0);
         let (data, sum) = sector.split_at(SECTOR_BYTES - CHECKSUM_BYTES);
         self.check(0, 0, read, data, sum)?;
+        let blocks = self.len()? / BLOCK_BYTES as u64;
+        if blocks < declared_blocks(data) {
+            return self.damaged(self.file.metadata()?.len());
+        }
         out.copy_from_slice(&data[..out.len()]);
         Ok(())
     }
@@ -99,10 +107,14 @@ impl CheckedFile {
         sum: &[u8],
     ) -> io::Result<()> {
         match read {
-            Ok(()) if checksum(block, data) == sum => return Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
-            _ => {}
+            Ok(()) if checksum(block, data) == sum => Ok(()),
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
+            _ => self.damaged(offset),
         }
+    }
+
+    /// Notes damage at a place in the file, and returns its error.
+    fn damaged(&self, offset: u64) -> io::Result<()> {
         let damage = DamagedBlock { offset };
         // The first one is reported.
         let _ = self.found.set(damage);
@@ -118,6 +130,22 @@ impl CheckedFile {
 fn checksum(seed: u64, data: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let seed = crc32c::crc32c(&seed.to_le_bytes());
     crc32c::crc32c_append(seed, data).to_le_bytes()
+}
+
+/// Returns the number of blocks in a store, the header's among them, as its header gives it. Source: redb's
+/// `docs/design.md`, "Database header", file format 3.
+fn declared_blocks(header: &[u8]) -> u64 {
+    let (fields, _) = header.as_chunks();
+    let field = |offset: usize| u64::from(u32::from_le_bytes(fields[offset / size_of::<u32>()]));
+    let (region_header, region_data) = (field(16), field(20));
+    let (full_regions, trailing_data) = (field(24), field(28));
+    let trailing = match trailing_data {
+        0 => 0,
+        data => region_header + data,
+    };
+    full_regions
+        .saturating_mul(region_header + region_data)
+        .saturating_add(1 + trailing)
 }
 
 /// Numbers of the blocks that a read or write covers.
@@ -230,5 +258,29 @@ mod tests {
         assert!(file.read(7 * block, &mut read).is_err());
         assert!(file.found.get().is_some());
         assert!(file.read(0, &mut [0; 6]).is_err(), "the header is gone");
+    }
+
+    #[test]
+    fn the_header_declares_the_length_of_a_store_that_grows_and_shrinks() {
+        const TABLE: redb::TableDefinition<'_, u64, &[u8]> = redb::TableDefinition::new("table");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let open = || CheckedFile::open(&path).unwrap();
+        let database = redb::Builder::new().create_with_backend(open()).unwrap();
+        let (file, mut lengths) = (open(), Vec::new());
+        for bytes in [0, 1 << 20, 9 << 20, 0, 0, 0, 0] {
+            let write = database.begin_write().unwrap();
+            let mut table = write.open_table(TABLE).unwrap();
+            table.insert(0, &*vec![1; bytes]).unwrap();
+            drop(table);
+            write.commit().unwrap();
+            let mut header = [0; 32];
+            file.read(0, &mut header).unwrap();
+            let length = file.len().unwrap();
+            assert_eq!(declared_blocks(&header) * BLOCK_BYTES as u64, length);
+            lengths.push(length);
+        }
+        let longest = lengths[2];
+        assert!(lengths[0] < longest && longest > lengths[6], "{lengths:?}");
     }
 }

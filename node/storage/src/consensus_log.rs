@@ -299,7 +299,8 @@ fn damaged(stretch: Stretch) -> LogError {
         path: stretch.path,
         position: stretch.position,
         offset: 0,
-        why: "records of consensus are unreadable; this validator may have forgotten a vote",
+        why: "records are unreadable, so this validator may have forgotten a vote; wipe the data directory so that the node \
+              joins as a new one",
     }
 }
 

@@ -21,7 +21,7 @@ use axolotl_ledger::{
 use crate::{
     ConsensusLog, DataDir,
     block_log::{BLOCK_LOG_OPTIONS, BlockLog, NewBlock},
-    state_store::{Past, Reverse, StateHistory, StateStore, tests as state},
+    state_store::{Past, Pending, Reverse, StateHistory, StateStore, StoreError, tests as state},
 };
 
 /// Directories that are damaged, each in one place.
@@ -79,10 +79,11 @@ fn fill(dir: &Path) -> u64 {
 
 const STATE: &str = "state";
 const ACCOUNTS: u64 = 500;
+const LATER_COMMITS: usize = 2;
 const CACHE_BYTES: usize = 64 << 10;
 
-/// Makes a state store with a block of history.
-fn fill_state(path: &Path) {
+/// Makes a state store with a block of history. While it is open, its file is what a crash would leave.
+fn fill_state(path: &Path) -> StateStore {
     let store = StateStore::open(path, CACHE_BYTES, StateHistory::All).unwrap();
     let mut pending = state::pending(ACCOUNTS);
     pending.remember(Arc::new(Reverse {
@@ -92,6 +93,13 @@ fn fill_state(path: &Path) {
     }));
     pending.transactions.insert(B256::ZERO, (1, 0));
     store.commit(&pending, &state::checkpoint(1)).unwrap();
+    // Later commits reuse pages near the start, so that a file without its end still has all that opening it reads.
+    for _ in 0..LATER_COMMITS {
+        store
+            .commit(&Pending::default(), &state::checkpoint(1))
+            .unwrap();
+    }
+    store
 }
 
 /// Everything in the state store.
@@ -286,17 +294,54 @@ fn damage_is_found_or_does_no_harm() {
 #[test]
 fn damage_of_the_state_store_is_found_or_does_no_harm() {
     let template = tempfile::tempdir().unwrap();
-    fill_state(&template.path().join(STATE));
-    let expected = read_state(&template.path().join(STATE)).unwrap();
+    drop(fill_state(&template.path().join(STATE)));
+    damage_copies_of_the_store(template.path());
+}
+
+#[test]
+fn damage_of_a_state_store_that_was_not_closed_is_found_or_does_no_harm() {
+    let template = tempfile::tempdir().unwrap();
+    let _open = fill_state(&template.path().join(STATE));
+    damage_copies_of_the_store(template.path());
+}
+
+#[test]
+fn a_state_store_that_was_not_closed_and_lost_its_end_does_not_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, cut) = (dir.path().join(STATE), dir.path().join("cut"));
+    let _open = fill_state(&path);
+    let whole = fs::read(&path).unwrap();
+    for length in (1..whole.len()).step_by(4_000) {
+        fs::write(&cut, &whole[..length]).unwrap();
+        let opened = StateStore::open(&cut, CACHE_BYTES, StateHistory::All);
+        let is_found = opened.as_ref().is_err_and(StoreError::is_damage);
+        assert!(is_found, "cut at {length}: {opened:?}");
+    }
+}
+
+fn damage_copies_of_the_store(template: &Path) {
+    let read_copy = |seed: Option<u64>| {
+        let dir = tempfile::tempdir().unwrap();
+        copy(template, dir.path());
+        let how = seed.map(|seed| damage(dir.path(), seed));
+        (how, read_state(&dir.path().join(STATE)))
+    };
+    let expected = read_copy(None).1.unwrap();
     let (mut found, mut harmless) = (0, 0);
     for seed in 0..SEEDS {
-        let dir = tempfile::tempdir().unwrap();
-        copy(template.path(), dir.path());
-        let how = damage(dir.path(), seed);
-        match read_state(&dir.path().join(STATE)) {
-            Err(_) => found += 1,
+        let (how, seen) = read_copy(Some(seed));
+        match seen {
+            Err(error) => {
+                // Any other error would keep the node from starting, and the store from being built again.
+                let of_store = error.downcast_ref::<StoreError>();
+                assert!(
+                    of_store.is_none_or(StoreError::is_damage),
+                    "{how:?}: {error}"
+                );
+                found += 1;
+            }
             Ok(seen) => {
-                assert_eq!(seen, expected, "{how}");
+                assert_eq!(seen, expected, "{how:?}");
                 harmless += 1;
             }
         }

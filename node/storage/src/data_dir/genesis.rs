@@ -51,26 +51,15 @@ impl DataDir {
     /// When it cannot be read or is invalid.
     pub fn genesis(&self) -> Result<Option<GenesisDocument>, DataDirError> {
         let path = self.genesis_path();
-        match read_if_there(&path, MAX_GENESIS_BYTES)? {
-            None => Ok(None),
-            Some(raw) => {
-                let document = GenesisDocument::parse(&raw);
-                let document = document.map_err(|source| DataDirError::Genesis {
-                    path: path.clone(),
-                    source,
-                })?;
-                let written: Option<Hash> =
-                    line::read(&self.path.join(GENESIS_HASH), GENESIS_ADVICE)?;
-                match written.filter(|hash| *hash != document.hash()) {
-                    None => Ok(Some(document)),
-                    Some(hash) => Err(DataDirError::Damaged {
-                        path,
-                        why: format!("its hash is {}, not {hash}", document.hash()),
-                        advice: GENESIS_ADVICE,
-                    }),
-                }
-            }
-        }
+        let Some(raw) = read_if_there(&path, MAX_GENESIS_BYTES)? else {
+            return Ok(None);
+        };
+        let document = GenesisDocument::parse(&raw).map_err(|source| DataDirError::Genesis {
+            path: path.clone(),
+            source,
+        })?;
+        self.check_written(path, document.hash())?;
+        Ok(Some(document))
     }
 
     /// Stores the genesis document as it was received; refuses one of another chain than that on
@@ -130,6 +119,7 @@ impl DataDir {
         }
         let own = Stamp::of(&path)?;
         if let Some((head, _)) = self.stored_head().filter(|(head, _)| head.stamp == own) {
+            self.check_written(path, head.document.hash())?;
             return Ok(Some(head));
         }
         let head = read_genesis(&path, &self.path).map_err(|error| match error.why {
@@ -260,7 +250,12 @@ impl DataDir {
     /// Reads the small record: the genesis, and the stamp of the file that it was taken from. One that is damaged, or of
     /// another version of the program, counts as none, since it is made of the document.
     fn stored_head(&self) -> Option<(GenesisHead, Option<Stamp>)> {
-        let bytes = self.record(HEAD).ok()??;
+        let warn = |_: &DataDirError| {
+            tracing::warn!(
+                "records/genesis: it is not readable, and is made again from the document"
+            );
+        };
+        let bytes = self.record(HEAD).inspect_err(warn).ok()??;
         let stored: StoredHead = serde_json::from_slice(&bytes).ok()?;
         let head = GenesisHead {
             document: GenesisDocument::without_alloc(stored.document, stored.hash).ok()?,

@@ -81,9 +81,10 @@ pub enum DataDirError {
         /// Contents of the lock file.
         pid: String,
     },
-    /// A newer program wrote it.
+    /// A newer program wrote it, or a flipped bit made another number of its version, which has no checksum.
     #[error(
-        "{} has format version {found}, this program knows up to {FORMAT_VERSION}: use a newer program",
+        "{} has format version {found}, this program knows up to {FORMAT_VERSION}; use a newer program. If none has used \
+         the directory, its file `version` is damaged: {RESTORE}",
         path.display()
     )]
     Newer {

@@ -222,6 +222,22 @@ fn an_encrypted_key_needs_its_password() {
 }
 
 #[test]
+fn a_damaged_hash_is_found_although_the_genesis_is_not_read_again() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = DataDir::open(root.path()).unwrap();
+    dir.set_genesis(&genesis(1)).unwrap();
+    dir.genesis_head().unwrap().unwrap();
+    let path = root.path().join("genesis.hash");
+    let whole = fs::read(&path).unwrap();
+    for length in 0..whole.len() {
+        fs::write(&path, &whole[..length]).unwrap();
+        let head = dir.genesis_head();
+        let is_found = matches!(head, Err(DataDirError::Damaged { .. }));
+        assert!(is_found, "cut at {length}: {head:?}");
+    }
+}
+
+#[test]
 fn a_summary_stands_for_a_genesis_until_the_document_comes() {
     let [root, next, files] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let path = files.path().join("genesis.json");

@@ -198,7 +198,9 @@ fn no_byte_of_a_small_table_can_be_changed_or_cut() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
     let written: Vec<u8> = (0..2 * BLOCK).map(|n| (n % 251) as u8).collect();
-    let (header, file) = (&written[..320], CheckedFile::open(&path).unwrap());
+    // It declares no length, so that the checks of the blocks have to find each cut.
+    let header = &[&[0; 32], &written[32..320]].concat()[..];
+    let file = CheckedFile::open(&path).unwrap();
     file.write(0, header).unwrap();
     file.write(BLOCK as u64, &written).unwrap();
     let whole = std::fs::read(&path).unwrap();
