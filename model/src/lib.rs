@@ -56,7 +56,8 @@
 //! check: the statements that a rolled back volume lost are assumed to be known to the nodes that it asks, otherwise
 //! it counts as byzantine.
 //!
-//! A thief of the authority's key has worlds of his own: see [`theft`].
+//! A thief of the authority's key has worlds of his own: see [`theft`]. So have keys that are asked to sign two
+//! decisions of one number: see [`signers`].
 //!
 //! # Properties
 //!
@@ -117,6 +118,7 @@ mod effects;
 pub mod properties;
 pub mod restart;
 pub mod rules;
+pub mod signers;
 pub mod state;
 mod steps;
 pub mod theft;

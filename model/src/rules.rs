@@ -3,7 +3,7 @@
 //! The model uses only these functions to decide whether a node or the registry may take a step, so a mutant is one
 //! rule changed in one place.
 
-use axolotl_common::{QuorumRule, membership::MovedSeats};
+use axolotl_common::{KeyPair, OfflineKeys, QuorumRule, membership::MovedSeats};
 
 use crate::state::{Lock, Value};
 
@@ -95,6 +95,12 @@ pub enum Mutant {
     RestartStops,
     /// A restart may name earlier validators.
     OldValidatorsReturn,
+    /// Half of the offline keys decide.
+    ThresholdOfHalf,
+    /// A signer does not look at what it has signed before.
+    SignerStateless,
+    /// A signature leaves its signer before the decision is on disk.
+    SignedBeforeStored,
 }
 
 /// Returns the votes that finalise a block, or the acknowledgements that a draft needs, among `n`.
@@ -327,4 +333,24 @@ pub fn restart_stops(mutant: Mutant, is_approved: bool) -> bool {
 /// Returns whether a restart may give seats to keys or volumes of earlier validators.
 pub fn restart_names_old_validators(mutant: Mutant) -> bool {
     mutant == Mutant::OldValidatorsReturn
+}
+
+/// Returns whether a genesis may ask for `threshold` of `keys` offline keys, by the product's own check.
+pub fn threshold_is_valid(mutant: Mutant, threshold: usize, keys: usize) -> bool {
+    let key = |seed| KeyPair::from_seed(&[seed; 32]).public();
+    let offline = OfflineKeys {
+        keys: (0..=u8::MAX).take(keys).map(key).collect(),
+        threshold,
+    };
+    offline.check().is_ok() || (mutant == Mutant::ThresholdOfHalf && 2 * threshold == keys)
+}
+
+/// Returns whether a signer accepts a decision, given whether its disk holds another one of that number.
+pub fn signer_accepts(mutant: Mutant, holds_another: bool) -> bool {
+    !holds_another || mutant == Mutant::SignerStateless
+}
+
+/// Returns whether a signature may leave its signer, given whether the decision is on the signer's disk.
+pub fn signature_may_leave(mutant: Mutant, is_stored: bool) -> bool {
+    is_stored || mutant == Mutant::SignedBeforeStored
 }

@@ -23,7 +23,7 @@
 //! Each failure gives the thief a seat. Once more seats are his than validators may lie, he can take the others when
 //! one more is silent ([`Ending::Overrun`]). The holders of the offline keys must appoint a successor before that.
 //!
-//! Not modelled: two groups of holders (excluded by the threshold), starts of registries, ballots, and promises.
+//! Not modelled: two groups of holders (see [`signers`](crate::signers)), starts of registries, ballots, and promises.
 
 mod explore;
 mod moves;

@@ -1,5 +1,6 @@
 //! `axolotl authority`: what the holders of a chain's offline keys decide, and signatures for a registry without a key.
 
+mod records;
 mod sign;
 
 use std::{
@@ -21,7 +22,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-pub use self::sign::SignArgs;
+pub use self::{records::RecordsArgs, sign::SignArgs};
 use super::{
     options::{OutputArgs, RpcArgs, advise},
     output,
@@ -64,7 +65,7 @@ pub enum AuthorityCommand {
     #[command(after_help = "Example, with two of three keys:
   axolotl authority approve-restart --genesis genesis.json --key offline1.key --file restart.json
   axolotl authority approve-restart --genesis genesis.json --key offline2.key --file restart.json")]
-    ApproveRestart(HolderArgs),
+    ApproveRestart(ApproveRestartArgs),
     /// Sign for a registry on another machine: the message on standard input, the signature on standard output.
     #[command(
         after_help = "Example: a program for the registry's AUTHORITY_COMMAND, where `vault` is the machine with the key:
@@ -135,6 +136,17 @@ pub struct AppointArgs {
     pub generation: u64,
     #[command(flatten)]
     holder: HolderArgs,
+    #[command(flatten)]
+    records: RecordsArgs,
+}
+
+/// Arguments of `approve-restart`.
+#[derive(Args, Clone, Debug)]
+pub struct ApproveRestartArgs {
+    #[command(flatten)]
+    pub(crate) holder: HolderArgs,
+    #[command(flatten)]
+    pub(crate) records: RecordsArgs,
 }
 
 /// Arguments of `accept-loss`.
@@ -371,6 +383,8 @@ fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
         appointment.key,
         appointment.generation
     );
+    let (key, chain) = (&args.holder.key, &holder.chain);
+    args.records.reserve_generation(key, chain, &appointment)?;
     let decision = appointment.decision();
     holder.approve(&decision, &mut appointment.approvals);
     write_decision(file, &appointment)?;
@@ -391,7 +405,8 @@ fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
     holder.report(&args.holder, holder.missing(&decision, &approvals))
 }
 
-pub(crate) fn approve_restart(args: &HolderArgs) -> anyhow::Result<()> {
+pub(crate) fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
+    let (args, records) = (&args.holder, &args.records);
     let holder = Holder::new(args)?;
     let name = args.file.display();
     let signed: Option<SignedRecord> = read_decision(&args.file)?;
@@ -401,6 +416,7 @@ pub(crate) fn approve_restart(args: &HolderArgs) -> anyhow::Result<()> {
             "{name}: it holds no restart; name the file that `axolotl snapshot restart sign` made"
         )
     })?;
+    records.reserve_epoch(&args.key, &holder.chain, &signed.record)?;
     let hash = signed.record.hash(&holder.chain);
     output::note(&format!(
         "{} validators continue the chain above block {}; every later block is given up",

@@ -3,7 +3,7 @@ mod support;
 
 use axolotl_chain::{RecordError, SnapshotFileError};
 use axolotl_common::{
-    Height, Member, NodeId,
+    Height, Member, NodeId, SignedRecord,
     recovery::{Misplaced, RestartFault, Void},
 };
 use axolotl_storage::{DataDir, DataDirError, data_dir::VolumeIdentity};
@@ -13,7 +13,7 @@ use self::support::{
     spec_of,
 };
 use super::*;
-use crate::authority::{HolderArgs, approve_restart};
+use crate::authority::{ApproveRestartArgs, HolderArgs, RecordsArgs, approve_restart};
 
 /// Seeds of the offline keys of a chain, of which two decide.
 const HOLDERS: [u8; 3] = [101, 102, 103];
@@ -210,6 +210,18 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
             output: OutputArgs { json: false },
         }))
     };
+    let approve = |seed: u8, file: &str| {
+        let key = place.path(&format!("offline{seed}"));
+        fs::write(&key, hex::encode([seed; 32])).unwrap();
+        let holder = HolderArgs {
+            genesis: place.path("genesis.json"),
+            key,
+            file: place.path(file),
+            output: OutputArgs { json: false },
+        };
+        let records = RecordsArgs::default();
+        approve_restart(&ApproveRestartArgs { holder, records })
+    };
     // The second holder has lost the key.
     for seed in [HOLDERS[0], HOLDERS[2]] {
         let error = apply().unwrap_err();
@@ -219,15 +231,19 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
             panic!("{error:?}");
         };
         assert_eq!(*why, RestartFault::NotApproved);
-        fs::write(place.path("offline"), hex::encode([seed; 32])).unwrap();
-        approve_restart(&HolderArgs {
-            genesis: place.path("genesis.json"),
-            key: place.path("offline"),
-            file: place.path("restart.json"),
-            output: OutputArgs { json: false },
-        })
-        .unwrap();
+        approve(seed, "restart.json").unwrap();
     }
+    // Another restart of the same epoch would make a second chain.
+    let text = fs::read(place.path("restart.json")).unwrap();
+    let mut other: SignedRecord = serde_json::from_slice(&text).unwrap();
+    other.record.members[0].node_id = NodeId::numbered(99);
+    fs::write(
+        place.path("other.json"),
+        serde_json::to_vec(&other).unwrap(),
+    )
+    .unwrap();
+    let error = approve(HOLDERS[0], "other.json").unwrap_err().to_string();
+    assert!(error.contains("another record was signed"), "{error}");
     // Nobody has to repeat it, but may.
     for _ in 0..2 {
         apply().unwrap();

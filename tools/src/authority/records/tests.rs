@@ -1,0 +1,52 @@
+use axolotl_common::{ChainId, Epoch, Hash, Height, KeyPair};
+
+use super::*;
+
+fn chain(genesis: u8) -> ChainRef {
+    ChainRef {
+        id: ChainId(7),
+        genesis: Hash([genesis; 32]),
+    }
+}
+
+#[test]
+fn a_number_is_signed_for_one_record() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("key");
+    let signs = |genesis, number, head| {
+        let chain = chain(genesis);
+        let record = EpochRecord {
+            number: Epoch(number),
+            base_height: Height(head),
+            ..EpochRecord::genesis(&chain, Vec::new())
+        };
+        let records = RecordsArgs::default();
+        records.reserve_epoch(&key, &chain, &record).is_ok()
+    };
+    assert!(signs(1, 5, 100));
+    assert!(signs(1, 5, 100), "the registry asked again");
+    assert!(!signs(1, 5, 101), "a second record of one number");
+    assert!(signs(1, 6, 101) && signs(2, 5, 101));
+}
+
+#[test]
+fn a_generation_is_given_to_one_authority() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = RecordsArgs {
+        records: Some(dir.path().join("elsewhere")),
+    };
+    let appoints = |genesis, generation, seed| {
+        let appointment = Appointment {
+            generation,
+            key: KeyPair::from_seed(&[seed; 32]).public(),
+            approvals: Vec::new(),
+        };
+        let key = Path::new("/read-only/key");
+        let reserved = records.reserve_generation(key, &chain(genesis), &appointment);
+        reserved.is_ok()
+    };
+    assert!(appoints(1, 1, 10));
+    assert!(appoints(1, 1, 10), "the file of the decision was lost");
+    assert!(!appoints(1, 1, 11), "a second authority of one generation");
+    assert!(appoints(1, 2, 11) && appoints(2, 1, 11));
+}
