@@ -52,10 +52,10 @@ async fn a_node_with_an_empty_disk_catches_up() -> anyhow::Result<()> {
     .await?;
     let answered = begun.elapsed();
     checks::reach(&client, goal).await?;
-    let level = begun.elapsed();
-    let rate = goal as f64 / level.as_secs_f64();
+    let caught_up = begun.elapsed();
+    let rate = goal as f64 / caught_up.as_secs_f64();
     println!(
-        "MEASURED {goal} blocks from an empty disk: {level:.2?} ({rate:.0} blocks/s) after the \
+        "MEASURED {goal} blocks from an empty disk: {caught_up:.2?} ({rate:.0} blocks/s) after the \
          start of the process, which answered after {answered:.2?}"
     );
     let mut all = clients.clone();
@@ -221,7 +221,7 @@ async fn refusal(
     let log = hands.cluster.home().join(format!("{label}.log"));
     let mut last = None;
     for _ in 0..STARTS {
-        let said = fs::read_to_string(&log)?.len();
+        let logged = fs::read_to_string(&log)?.len();
         let pid = hands.run(label)?;
         if serves(pid, damaged, &undamaged).await? {
             let this = &hands.cluster;
@@ -235,7 +235,7 @@ async fn refusal(
             return Ok(own.unfit.map(|why| why.code));
         }
         let text = fs::read_to_string(&log)?;
-        let mut lines = text[said..].lines().rev();
+        let mut lines = text[logged..].lines().rev();
         let error = lines.find(|line| line.contains("ERROR"));
         let error = error.context("it ended without a reason")?.to_owned();
         // Errors are written as `subject: cause; remedy`.

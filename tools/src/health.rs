@@ -49,7 +49,7 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
     let at = SocketAddr::new(asked_at(args.bind_addr), args.http_port);
     let http = super::client_of(Trust::Everybody, None, args.timeout)?;
     let (url, answer) = super::ask_here(&http, at, probe).await;
-    let (well, status, detail) = match answer {
+    let (healthy, status, detail) = match answer {
         Ok(response) => {
             let code = response.status();
             let body = response.text().await.unwrap_or_default();
@@ -60,11 +60,11 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
     if args.output.json {
         output::print_json(&json!({
             "url": url,
-            "well": well,
+            "healthy": healthy,
             "status": status.map(|code| code.as_u16()),
             "detail": detail,
         }))?;
-    } else if well {
+    } else if healthy {
         let words = if detail.is_empty() { "ok" } else { &detail };
         output::print(&format!("{words}\n"))?;
     } else if let Some(code) = status {
@@ -75,7 +75,7 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
              port?"
         ));
     }
-    Ok(if well {
+    Ok(if healthy {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

@@ -7,7 +7,7 @@
 //! | exit code | means |
 //! |---|---|
 //! | 0 | done; also when the reader of standard output went away |
-//! | 1 | it could not be done, or what was looked at is not well |
+//! | 1 | it could not be done, or what was looked at is not healthy |
 //! | 2 | the command line is wrong: a [`Usage`] fault, or clap's own |
 //!
 //! Results go to standard output, everything else to standard error. No secret is read from an argument or a

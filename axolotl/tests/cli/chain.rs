@@ -365,7 +365,7 @@ async fn health_answers_by_its_exit_code() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     assert_eq!(home.succeed("health").await.stdout, "ok\n");
-    assert_eq!(home.json("health").await["well"], true);
+    assert_eq!(home.json("health").await["healthy"], true);
     fake.set(|faults| faults.strange_http = true);
     home.fail("health", 1, &["404"]).await;
     home.fail("health --http-port 1", 1, &["HTTP_PORT"]).await;

@@ -12,7 +12,7 @@ async fn line(home: &Home, words: &str, check: &str) -> (i32, String, String) {
     let ended = home.run(&format!("doctor --json {words}")).await;
     let document: Value =
         serde_json::from_str(&ended.stdout).unwrap_or_else(|e| panic!("{e}: {ended:#?}"));
-    assert_eq!(document["well"] == true, ended.code == 0, "{document:#}");
+    assert_eq!(document["healthy"] == true, ended.code == 0, "{document:#}");
     let checks = document["checks"].as_array().unwrap();
     let found = checks.iter().find(|found| found["check"] == check).unwrap();
     (

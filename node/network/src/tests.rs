@@ -139,12 +139,12 @@ impl Node {
 
     /// These are connected, and gossip reaches them.
     pub(super) async fn expect_connected(&self, keys: &[PublicKey]) {
-        let well = |key: &PublicKey, peers: &[PeerInfo]| {
+        let is_reached = |key: &PublicKey, peers: &[PeerInfo]| {
             let reached = |peer: &PeerInfo| peer.key == *key && peer.connected && peer.subscribed;
             peers.iter().any(reached)
         };
         self.until("connections", |peers| {
-            keys.iter().all(|key| well(key, peers))
+            keys.iter().all(|key| is_reached(key, peers))
         })
         .await;
     }

@@ -73,7 +73,7 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<ExitCode> {
         .iter()
         .any(|finding| finding.verdict == Verdict::Fail);
     if args.output.json {
-        output::print_json(&json!({ "well": !failed, "checks": findings }))?;
+        output::print_json(&json!({ "healthy": !failed, "checks": findings }))?;
     } else {
         output::print(&render(&findings, args.colour.on()))?;
     }

@@ -230,21 +230,24 @@ async fn cut(victim: Node, seed: u8, rogue: JoinHandle<()>) {
         })
         .await;
     rogue.abort();
-    well(victim).await;
+    still_serves(victim).await;
 }
 
 /// Checks that the victim exchanges messages with an honest peer.
-async fn well(mut victim: Node) {
+async fn still_serves(mut victim: Node) {
     let honest = Node::start(77).await;
     honest.allow(&[&victim]).await;
     victim.allow(&[&honest]).await;
     victim.expect_connected(&[honest.key()]).await;
     honest.expect_connected(&[victim.key()]).await;
-    honest.network.publish_consensus(b"well".to_vec()).unwrap();
+    honest
+        .network
+        .publish_consensus(b"honest".to_vec())
+        .unwrap();
     loop {
         let (from, bytes, _) = victim.expect_consensus().await;
         if from == honest.key() {
-            assert_eq!(&bytes[..], b"well");
+            assert_eq!(&bytes[..], b"honest");
             break;
         }
     }
@@ -373,7 +376,7 @@ async fn gossip_frames_beyond_any_limit_are_not_read() {
         0
     );
     rogue.abort();
-    well(victim).await;
+    still_serves(victim).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -487,13 +487,13 @@ impl Bench {
             here.set_allowed(list).await;
         }
         let begin = Instant::now();
-        let well = |here: &Network, there: &Network| {
+        let reaches = |here: &Network, there: &Network| {
             let peers = here.peers();
             peers
                 .iter()
                 .any(|p| p.key == there.key() && p.connected && p.subscribed)
         };
-        while !(well(one, two) && well(two, one)) {
+        while !(reaches(one, two) && reaches(two, one)) {
             assert!(
                 begin.elapsed() < DEADLINE,
                 "not connected: {:#?}",
