@@ -83,7 +83,7 @@ mod tests {
             assert_eq!(read(&plain, password).unwrap().public(), key.public());
         }
         let secret = write(&key, Some("password"));
-        assert!(is_encrypted(&secret) && !secret.contains("0707"));
+        assert!(is_encrypted(&secret) && !secret.contains(plain.trim()));
         let fault = |password| read(&secret, password).err();
         assert_eq!(fault(Some("password")), None);
         assert_eq!(fault(None), Some(KeyFileFault::NeedsPassword));

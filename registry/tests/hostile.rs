@@ -201,11 +201,11 @@ async fn unread_answers_stop_the_connection_and_nobody_else() {
     let text = String::from_utf8(body).unwrap();
     let answered = text
         .lines()
-        .filter(|line| line.contains("responses") && line.contains("200"))
+        .filter(|line| line.starts_with(r#"axolotl_registry_responses_total{status="200"}"#))
         .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
         .sum::<f64>();
     assert!(
-        answered < asked as f64 / 2.0,
+        answered > 0.0 && answered < asked as f64 / 2.0,
         "{answered} of {asked} were answered: {text}"
     );
     registry.stop().await;

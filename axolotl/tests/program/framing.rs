@@ -52,9 +52,13 @@ async fn started(home: &std::path::Path) -> anyhow::Result<(Solo, Node)> {
     Ok((solo, node))
 }
 
+/// The id of the hidden call. A number could also be part of the random request id in an answer's head.
+const HIDDEN_ID: &str = "smuggled";
+
 /// A call that a smuggler would hide behind another one.
 fn hidden() -> String {
-    let body = r#"{"jsonrpc":"2.0","id":666,"method":"eth_chainId","params":[]}"#;
+    let body =
+        format!(r#"{{"jsonrpc":"2.0","id":"{HIDDEN_ID}","method":"eth_chainId","params":[]}}"#);
     format!(
         "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
@@ -86,7 +90,7 @@ async fn lengths_that_contradict_each_other_end_the_connection() -> anyhow::Resu
         );
         let answer = answer(&node, request.as_bytes()).await?;
         assert_eq!(statuses(&answer), ["200"], "{headers:?}: {answer}");
-        assert!(!answer.contains("666"), "{headers:?}: {answer}");
+        assert!(!answer.contains(HIDDEN_ID), "{headers:?}: {answer}");
     }
     let wrong = [
         format!(
@@ -117,7 +121,7 @@ async fn lengths_that_contradict_each_other_end_the_connection() -> anyhow::Resu
         let answer = answer(&node, request.as_bytes()).await?;
         let shown: String = headers.chars().take(60).collect();
         assert!(
-            !answer.contains(" 200 ") && !answer.contains("666"),
+            !answer.contains(" 200 ") && !answer.contains(HIDDEN_ID),
             "{shown:?}: {answer}"
         );
         let refused = statuses(&answer);
@@ -157,7 +161,7 @@ async fn bad_chunks_end_the_connection() -> anyhow::Result<()> {
         let request = format!("{head}{chunks}{}", hidden());
         let answer = answer(&node, request.as_bytes()).await?;
         let shown: String = chunks.chars().take(60).collect();
-        assert!(!answer.contains("666"), "{shown:?}: {answer}");
+        assert!(!answer.contains(HIDDEN_ID), "{shown:?}: {answer}");
         let statuses = statuses(&answer);
         assert!(statuses.len() <= 1, "{shown:?}: {answer}");
         assert!(

@@ -340,7 +340,7 @@ async fn slow_and_silent_clients_are_cut() {
         .await
         .unwrap();
     let answer = read_to_end(&mut slow_head).await;
-    assert!(!answer.contains("200"), "{answer}");
+    assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
 
     let mut slow_body = server.connect().await;
     slow_body
