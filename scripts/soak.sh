@@ -11,8 +11,7 @@ usage() {
 Usage: ./scripts/soak.sh [--fuzz] [FILTER]
 
 Runs the simulator over many seeds and every cluster scenario with its full counts, with output, and compares
-ratios of speed with their bounds. Then feeds every decoder of bytes from outside and from disk with libFuzzer's inputs,
-one decoder on each core.
+ratios of speed with their bounds. Then feeds every decoder of bytes from outside and from disk with libFuzzer's inputs.
 With FILTER only tests and decoders whose name contains it; with --fuzz only decoders.
 
 Environment:
@@ -43,12 +42,21 @@ esac
 # Without a sanitizer no nightly compiler is needed; decoders have no unsafe code that one would watch.
 fuzz_options=(--fuzz-dir fuzz --target-dir "$CARGO_TARGET_DIR/fuzz" --sanitizer none --no-cfg-fuzzing)
 
+# Sums up a log of libFuzzer. An input that reaches new code late in the run shows that a longer run would find more.
+fuzz_summary() {
+    awk '/^#[0-9]+.* cov: / && $4 > edges { edges = $4; last = substr($1, 2) }
+        /^Done / { inputs = $2; seconds = $5 }
+        /^cpu / { cpu = $2 + $3 }
+        END { printf "%.0f inputs in %d s (%d s of CPU); %d edges, the last new one at input %.0f",
+            inputs, seconds, cpu, edges, last }' "$1"
+}
+
 # Feeds one decoder, and prints how many inputs it read, or how it failed. The input then lies in fuzz/artifacts.
 fuzz_decoder() {
-    local log=$TMPDIR/fuzz-$1.log
-    if AXOLOTL_DECODER=$1 cargo fuzz run "${fuzz_options[@]}" decoder "fuzz/corpus/$1" -- \
-        -max_total_time="${FUZZ_SECONDS:-600}" -max_len=65536 >"$log" 2>&1; then
-        say "MEASURED decoder $1: $(tail -n 1 "$log")"
+    local log=$TMPDIR/fuzz-$1.log TIMEFORMAT='cpu %U %S'
+    if { time AXOLOTL_DECODER=$1 cargo fuzz run "${fuzz_options[@]}" decoder "fuzz/corpus/$1" -- \
+        -max_total_time="${FUZZ_SECONDS:-600}" -max_len=65536; } >"$log" 2>&1; then
+        say "MEASURED decoder $1: $(fuzz_summary "$log")"
     else
         say "FAILED decoder $1:"
         tail -n 60 "$log"

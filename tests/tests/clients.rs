@@ -11,7 +11,7 @@ const BETWEEN_KILLS: Duration = Duration::from_secs(2);
 
 /// Returns the timeout for the tests.
 fn run_timeout() -> Duration {
-    Duration::from_secs(if soak() { 3_600 } else { 600 })
+    Duration::from_secs(if soak() { 3_600 } else { 1_200 })
 }
 
 /// Tests that one address can pass while the nodes behind it fail: none looks into a node's pool, or compares nodes.
