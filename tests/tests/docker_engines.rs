@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{
+    Height,
     membership::RecordKind,
     registry_api::{MembershipResponse, StatusResponse, ZoneLoss, ZonesStatus},
 };
@@ -20,11 +21,13 @@ TLS_PORT=9443 RUNTIME=docker DOCKER_IMAGE=axolotl-node:test NODE_REGISTRY_URL=ht
 DOCKER_HOSTS=a=tcp://10.0.0.1:2375,b=tcp://10.0.0.2:2375,c=tcp://10.0.0.3:2375,d=tcp://10.0.0.4:2375 \
 axolotl-registry serve";
 
-/// Waits until four validators vote whose zones are as `wanted` says.
+/// Waits until four validators vote whose zones are as `wanted` says, and the chain has reached `height`. After a recovery
+/// they report that they vote before their first block is final.
 async fn until(
     machines: &Machines,
     what: &str,
     deadline: Duration,
+    height: Height,
     wanted: impl Fn(&ZonesStatus) -> bool,
 ) -> anyhow::Result<StatusResponse> {
     wait::until(what, deadline, async || {
@@ -35,6 +38,7 @@ async fn until(
         let zones = status.zones.as_ref().context("no zones")?;
         let seen = format!("{voting} vote, {zones:?}, {:?}", status.plan);
         ensure!(voting == 4 && wanted(zones), "{seen}");
+        ensure!(status.height >= height, "height {}: {seen}", status.height);
         Ok(status)
     })
     .await
@@ -54,7 +58,8 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     machines.start_engines(&[1, 2, 3, 4]).await?;
     machines.start(REGISTRY, SERVE)?;
     let each = (1, ZoneLoss::Replacement);
-    let before = until(&machines, "a validator in each zone", AGAIN, |zones| {
+    let what = "a validator in each zone";
+    let before = until(&machines, what, AGAIN, Height(0), |zones| {
         zones.tolerated == 1 && losses(zones) == [each; 4]
     })
     .await?;
@@ -64,7 +69,8 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     machines.unplug(2).await?;
     let larger = (2, ZoneLoss::Recovery);
     let what = "a replacement in another zone";
-    let after = until(&machines, what, limit(REPLACED), |zones| {
+    let next = before.height.next();
+    let after = until(&machines, what, limit(REPLACED), next, |zones| {
         zones.tolerated == 0 && losses(zones) == [each, each, larger]
     })
     .await?;
@@ -72,7 +78,6 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
         "MEASURED machine lost: a replacement votes after {:.1?}",
         begun.elapsed()
     );
-    ensure!(after.height > before.height, "{}", after.height);
     let mut warnings = after.warnings.iter();
     let warns = warnings.any(|warning| warning.code == "full_zone");
     ensure!(warns, "{:?}", after.warnings);
@@ -90,11 +95,11 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
         other => bail!("the larger zone is {other:?}"),
     };
     machines.unplug(fullest).await?;
-    let recovered = until(&machines, "a recovered quorum", AGAIN, |zones| {
+    let what = "a block after the recovery";
+    until(&machines, what, AGAIN, after.height.next(), |zones| {
         losses(zones) == [larger; 2]
     })
     .await?;
-    ensure!(recovered.height > after.height, "{}", recovered.height);
     let ask = "curl --noproxy '*' -sSf http://127.0.0.1:9090/membership";
     let membership: MembershipResponse = serde_json::from_str(&machines.run(REGISTRY, ask).await?)?;
     let mut kinds = membership.records.iter().map(|signed| signed.record.kind);
