@@ -69,8 +69,8 @@ fn view(node: &Node) -> View {
         let status = status.filter(|status| status.epoch == validators.epoch());
         let votes = status.is_some_and(|status| {
             let sealed = status.sealed.is_some_and(|sealed| sealed >= status.epoch);
-            let level = status.height.0 + BEHIND_BLOCKS >= head.height().0;
-            !status.unfit && !sealed && level
+            let is_caught_up = status.height.0 + BEHIND_BLOCKS >= head.height().0;
+            !status.unfit && !sealed && is_caught_up
         });
         Seen {
             key,
@@ -79,8 +79,11 @@ fn view(node: &Node) -> View {
             holds: status.and_then(|_| held_by(peer?, &node.key)),
         }
     });
+    let is_decided = |arrival: &Arrival| arrival.height <= head.height();
+    let last_vote = arrivals.votes.iter().map(|arrival| arrival.at).max();
     View {
         signed: arrivals.signed.filter(|_| voting),
+        quiet_since: last_vote.filter(|_| arrivals.votes.iter().all(is_decided)),
         quorum: validators.quorum(),
         others: others.collect(),
     }

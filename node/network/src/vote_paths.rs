@@ -6,6 +6,9 @@
 //!   by its status it is at those heights and may vote; or
 //! - its status, which holds the highest vote of this node that it has, lacks one that is long signed.
 //!
+//! A validator that lags decides a height by the votes of others, without one of its own. If the chain then falls idle, its next
+//! vote is not due before the next block: the pause is not counted.
+//!
 //! | trouble for | step |
 //! |---|---|
 //! | [`ANNOUNCE_AFTER`] | subscriptions to gossip are announced to it again |
@@ -27,6 +30,8 @@ use axolotl_common::{Epoch, Height, PublicKey};
 /// Votes come within milliseconds, and are sent again after 0.7 s: four losses in a row are not a
 /// coincidence.
 pub const ANNOUNCE_AFTER: Duration = Duration::from_secs(3);
+/// Without votes for so long a chain is idle. Under load a height follows the last one within milliseconds.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// Longer than a ping takes to find a dead connection in most cases.
 pub const RECONNECT_AFTER: Duration = Duration::from_secs(5);
 /// Longest wait between two reconnections to one peer in trouble.
@@ -63,6 +68,8 @@ pub struct Seen {
 pub struct View {
     /// The last vote of this node and when it was signed, if it votes.
     pub signed: Option<(Place, Instant)>,
+    /// When the last vote of any validator arrived or was signed. `None` once there is one for a height that is not decided.
+    pub quiet_since: Option<Instant>,
     /// Validators that make a quorum.
     pub quorum: usize,
     /// The other validators of the epoch in force.
@@ -87,6 +94,8 @@ struct Path {
     connected: Option<Instant>,
     /// A vote that its status should show, and when it was signed.
     wanted: Option<(Place, Instant)>,
+    /// When the chain was last seen idle with a vote of it missing.
+    excused: Option<Instant>,
     /// Time since which the path has been in trouble or not connected, across reconnections.
     bad_since: Option<Instant>,
     announced: bool,
@@ -126,11 +135,12 @@ impl VotePaths {
             let path = self.paths.entry(seen.key).or_insert(Path {
                 connected: None,
                 wanted: None,
+                excused: None,
                 bad_since: None,
                 announced: false,
                 reconnections: 0,
             });
-            let trouble = path.trouble(now, seen, view.signed);
+            let trouble = path.trouble(now, seen, view);
             let bad = trouble.is_some() || !seen.connected;
             path.bad_since = bad.then(|| path.bad_since.or(trouble).unwrap_or(now));
             connected += usize::from(seen.connected);
@@ -180,20 +190,32 @@ impl VotePaths {
 
 impl Path {
     /// Returns the time since which the connected path has been in trouble, if it is.
-    fn trouble(
-        &mut self,
-        now: Instant,
-        seen: &Seen,
-        signed: Option<(Place, Instant)>,
-    ) -> Option<Instant> {
+    fn trouble(&mut self, now: Instant, seen: &Seen, view: &View) -> Option<Instant> {
         if !seen.connected {
             self.connected = None;
             return None;
         }
         let connected = *self.connected.get_or_insert(now);
-        let lacking = self.lacking(seen, signed);
-        let since = [lacking, seen.missing_since].into_iter().flatten().min()?;
+        let lacking = self.lacking(seen, view.signed);
+        let missing = self.missing(now, seen, view.quiet_since);
+        let since = [lacking, missing].into_iter().flatten().min()?;
         Some(since.max(connected))
+    }
+
+    /// Returns the time since which the peer's votes are missing, or the end of the pause that began soon after that time.
+    fn missing(
+        &mut self,
+        now: Instant,
+        seen: &Seen,
+        quiet_since: Option<Instant>,
+    ) -> Option<Instant> {
+        let since = seen.missing_since?;
+        let idle_since = quiet_since.filter(|at| now.saturating_duration_since(*at) >= IDLE_AFTER);
+        if idle_since.is_some_and(|at| at.saturating_duration_since(since) < ANNOUNCE_AFTER) {
+            self.excused = Some(now);
+            return None;
+        }
+        Some(self.excused.map_or(since, |at| at.max(since)))
     }
 
     /// Returns the time since which the peer has lacked a vote of this node, by its last status.

@@ -34,6 +34,7 @@ impl World {
             paths: VotePaths::new(0),
             view: View {
                 signed: Some((place(1), start)),
+                quiet_since: None,
                 quorum,
                 others: (2..=n).map(seen).collect(),
             },
@@ -99,7 +100,7 @@ fn a_peer_that_lacks_our_votes_gets_our_subscriptions_then_is_dialled_again() {
     ];
     assert_eq!(steps, expected);
     world.hears.push(3);
-    assert_eq!(world.run(60), [], "all is well again");
+    assert_eq!(world.run(60), [], "the path is repaired");
     world.hears.retain(|i| *i != 3);
     let steps = world.run(6);
     let expected = [(113, Announce(key(3))), (115, Reconnect(key(3)))];
@@ -120,6 +121,33 @@ fn a_peer_whose_votes_are_missing_is_treated_alike() {
         world.peer(2).missing_since = Some(world.now);
         assert_eq!(world.run(2), []);
     }
+}
+
+/// Peer 2 has no vote at the height that the others have just decided, and no further height begins.
+fn idle_after_a_skipped_height() -> World {
+    let mut world = World::new(4, 3);
+    world.run(1);
+    world.peer(2).missing_since = Some(world.now);
+    world.view.quiet_since = Some(world.now);
+    world
+}
+
+#[test]
+fn a_height_skipped_before_a_pause_is_no_trouble() {
+    let mut world = idle_after_a_skipped_height();
+    assert_eq!(world.run(60), []);
+    world.view.quiet_since = None;
+    assert_eq!(world.run(1), [], "its next vote may be the last to arrive");
+}
+
+#[test]
+fn votes_that_are_lost_on_an_idle_chain_are_missed_at_the_next_block() {
+    use Step::{Announce, Reconnect};
+    let mut world = idle_after_a_skipped_height();
+    assert_eq!(world.run(5), []);
+    world.view.quiet_since = Some(world.now);
+    let steps = world.run(5);
+    assert_eq!(steps, [(9, Announce(key(2))), (11, Reconnect(key(2)))]);
 }
 
 #[test]
