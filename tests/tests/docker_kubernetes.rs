@@ -1,6 +1,7 @@
 //! The chain on a real Kubernetes cluster of four machines: pods, machines and the registry are lost, and it goes on.
 
 use std::{
+    collections::BTreeMap,
     env,
     path::Path,
     time::{Duration, Instant},
@@ -9,7 +10,9 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{membership::RecordKind, registry_api::UpgradePhase};
 use axolotl_tests::{
-    KubernetesCluster, Load, kubernetes::NEXT_RELEASE, limit, processes, rounds, soak, wait,
+    KubernetesCluster, Load,
+    kubernetes::{NEXT_RELEASE, Pod},
+    limit, processes, rounds, soak, wait,
 };
 
 const MACHINES: usize = 4;
@@ -56,6 +59,17 @@ async fn replaced(
         })
         .await
         .map(drop)
+}
+
+/// Returns the pods of the validators once the registry has nothing left to do. That all of them vote is not enough: one
+/// whose starts failed three times in an earlier fault is replaced although it votes again.
+async fn pods_at_rest(cluster: &KubernetesCluster) -> anyhow::Result<BTreeMap<String, Pod>> {
+    wait::until_polling("the registry to be at rest", AGAIN, POLL, async || {
+        let plan = cluster.status().await?.plan;
+        ensure!(plan.is_empty(), "{plan:?}");
+        cluster.validator_pods().await
+    })
+    .await
 }
 
 async fn all_ready(cluster: &KubernetesCluster) -> anyhow::Result<()> {
@@ -127,7 +141,7 @@ async fn delete_a_pod(cluster: &KubernetesCluster, load: &Load) -> anyhow::Resul
 
 /// A process that is killed (-9): the kubelet starts it again in the same pod, and the node keeps its seat.
 async fn crash_a_pod(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let before = cluster.validator_pods().await?;
+    let before = pods_at_rest(cluster).await?;
     let (label, pod) = before.first_key_value().context("no validator")?;
     let start_that_votes = async || {
         let mut nodes = cluster.status().await?.nodes.into_values();
@@ -187,7 +201,7 @@ async fn take_a_verb_away(cluster: &KubernetesCluster, load: &Load) -> anyhow::R
 /// `kubectl delete -k`, then `apply -k`: the nodes do not notice, and the registry finds its chain.
 async fn delete_the_manifests(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
     let genesis = cluster.membership().await?.genesis_hash;
-    let before = cluster.validator_pods().await?;
+    let before = pods_at_rest(cluster).await?;
     let begun = Instant::now();
     cluster.delete().await?;
     load.wait_for_more(SOME, AGAIN).await?;
@@ -308,7 +322,7 @@ async fn cut_a_machine_off(cluster: &KubernetesCluster, load: &Load) -> anyhow::
 
 /// Without the API server the chain goes on, and afterwards nothing is there twice.
 async fn lose_the_api_server(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let before = cluster.validator_pods().await?;
+    let before = pods_at_rest(cluster).await?;
     cluster.command(&["api-off"]).await?;
     // The time itself is what is tested.
     wait::span(Duration::from_secs(120)).await;
