@@ -1,6 +1,7 @@
 //! What passes the filter. Everything that is not named here is refused.
 //!
-//! The engine reads names of fields without regard to case. So a field that is not known here must be empty, whatever it is called.
+//! The engine reads names of fields without regard to case. So a field that is not known here must be empty, whatever it is called. Where an
+//! empty value means something, no other spelling of the name passes.
 
 use reqwest::Method;
 use serde_json::{Map, Value};
@@ -149,14 +150,32 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Checks each field; an empty one is always right.
+/// Fields whose empty value is not the same as their absence: it clears the engine's default, or what was checked here.
+const CLEARED_BY_EMPTY: [&str; 7] = [
+    "HostConfig",
+    "Labels",
+    "MaskedPaths",
+    "NetworkMode",
+    "ReadonlyPaths",
+    "Source",
+    "Type",
+];
+
+/// Whether the engine may read `name` as one of [`CLEARED_BY_EMPTY`] although it is spelled differently. Go also folds some
+/// letters outside of ASCII, such as the Kelvin sign.
+fn is_disguised(name: &str) -> bool {
+    let resembles = |field: &&str| name != *field && name.eq_ignore_ascii_case(field);
+    !name.is_ascii() || CLEARED_BY_EMPTY.iter().any(resembles)
+}
+
+/// Checks each field that is not empty.
 fn check(
     fields: &Map<String, Value>,
     mut fits: impl FnMut(&str, &Value) -> bool,
 ) -> Result<(), Denied> {
     let wrong = fields
         .iter()
-        .find(|(name, value)| !is_empty(value) && !fits(name, value));
+        .find(|(name, value)| is_disguised(name) || !(is_empty(value) || fits(name, value)));
     wrong.map_or(Ok(()), |(name, _)| {
         Err(Denied::Field {
             field: name.clone(),
@@ -199,6 +218,7 @@ pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<
     for (field, hidden) in [
         ("MaskedPaths", "/proc/kcore"),
         ("ReadonlyPaths", "/proc/sys"),
+        ("ReadonlyPaths", "/proc/sysrq-trigger"),
     ] {
         let paths = host.get(field).filter(|paths| !paths.is_null());
         let hides = |paths: &Value| {

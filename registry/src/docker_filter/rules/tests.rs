@@ -19,7 +19,7 @@ fn described() -> Value {
             "CapDrop": ["ALL"], "CgroupnsMode": "host", "IpcMode": "private", "PidMode": "", "Privileged": false,
             "ReadonlyRootfs": true, "SecurityOpt": ["no-new-privileges:true"], "ShmSize": 67_108_864, "Runtime": "runc",
             "Memory": 536_870_912, "Devices": [], "Mounts": [{ "Type": "volume", "Source": "f00d", "Target": "/more" }],
-            "MaskedPaths": ["/proc/acpi", "/proc/kcore"], "ReadonlyPaths": ["/proc/bus", "/proc/sys"]
+            "MaskedPaths": ["/proc/acpi", "/proc/kcore"], "ReadonlyPaths": ["/proc/bus", "/proc/sys", "/proc/sysrq-trigger"]
         }
     })
 }
@@ -78,6 +78,10 @@ fn a_container_gets_nothing_of_the_machine() {
         ("/HostConfig", "SecurityOpt", json!(["seccomp=unconfined"])),
         ("/HostConfig", "MaskedPaths", json!([])),
         ("/HostConfig", "ReadonlyPaths", json!([])),
+        ("/HostConfig", "ReadonlyPaths", json!(["/proc/sys"])),
+        ("/HostConfig", "readonlypaths", json!([])),
+        ("/HostConfig", "Mas\u{212a}edPaths", json!([])),
+        ("", "labels", json!(null)),
         ("/HostConfig", "LogConfig", json!({ "Type": "syslog" })),
         ("", "Labels", json!({ "org.axolotl.network": "other" })),
         (
