@@ -16,7 +16,7 @@ const DENSITY: usize = 16;
 const FREE_BYTES: usize = 1 << 20;
 /// Memory for a value in a list or an object, bytes: with its name, and its share of room that is not used yet.
 const VALUE_BYTES: usize = 112;
-/// Memory for an object, bytes.
+/// Memory for an object, bytes. A list counts as one, too: serde reads a struct from either.
 const OBJECT_BYTES: usize = 640;
 /// Longest text of free-form data, bytes: a list of all nodes that a registry may know, with their labels.
 const MAX_DATA_BYTES: usize = 64 << 10;
@@ -46,15 +46,15 @@ pub(crate) fn data<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Value>, D::
 
 /// Returns the memory that the values of a text take, bytes, beside the content of its strings. For text that is no JSON it
 /// is right up to the place where the parser stops.
-fn estimate(text: &[u8]) -> usize {
+pub fn estimate(text: &[u8]) -> usize {
     let (mut bytes, mut in_text, mut escaped) = (VALUE_BYTES, false, false);
     for byte in text {
         match byte {
             _ if escaped => escaped = false,
             b'\\' if in_text => escaped = true,
             b'"' => in_text = !in_text,
-            b',' | b'[' if !in_text => bytes += VALUE_BYTES,
-            b'{' if !in_text => bytes += VALUE_BYTES + OBJECT_BYTES,
+            b',' if !in_text => bytes += VALUE_BYTES,
+            b'{' | b'[' if !in_text => bytes += VALUE_BYTES + OBJECT_BYTES,
             _ => {}
         }
     }
@@ -76,8 +76,8 @@ mod tests {
     fn values_are_counted_outside_of_texts() {
         for (text, values, objects) in [
             ("0", 1, 0),
-            ("[0,1]", 3, 0),
-            (r#"{"a,[{":",,[{\",","b":[{}]}"#, 5, 2),
+            ("[0,1]", 3, 1),
+            (r#"{"a,[{":",,[{\",","b":[{}]}"#, 5, 3),
         ] {
             let expected = values * VALUE_BYTES + objects * OBJECT_BYTES;
             assert_eq!(estimate(text.as_bytes()), expected, "{text}");

@@ -8,20 +8,20 @@ use std::{
 };
 
 use alloy_consensus::{SignableTransaction, TxEnvelope};
-use alloy_dyn_abi::TypedData;
 use alloy_eips::eip2718::Encodable2718;
-use alloy_primitives::{Address, B256, Bytes, Signature, TxKind, U256};
+use alloy_primitives::{Address, Bytes, Signature, TxKind, U256};
 use alloy_rpc_types_eth::TransactionRequest;
 use alloy_signer::SignerSync;
 use alloy_signer_local::{MnemonicBuilder, PrivateKeySigner};
-use axolotl_common::{genesis::DEV_ACCOUNTS, json};
-use serde_json::{Value, json, value::RawValue};
+use axolotl_common::genesis::DEV_ACCOUNTS;
+use serde_json::{Value, json};
 
 use crate::{
     call::{Call, Kind, Sent},
     gateway::{Gateway, request},
     relay::Route,
     reply::{Refused, Reply},
+    typed_data,
 };
 
 /// The phrase from which development tools derive their accounts.
@@ -87,19 +87,6 @@ fn signature(signed: alloy_signer::Result<Signature>) -> Result<Value, Refused> 
     Ok(json!(Bytes::from(signature.as_bytes())))
 }
 
-/// Reads the parameters of `eth_signTypedData`: the account, and the hash that it signs.
-pub(crate) fn typed_data(call: &Call) -> Result<(Address, B256), Refused> {
-    let (address, data): (Address, Box<RawValue>) = call.params().map_err(Refused::invalid)?;
-    // As an object or, from older tools, as text. Its memory is estimated in both forms, and not hidden by a text in a text.
-    let text = json::from_slice(data.get().as_bytes()).unwrap_or_else(|_| data.get().to_owned());
-    if !text.trim_start().starts_with('{') {
-        return Err(Refused::invalid("expected typed data"));
-    }
-    let data: TypedData = json::from_slice(text.as_bytes()).map_err(Refused::invalid)?;
-    let hash = data.eip712_signing_hash().map_err(Refused::invalid)?;
-    Ok((address, hash))
-}
-
 impl Gateway {
     /// Answers a call that needs the key of an account.
     pub(crate) async fn use_account(&self, call: &Call) -> Reply {
@@ -131,7 +118,7 @@ impl Gateway {
                 signature(account.signer.sign_message_sync(&message))
             }
             "eth_signTypedData" | "eth_signTypedData_v4" => {
-                let (address, hash) = typed_data(call)?;
+                let (address, hash) = typed_data::read(call)?;
                 let account = self.accounts.get(&address)?;
                 signature(account.signer.sign_hash_sync(&hash))
             }

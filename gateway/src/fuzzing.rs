@@ -7,8 +7,8 @@ use serde_json::value::RawValue;
 
 use super::{
     call::Calls,
-    dev::typed_data,
     http::beneficiary,
+    typed_data,
     wanted::{Wanted, WantedLogs},
 };
 
@@ -21,7 +21,7 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
     };
     for call in &calls {
         // Whatever the method is, clients send each kind of parameter to each reader.
-        let _ = (typed_data(call), Wanted::read(&call.params));
+        let _ = (typed_data::read(call), Wanted::read(&call.params));
         let _ = call.params::<(TransactionRequest,)>();
         let _ = call.params::<(Address, Data)>();
         if let Ok((query,)) = call.params::<(Box<RawValue>,)>() {

@@ -46,6 +46,7 @@ mod sent;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod typed_data;
 mod wanted;
 mod watch;
 mod websocket;

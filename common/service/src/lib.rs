@@ -8,7 +8,8 @@
 //! | [`http_client`] | calls to other servers, and which of them are believed |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
 //! | [`log_files`] | their rotation |
-//! | [`telemetry`] | log output, and the end of the process after a panic |
+//! | [`telemetry`] | log output |
+//! | [`panics`] | which panics abort the process |
 //! | [`password`] | passwords in files |
 //! | [`origins`] | which web pages may call a server |
 //! | [`tls`] | certificates and handshakes of servers |
@@ -26,6 +27,7 @@ pub mod http_client;
 pub mod http_server;
 pub mod log_files;
 pub mod origins;
+pub mod panics;
 pub mod password;
 pub mod proc_fs;
 pub mod request_id;

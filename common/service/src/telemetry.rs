@@ -124,12 +124,7 @@ pub fn init(format: LogFormat, quiet: &'static str, filter: &str) {
             .init(),
         LogFormat::Json => registry.with(layer.json().flatten_event(true)).init(),
     }
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        print(info);
-        tracing::error!(reason = %info, "panic: the process ends");
-        std::process::abort();
-    }));
+    crate::panics::install_hook();
 }
 
 /// Rate limit for a repeated warning.

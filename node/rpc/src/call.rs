@@ -10,6 +10,7 @@ use std::{
 };
 
 use axolotl_ledger::TimeLimit;
+use axolotl_service::panics;
 
 use super::{
     Answer, Rpc,
@@ -160,7 +161,7 @@ impl RpcCall {
     where
         F: FnOnce(&Self) -> Answer + Send + 'static,
     {
-        self.run(&self.heavy, work).await
+        self.run_contained(&self.heavy, work).await
     }
 
     /// Runs a trace on a blocking thread. Traces pause for the chain, so they have places of their own: no other call
@@ -169,7 +170,16 @@ impl RpcCall {
     where
         F: FnOnce(&Self) -> Answer + Send + 'static,
     {
-        self.run(&self.traces, work).await
+        self.run_contained(&self.traces, work).await
+    }
+
+    /// Runs work that only reads the chain. Clients choose its code, state and header freely, so a panic fails the call alone.
+    async fn run_contained<F>(&self, places: &Arc<Places>, work: F) -> Answer
+    where
+        F: FnOnce(&Self) -> Answer + Send + 'static,
+    {
+        let contained = |call: &Self| panics::contain(|| work(call)).map_err(RpcError::internal)?;
+        self.run(places, contained).await
     }
 
     /// The permit stays with the work: a client that disconnects does not free it before the work ends,

@@ -71,6 +71,7 @@ use answers::{AnswerBudget, AnswerBuffer};
 use eth::fees::TipCache;
 use feed::Feed;
 use filters::Filters;
+use params::ParamsBudget;
 use places::Places;
 
 /// Limits on the resources that clients use. A busy honest client does not reach the defaults.
@@ -229,6 +230,7 @@ struct Rpc {
     reads: Arc<Places>,
     admissions: Arc<eth::send::Admissions>,
     bodies: BodyBudget,
+    params: ParamsBudget,
     /// Budget for answers.
     answers: Arc<AnswerBudget>,
     /// Notifications of new blocks.
@@ -265,6 +267,7 @@ impl Rpc {
             reads: Places::new(reads),
             admissions: groups::Groups::new(heavy / 2, eth::send::admit),
             bodies,
+            params: ParamsBudget::new(),
             answers,
             feed: Feed::new(salt),
             websockets,

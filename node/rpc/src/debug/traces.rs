@@ -33,6 +33,19 @@ use crate::{
 
 /// How far back geth looks for a state by default; repeated in its error.
 const DEFAULT_REEXEC: u64 = 128;
+/// Longest duration, bytes: the longest that Go prints, `2562047h47m16.854775807s`. `humantime` panics on a sum of exactly
+/// 2^64 seconds, which takes more digits.
+const MAX_DURATION_BYTES: usize = 24;
+
+/// Parses a duration such as `1m30s`.
+fn duration(text: &str) -> Result<Duration, RpcError> {
+    let short = Some(text).filter(|text| text.len() <= MAX_DURATION_BYTES);
+    let parsed = short.and_then(|text| humantime::parse_duration(text).ok());
+    parsed.ok_or_else(|| {
+        let text: String = text.chars().take(64).collect();
+        RpcError::server(format!("time: invalid duration {text:?}"))
+    })
+}
 
 /// geth's options beside those of the tracer.
 #[derive(Default, Deserialize)]
@@ -64,13 +77,7 @@ impl Options {
     /// Reads the options at one place of the parameters.
     pub(crate) fn read(params: &Params<'_>, index: usize) -> Result<Self, RpcError> {
         let tracer: GethDebugTracingOptions = params.optional_object(index)?.unwrap_or_default();
-        let timeout = match tracer.timeout.as_deref() {
-            None => None,
-            Some(text) => Some(humantime::parse_duration(text).map_err(|_| {
-                let text: String = text.chars().take(64).collect();
-                RpcError::server(format!("time: invalid duration {text:?}"))
-            })?),
-        };
+        let timeout = tracer.timeout.as_deref().map(duration).transpose()?;
         Ok(Self {
             tracer,
             timeout,

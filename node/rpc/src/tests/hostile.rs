@@ -6,10 +6,14 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 
 use super::{
-    call_from,
+    Fixture, call_from,
     forms::{Row, Varied, every_row},
+    ok,
 };
-use crate::subscriptions::{Caller, Subscriber};
+use crate::{
+    ErrorKind, RpcLimits, fuzzing,
+    subscriptions::{Caller, Subscriber},
+};
 
 /// Calls of all methods together.
 const CALLS: u64 = 10_000;
@@ -32,6 +36,11 @@ fn hostile(known: &Value) -> Vec<Value> {
         "0xffffffff",
         "0xffffffffffffffff",
         "0x10000000000000000",
+        "0xffffffffffffffffffffffffffffffff",
+        // A delegation (EIP-7702) without its address.
+        "0xef0100",
+        // 2^64 seconds.
+        "18446744073709551615s1000ms",
         "\u{0}",
         "latest",
         "earliest",
@@ -122,4 +131,36 @@ async fn wrong_parameters_of_any_method_get_an_answer_and_never_an_internal_erro
     }
     println!("{refused} of {CALLS} calls refused");
     assert!(refused > CALLS / 10, "only {refused} calls were wrong");
+}
+
+#[tokio::test]
+async fn no_value_of_an_optional_member_causes_an_internal_error() {
+    let varied = Varied::new().await;
+    let hostile = hostile(&json!([varied.contract]));
+    let mut failures = Vec::new();
+    for (method, valid) in fuzzing::calls() {
+        ok(&varied.rpc, method, valid.clone()).await;
+        for place in 1..count(&valid) {
+            for value in &hostile {
+                let mut params = valid.clone();
+                replace(&mut params, place, value);
+                let answer =
+                    call_from(&varied.rpc, Caller::default(), method, params.clone()).await;
+                if answer.is_err_and(|error| error.code() == INTERNAL) {
+                    failures.push(format!("{method} {:.2000}", params.to_string()));
+                }
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[tokio::test]
+async fn parameters_that_would_fill_the_memory_are_not_decoded() {
+    let fixture = Fixture::new(RpcLimits::default());
+    for empty in [json!({}), json!([])] {
+        let params = json!([{ "blockStateCalls": [{ "calls": vec![empty; 20_000] }] }]);
+        let answer = call_from(&fixture.rpc(), Caller::default(), "eth_simulateV1", params).await;
+        assert_eq!(answer.map_err(|error| error.kind), Err(ErrorKind::Limit));
+    }
 }

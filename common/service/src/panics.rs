@@ -1,0 +1,47 @@
+//! What a panic does to the process (decision 27).
+//!
+//! A panic aborts the process, because a node must not run on with half of its tasks or with state that is half updated. The
+//! exception is work inside [`contain`].
+
+use std::{
+    cell::Cell,
+    panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook},
+};
+
+thread_local! {
+    /// Whether this thread is inside [`contain`].
+    static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Contained work panicked. The log has the message and the location.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the handler panicked")]
+pub struct Panicked;
+
+/// Runs `work`, and turns its panic into an error. Only for work that changes nothing on which the chain depends.
+///
+/// # Errors
+/// When `work` panics. A stack overflow or a failed allocation still aborts the process.
+pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
+    let was_contained = IS_CONTAINED.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_CONTAINED.set(was_contained);
+    result.map_err(|_| Panicked)
+}
+
+/// Makes every panic outside [`contain`] abort the process.
+pub(crate) fn install_hook() {
+    let print = take_hook();
+    set_hook(Box::new(move |info| {
+        if IS_CONTAINED.get() {
+            tracing::error!(reason = ?info.to_string(), "panic: one request fails; please report this bug");
+            return;
+        }
+        print(info);
+        tracing::error!(reason = %info, "panic: the process ends");
+        std::process::abort();
+    }));
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,80 @@
+//! Typed data (EIP-712) from clients.
+//!
+//! `alloy-dyn-abi` expands the primary type recursively and without a limit: forty structs that each hold the next one twice
+//! take all memory, and a long chain of them overflows the stack. So the types are measured before the library expands them.
+
+use std::collections::BTreeSet;
+
+use alloy_dyn_abi::{Eip712Types, TypedData};
+use alloy_primitives::{Address, B256};
+use axolotl_common::json;
+use serde_json::value::RawValue;
+
+use crate::{call::Call, reply::Refused};
+
+/// Most members and array dimensions in the expanded primary type, and so its greatest depth. Permits and orders have some dozens.
+const MAX_MEMBERS: usize = 256;
+/// Longest name of a member or of a type, bytes. Each struct in the message hashes them again.
+const MAX_NAME_BYTES: usize = 128;
+/// Memory of the decoded data apart from strings, bytes: about a thousand structs.
+const MAX_DECODED_BYTES: usize = 1 << 20;
+
+/// Why typed data is not hashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum TypedDataError {
+    #[error("expected typed data")]
+    NoObject,
+    #[error("typed data: too many values; sign a smaller message")]
+    TooManyValues,
+    #[error(
+        "typed data: the primary type is recursive, or expands to more than {MAX_MEMBERS} members"
+    )]
+    TooManyMembers,
+    #[error("typed data: a name is longer than {MAX_NAME_BYTES} bytes")]
+    LongName,
+    #[error("typed data: two members of a struct have the same name")]
+    DuplicateMember,
+}
+
+/// Reads the parameters of `eth_signTypedData`: the account, and the hash that it signs.
+pub(crate) fn read(call: &Call) -> Result<(Address, B256), Refused> {
+    let (address, data): (Address, Box<RawValue>) = call.params().map_err(Refused::invalid)?;
+    // As an object or, from older tools, as text. Its memory is estimated in both forms, and not hidden by a text in a text.
+    let text = json::from_slice(data.get().as_bytes()).unwrap_or_else(|_| data.get().to_owned());
+    if !text.trim_start().starts_with('{') {
+        return Err(Refused::invalid(TypedDataError::NoObject));
+    }
+    if json::estimate(text.as_bytes()) > MAX_DECODED_BYTES {
+        return Err(Refused::invalid(TypedDataError::TooManyValues));
+    }
+    let data: TypedData = serde_json::from_str(&text).map_err(Refused::invalid)?;
+    check_types(&(&data.resolver).into(), &data.primary_type).map_err(Refused::invalid)?;
+    let hash = data.eip712_signing_hash().map_err(Refused::invalid)?;
+    Ok((address, hash))
+}
+
+/// Walks the expansion of the primary type until it ends or exceeds a limit. Unknown types are left to the library.
+fn check_types(types: &Eip712Types, primary: &str) -> Result<(), TypedDataError> {
+    let (mut pending, mut members) = (vec![primary], 0);
+    while let Some(name) = pending.pop() {
+        let mut names = BTreeSet::new();
+        for member in types.get(name).into_iter().flatten() {
+            if member.name().len().max(member.type_name().len()) > MAX_NAME_BYTES {
+                return Err(TypedDataError::LongName);
+            }
+            // Each of them would get a copy of the one value.
+            if !names.insert(member.name()) {
+                return Err(TypedDataError::DuplicateMember);
+            }
+            members += 1 + member.type_name().matches('[').count();
+            if members > MAX_MEMBERS {
+                return Err(TypedDataError::TooManyMembers);
+            }
+            pending.push(member.root_type_name());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;
