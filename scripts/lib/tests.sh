@@ -132,7 +132,7 @@ leave_nothing() {
             pid=${pid%/environ}
             case $(readlink "/proc/$pid/exe" 2>/dev/null) in
             */axolotl | */axolotl-registry | */prometheus | */prometheus-alertmanager | */systemd-nspawn | \
-                */deps/* | */release/decoder | *' (deleted)')
+                */deps/* | *' (deleted)')
                 found=yes
                 kill -KILL "$pid" 2>/dev/null || true
                 ;;

@@ -2,7 +2,7 @@
 //!
 //! `tests/every_decoder.rs` feeds each of them mutated samples, the same ones at every run: none may panic, take more
 //! memory than the length of its input allows, or read bytes that it would not write again. The program in `fuzz/` feeds the
-//! same functions to libFuzzer (`scripts/soak.sh`). `tests/tests/tidy` fails when product code decodes in a file that
+//! same functions to libFuzzer (`scripts/fuzz.sh`). `tests/tests/tidy` fails when product code decodes in a file that
 //! no entry covers.
 
 mod mutate;
@@ -47,6 +47,15 @@ use serde_json::Value;
 const MAX_BLOCK_BYTES: usize = 2 << 20;
 /// Timeout of a message that is there already.
 const LATE: Duration = Duration::from_secs(60);
+/// Memory that reading any input may take, bytes: borsh makes room for 1 MiB of a list of bytes that claims to be longer.
+const FREE_BYTES: u64 = 4 << 20;
+/// Beyond that, bytes of memory for each byte of input. Reading and writing again both count.
+const BYTES_PER_BYTE: u64 = 48;
+
+/// Returns the memory that [`Decoder::check`] may take for an input, bytes.
+pub fn max_memory(input: &[u8]) -> u64 {
+    FREE_BYTES + BYTES_PER_BYTE * input.len() as u64
+}
 
 /// A decoder.
 #[derive(Clone, Copy, Debug)]
@@ -461,6 +470,7 @@ pub const DECODERS: &[Decoder] = &[
         covers: &[
             "gateway/src/call.rs",
             "gateway/src/dev.rs",
+            "gateway/src/typed_data.rs",
             "gateway/src/wanted.rs",
         ],
         samples: samples::gateway_calls,

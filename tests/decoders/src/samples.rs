@@ -1,5 +1,9 @@
 //! Valid inputs, from which mutations begin.
 
+mod clients;
+
+pub(crate) use clients::{calls, faucet, gateway_calls};
+
 use std::collections::BTreeMap;
 
 use alloy_consensus::TxEip1559;
@@ -486,54 +490,6 @@ pub(crate) fn token() -> Vec<Vec<u8>> {
     let named = registry.with_ca([7; 32]).token(TokenId::Issued([1; 8]));
     let lines = tokens.iter().chain([&named]).map(Token::reveal);
     lines.map(|line| line.as_bytes().to_vec()).collect()
-}
-
-pub(crate) fn calls() -> Vec<Vec<u8>> {
-    let call = |method: &str, params: Value| json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
-    let address = Address::repeat_byte(1);
-    let logs = json!([{ "fromBlock": "0x1", "address": [address], "topics": [null, []] }]);
-    let single = call("eth_getBalance", json!([address, "latest"]));
-    let batch = json!([
-        call("eth_getLogs", logs),
-        call("eth_sendRawTransaction", json!([transaction(0)])),
-    ]);
-    vec![text(&single), text(&batch)]
-}
-
-pub(crate) fn gateway_calls() -> Vec<Vec<u8>> {
-    let call = |method: &str, params: Value| json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
-    let account = Address::repeat_byte(1);
-    let name = json!([{ "name": "name", "type": "string" }]);
-    let typed = json!({
-        "types": { "EIP712Domain": name, "Mail": [{ "name": "to", "type": "address" }] },
-        "primaryType": "Mail",
-        "domain": { "name": "sample" },
-        "message": { "to": account },
-    });
-    let query =
-        json!({ "fromBlock": "0x1", "address": account, "topics": [null, [B256::from(BLOCK.0)]] });
-    let after = json!({ "blockHash": B256::repeat_byte(2), "logIndex": "0x3" });
-    let transfer = json!([{ "from": account, "to": account, "value": "0x1" }]);
-    let batch = json!([
-        call("eth_getTransactionCount", json!([account, "pending"])),
-        call("eth_sendRawTransaction", json!([transaction(0)])),
-        call(
-            "eth_newFilter",
-            json!([{ "address": [account], "topics": [[null]] }])
-        ),
-    ]);
-    let mut samples = calls();
-    samples.extend([
-        text(&batch),
-        text(&call("eth_signTypedData_v4", json!([account, typed]))),
-        text(&call("eth_sendTransaction", transfer)),
-        text(&call("eth_subscribe", json!(["logs", query, after]))),
-    ]);
-    samples
-}
-
-pub(crate) fn faucet() -> Vec<Vec<u8>> {
-    vec![text(&json!({ "address": Address::repeat_byte(1) }))]
 }
 
 pub(crate) fn control_answer() -> Vec<Vec<u8>> {

@@ -9,23 +9,18 @@ use std::{
 };
 
 use allocation_counter::measure;
-use axolotl_decoders::{DECODERS, Decoder, find, mutated};
+use axolotl_decoders::{DECODERS, Decoder, find, max_memory, mutated};
 
 /// Inputs for each decoder.
 const INPUTS: u64 = 10_000;
-/// Memory that reading any input may take, bytes: borsh makes room for 1 MiB of a list of bytes that claims to be longer.
-const FREE_BYTES: u64 = 4 << 20;
-/// Beyond that, bytes of memory for each byte of input. Reading and writing again both count.
-const BYTES_PER_BYTE: u64 = 48;
 
 /// Decodes an input. Panics unless the decoder keeps its promises.
 fn decode(decoder: &Decoder, input: &[u8]) {
     let mut fault = Ok(());
     let taken = measure(|| fault = decoder.check(input)).bytes_max;
     assert_eq!(fault, Ok(()));
-    let most = FREE_BYTES + BYTES_PER_BYTE * input.len() as u64;
     assert!(
-        taken <= most,
+        taken <= max_memory(input),
         "{taken} bytes of memory for {} bytes",
         input.len()
     );
@@ -104,6 +99,10 @@ fn dense_inputs_take_no_more_memory_than_others() {
         ("heartbeat", dense_json(r#"{"reachable":LIST}"#)),
         ("register-answer", dense_json(r#"{"genesis":LIST}"#)),
         ("json-rpc", dense_json("LIST")),
+        (
+            "json-rpc",
+            dense_json(r#"{"jsonrpc":"2.0","method":"","params":[0,0,{"tracerConfig":LIST}]}"#),
+        ),
         ("gateway-call", dense_json("LIST")),
         ("block", dense_block()),
     ] {
