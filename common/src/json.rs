@@ -3,11 +3,11 @@
 //! Parsed JSON may take many times the memory of its text: each `0,` becomes a value of 32 bytes in a list that doubles
 //! whenever it is full, and each `{"":0}` a node of a tree with room for eleven fields. So the memory is estimated before a
 //! text is parsed, and a text that would take more than any honest one is refused.
+//!
+//! So is a text with one of `serde_json`'s own keys. A [`Value`] parses the string under such a key as JSON again, with a
+//! fresh limit on depth, which would hide any number of values from the estimate and overflow the stack.
 
-use serde::{
-    Deserialize, Deserializer,
-    de::{DeserializeOwned, Error as _},
-};
+use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Value, value::RawValue};
 
 /// Most memory for each byte of text, bytes. An account of a genesis takes up to fourteen; messages take two to six.
@@ -20,13 +20,15 @@ const VALUE_BYTES: usize = 112;
 const OBJECT_BYTES: usize = 640;
 /// Longest text of free-form data, bytes: a list of all nodes that a registry may know, with their labels.
 const MAX_DATA_BYTES: usize = 64 << 10;
+/// Prefix of the keys that `serde_json` reserves.
+const RESERVED_PREFIX: &str = "$serde_json::private::";
 
 /// Parses a text.
 ///
 /// # Errors
-/// When it would take too much memory, is no JSON, or no `T`.
-pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Error> {
-    if estimate(text) > FREE_BYTES + DENSITY * text.len() {
+/// When it would take too much memory, has a reserved key, is no JSON, or no `T`.
+pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_json::Error> {
+    if estimate(text)? > FREE_BYTES + DENSITY * text.len() {
         let why = format!("too many values for {} bytes", text.len());
         return Err(serde_json::Error::custom(why));
     }
@@ -46,19 +48,38 @@ pub(crate) fn data<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Value>, D::
 
 /// Returns the memory that the values of a text take, bytes, beside the content of its strings. For text that is no JSON it
 /// is right up to the place where the parser stops.
-pub fn estimate(text: &[u8]) -> usize {
+///
+/// # Errors
+/// When the text has a key that `serde_json` reserves.
+pub fn estimate(text: &[u8]) -> Result<usize, serde_json::Error> {
     let (mut bytes, mut in_text, mut escaped) = (VALUE_BYTES, false, false);
-    for byte in text {
+    let mut last_string = None;
+    for (at, byte) in text.iter().enumerate() {
         match byte {
             _ if escaped => escaped = false,
             b'\\' if in_text => escaped = true,
-            b'"' => in_text = !in_text,
-            b',' if !in_text => bytes += VALUE_BYTES,
-            b'{' | b'[' if !in_text => bytes += VALUE_BYTES + OBJECT_BYTES,
+            b'"' if in_text => in_text = false,
+            _ if in_text => {}
+            b'"' => (in_text, last_string) = (true, Some(at)),
+            b',' => bytes += VALUE_BYTES,
+            b'{' | b'[' => bytes += VALUE_BYTES + OBJECT_BYTES,
+            b':' if last_string
+                .take()
+                .is_some_and(|start| is_reserved(&text[start..at])) =>
+            {
+                let why = format!("keys that begin with {RESERVED_PREFIX} are reserved");
+                return Err(serde_json::Error::custom(why));
+            }
             _ => {}
         }
     }
-    bytes
+    Ok(bytes)
+}
+
+/// Returns whether a key, in its quotation marks and perhaps with escapes, is reserved.
+fn is_reserved(key: &[u8]) -> bool {
+    matches!(key, [_, b'$' | b'\\', ..])
+        && serde_json::from_slice::<String>(key).is_ok_and(|key| key.starts_with(RESERVED_PREFIX))
 }
 
 #[cfg(test)]
@@ -80,7 +101,7 @@ mod tests {
             (r#"{"a,[{":",,[{\",","b":[{}]}"#, 5, 3),
         ] {
             let expected = values * VALUE_BYTES + objects * OBJECT_BYTES;
-            assert_eq!(estimate(text.as_bytes()), expected, "{text}");
+            assert_eq!(estimate(text.as_bytes()).unwrap(), expected, "{text}");
         }
     }
 
@@ -97,6 +118,18 @@ mod tests {
         let account = |n: u32| format!(r#""{n:040x}":{{"balance":"0"}}"#);
         let accounts: Vec<String> = (0..100_000).map(account).collect();
         assert!(parse(format!("{{{}}}", accounts.join(",")).as_bytes()).is_ok());
+    }
+
+    #[test]
+    fn no_string_is_parsed_as_json_again() {
+        for text in [
+            r#"{"$serde_json::private::RawValue":"[0]"}"#,
+            r#"{"\u0024serde_json::\u0070rivate::RawValue" : "[0]"}"#,
+        ] {
+            assert_eq!(serde_json::from_str::<Value>(text).unwrap(), json!([0]));
+            assert!(from_slice::<Value>(text.as_bytes()).is_err(), "{text}");
+        }
+        assert!(from_slice::<Value>(br#"{"$ref":"$serde_json::private::RawValue","a":0}"#).is_ok());
     }
 
     #[test]

@@ -22,7 +22,7 @@ use super::{
 
 /// Executes one call.
 pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
-    let _memory = rpc.params.reserve(params).await?;
+    let _memory = rpc.params.reserve(rpc.caller.client, params).await?;
     match method.split_once('_') {
         Some(("eth", _)) => eth(rpc, method, params).await,
         Some(("debug" | "trace", _)) => traced(rpc, method, params).await,

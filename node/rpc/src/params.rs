@@ -1,7 +1,7 @@
 //! Parameters of calls: strict hexadecimal as the execution-apis specification has it, bounded
 //! lists, and geth's error messages.
 
-use std::{borrow::Cow, fmt, marker::PhantomData};
+use std::{borrow::Cow, fmt, marker::PhantomData, sync::Arc};
 
 use alloy_primitives::{Address, B256, Bytes, U256, hex};
 use axolotl_common::json;
@@ -13,7 +13,10 @@ use serde::{
 use serde_json::value::RawValue;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::error::RpcError;
+use super::{
+    error::RpcError,
+    places::{Client, Places},
+};
 
 /// Most parameters of one call; no method takes as many.
 const MAX_PARAMS: usize = 16;
@@ -27,12 +30,19 @@ const BUDGET_BYTES: usize = 2 * MAX_DECODED_BYTES as usize;
 const FREE_DECODED_BYTES: u32 = 16 << 10;
 
 /// Memory for decoded parameters. The budget for bodies does not bound it: the three bytes `{},` decode to several hundred.
-pub(crate) struct ParamsBudget(Semaphore);
+pub(crate) struct ParamsBudget {
+    bytes: Semaphore,
+    /// One call at a time waits for bytes, each address in turn.
+    queue: Arc<Places>,
+}
 
 impl ParamsBudget {
     /// Creates a budget of which nothing is in use.
     pub(crate) fn new() -> Self {
-        Self(Semaphore::new(BUDGET_BYTES))
+        Self {
+            bytes: Semaphore::new(BUDGET_BYTES),
+            queue: Places::new(1),
+        }
     }
 
     /// Waits until there is memory to decode `params`, and holds it until the permit is dropped.
@@ -41,13 +51,15 @@ impl ParamsBudget {
     /// As [`Params::decoded_bytes`].
     pub(crate) async fn reserve(
         &self,
+        client: Client,
         params: &Params<'_>,
     ) -> Result<Option<SemaphorePermit<'_>>, RpcError> {
         let bytes = params.decoded_bytes()?;
         if bytes <= FREE_DECODED_BYTES {
             return Ok(None);
         }
-        let permit = self.0.acquire_many(bytes).await;
+        let _turn = self.queue.take(client).await;
+        let permit = self.bytes.acquire_many(bytes).await;
         Ok(Some(permit.expect("the semaphore is never closed")))
     }
 }
@@ -72,13 +84,15 @@ impl<'a> Params<'a> {
     /// Estimates the memory of the decoded parameters, bytes, apart from the content of strings.
     ///
     /// # Errors
-    /// When that is more than one call may take.
+    /// When that is more than one call may take, or cannot be estimated.
     pub(crate) fn decoded_bytes(&self) -> Result<u32, RpcError> {
         let each = self
             .0
             .iter()
             .map(|raw| json::estimate(raw.get().as_bytes()));
-        match u32::try_from(each.sum::<usize>()) {
+        let all: Result<usize, _> = each.sum();
+        let all = all.map_err(|error| RpcError::invalid_params(error.to_string()))?;
+        match u32::try_from(all) {
             Ok(bytes @ ..=MAX_DECODED_BYTES) => Ok(bytes),
             _ => Err(RpcError::limit(
                 "limit exceeded: the parameters hold too many values; split the call".into(),

@@ -207,7 +207,8 @@ fn place_after(
     let known = rpc.height(BlockParam::Hash(hash))?;
     let height = known.ok_or_else(|| RpcError::server("unknown block".into()))?;
     let most = rpc.limits().max_subscription_lag;
-    if head - height >= most {
+    // The block may have become visible since the head was read.
+    if head.saturating_sub(height) >= most {
         return Err(RpcError::limit(format!(
             "limit exceeded: block {height} is {} blocks old, and a subscription can begin {most} blocks back; ask for \
              the events before that with eth_getLogs",

@@ -63,10 +63,14 @@ fn no_input_ends_a_decoder_or_takes_much_memory() {
     }
 }
 
-/// JSON in which every two bytes are a value, inside of `around`.
+/// JSON in which every two bytes are a value, inside of `around`: as it is for `LIST`, in a string for `HIDDEN`.
 fn dense_json(around: &str) -> Vec<u8> {
     let list = format!("[{}0]", "0,".repeat(500_000));
-    around.replace("LIST", &list).into_bytes()
+    let hidden = r#"{"$serde_json::private::RawValue":"LIST"}"#;
+    around
+        .replace("HIDDEN", hidden)
+        .replace("LIST", &list)
+        .into_bytes()
 }
 
 /// A block of which every byte is an item of the list of transactions.
@@ -103,6 +107,11 @@ fn dense_inputs_take_no_more_memory_than_others() {
             "json-rpc",
             dense_json(r#"{"jsonrpc":"2.0","method":"","params":[0,0,{"tracerConfig":LIST}]}"#),
         ),
+        (
+            "json-rpc",
+            dense_json(r#"{"jsonrpc":"2.0","method":"","params":[0,0,{"tracerConfig":HIDDEN}]}"#),
+        ),
+        ("register-answer", dense_json(r#"{"genesis":HIDDEN}"#)),
         ("gateway-call", dense_json("LIST")),
         ("block", dense_block()),
     ] {

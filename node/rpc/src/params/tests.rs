@@ -160,7 +160,7 @@ fn large_parameters_wait_for_memory_and_usual_ones_do_not() {
     let reserve = |objects: usize| {
         let raw = params(&format!("[[{}0]]", "{},".repeat(objects)));
         budget
-            .reserve(&Params::parse(Some(&raw)).unwrap())
+            .reserve(None, &Params::parse(Some(&raw)).unwrap())
             .now_or_never()
     };
     let held = [19_000, 19_000].map(|objects| reserve(objects).unwrap().unwrap());
