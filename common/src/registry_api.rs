@@ -321,7 +321,8 @@ pub struct NodeStatus {
     pub public_rpc_url: Option<String>,
     /// Role.
     pub role: Role,
-    /// Whether the node may become a validator, or is one.
+    /// Whether the node has more than the join token: it may become a validator, unless it is an observer. The addresses of
+    /// other nodes may lead anywhere, and must be sent neither calls nor tokens.
     pub approved: bool,
     /// State.
     pub state: NodeState,

@@ -17,6 +17,8 @@ use serde_json::value::RawValue;
 
 /// Most calls in a batch that is looked into, as at a node, which refuses larger ones.
 const MAX_BATCH: usize = 1_000;
+/// Longest `id`, bytes of JSON, as at a node, which refuses longer ones. Answers repeat it.
+const MAX_ID_BYTES: usize = 1_024;
 
 /// The parts of a call.
 #[derive(Deserialize)]
@@ -95,6 +97,9 @@ impl Call {
     /// Reads a call; `None` when only a node can say what is wrong with it.
     pub(crate) fn read(text: Bytes) -> Option<Self> {
         let parts: Parts<'_> = serde_json::from_slice(&text).ok()?;
+        if parts.id.is_some_and(|id| id.get().len() > MAX_ID_BYTES) {
+            return None;
+        }
         let params = parts.params.map_or("[]", RawValue::get);
         let kind = Kind::of(&parts.method, params);
         Some(Self {

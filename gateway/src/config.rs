@@ -84,6 +84,9 @@ pub struct GatewayArgs {
         value_name = "FILE"
     )]
     pub node_token: Option<BearerToken>,
+    /// File with the token that the registry asks its readers for.
+    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE")]
+    pub read_token_file: Option<OsString>,
     /// A receipt is shown no sooner than this after its transaction was sent here. Clients that cache an account's nonce,
     /// as ethers does for 250ms, would sign the next one with a nonce that is used. `0s` shows it at once.
     #[arg(

@@ -14,6 +14,7 @@ use std::{
 use axolotl_common::{
     crypto::random_bytes,
     head_mark::{HeadMark, MAX_HEIGHT},
+    json,
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -85,7 +86,11 @@ impl Filters {
     fn install(&mut self, now: Instant, client: Client, filter: Filter) -> u128 {
         self.expire(now);
         let query = match &filter.reports {
-            Reports::Logs { query, .. } => json!(query).to_string().len(),
+            Reports::Logs { query, .. } => {
+                let text = json!(query).to_string();
+                // It is kept as a tree.
+                text.len() + json::estimate(text.as_bytes()).unwrap_or(MAX_FILTERS_BYTES)
+            }
             Reports::Blocks | Reports::Transactions { .. } => 0,
         };
         let entry = Entry {
@@ -349,6 +354,17 @@ impl Gateway {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_query_counts_by_its_memory_and_not_by_its_text() {
+        let mut filters = Filters::default();
+        for _ in 0..20 {
+            let query = Map::from_iter([("x".to_owned(), vec![json!({ "": 0 }); 2_000].into())]);
+            let reports = Reports::Logs { query, last: 0 };
+            filters.install(Instant::now(), None, Filter { reports, next: 1 });
+        }
+        assert_eq!(filters.0.len(), 9, "of 1.7 MB each");
+    }
 
     #[test]
     fn the_largest_client_loses_filters_first() {

@@ -1,6 +1,7 @@
 //! The gateway: what it knows, and how it answers each kind of call.
 
 use std::{
+    ffi::OsString,
     ops::Deref,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -64,6 +65,7 @@ const MAX_METHOD_BYTES: usize = 64;
 pub(crate) struct Shared {
     pub(crate) http: reqwest::Client,
     pub(crate) registry: Option<String>,
+    pub(crate) read_token_file: Option<OsString>,
     pub(crate) named_nodes: Vec<String>,
     pub(crate) origins: Origins,
     pub(crate) access: RpcAccess,
@@ -130,6 +132,7 @@ impl Gateway {
         Ok(Self::from(Arc::new(Shared {
             http,
             registry: args.registry().map(str::to_owned),
+            read_token_file: args.read_token_file.clone().filter(|file| !file.is_empty()),
             named_nodes: args.named_nodes().map(str::to_owned).collect(),
             origins: args.rpc_cors.clone(),
             access: args.access(),

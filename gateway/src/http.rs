@@ -33,6 +33,8 @@ use crate::{
 
 /// Largest body, bytes, as at a node.
 pub(crate) const MAX_BODY_BYTES: usize = 5 << 20;
+/// Largest request to the faucet, bytes: it names one address.
+const MAX_FAUCET_BYTES: usize = 1 << 10;
 /// Time for a body to arrive.
 pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for which a browser may cache the answer to a preflight.
@@ -137,6 +139,25 @@ async fn greet(
     })
 }
 
+/// Reads the body of a request into the budget for bodies.
+async fn read_body(
+    gateway: &Gateway,
+    request: Request,
+    max_bytes: usize,
+) -> Result<Body, (StatusCode, String)> {
+    let (mut body, deadline) = (request.into_body(), Instant::now() + BODY_TIMEOUT);
+    let read = gateway.bodies.read(&mut body, max_bytes, deadline, None);
+    read.await.map_err(|error| {
+        let status = match error {
+            BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            BodyError::Late => StatusCode::REQUEST_TIMEOUT,
+            BodyError::Broken(_) => StatusCode::BAD_REQUEST,
+            BodyError::NoBytesLeft => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, error.to_string())
+    })
+}
+
 /// Answers JSON-RPC.
 async fn answer(
     State(gateway): State<Gateway>,
@@ -149,22 +170,9 @@ async fn answer(
     let by_client = seen(request.headers());
     let newest = gateway.newest(by_client);
     let gateway = gateway.for_request(request.extensions().get());
-    let mut body = request.into_body();
-    let deadline = Instant::now() + BODY_TIMEOUT;
-    let read = gateway
-        .bodies
-        .read(&mut body, MAX_BODY_BYTES, deadline, None);
-    let body: Body = match read.await {
+    let body = match read_body(&gateway, request, MAX_BODY_BYTES).await {
         Ok(body) => body,
-        Err(error) => {
-            let status = match error {
-                BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-                BodyError::Late => StatusCode::REQUEST_TIMEOUT,
-                BodyError::Broken(_) => StatusCode::BAD_REQUEST,
-                BodyError::NoBytesLeft => StatusCode::SERVICE_UNAVAILABLE,
-            };
-            return refuse(status, &error.to_string());
-        }
+        Err((status, why)) => return refuse(status, &why),
     };
     let caller = Caller {
         client: connection.as_ref().map(|connection| connection.address()),
@@ -224,9 +232,13 @@ pub(crate) fn beneficiary(body: &[u8]) -> Result<Address, serde_json::Error> {
 }
 
 /// Gives ether on a development chain.
-async fn faucet(State(gateway): State<Gateway>, headers: HeaderMap, body: Bytes) -> Response {
+async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
     let given = async {
-        admit(&gateway, &headers).map_err(|(status, why)| (status.as_u16(), why))?;
+        let numeric = |(status, why): (StatusCode, _)| (status.as_u16(), why);
+        admit(&gateway, request.headers()).map_err(numeric)?;
+        let body = read_body(&gateway, request, MAX_FAUCET_BYTES)
+            .await
+            .map_err(numeric)?;
         let address = beneficiary(&body)
             .map_err(|error| (422, format!("{error}; expected {{\"address\": \"0x…\"}}")))?;
         gateway.give(address).await

@@ -3,7 +3,10 @@
 use std::{fmt::Display, future::ready};
 
 use alloy_primitives::{Bloom, U64};
-use axolotl_common::head_mark::{HEAD_HEADER, HeadMark};
+use axolotl_common::{
+    head_mark::{HEAD_HEADER, HeadMark},
+    json,
+};
 use axolotl_service::http_server::{self, BodyBudget, BodyError};
 use axum::{
     body::Body,
@@ -18,6 +21,8 @@ use serde_json::{Value, json, value::RawValue};
 /// Answers up to this size are read to their end before they are passed on, so that a node may still fail meanwhile;
 /// larger ones pass through.
 const MAX_WHOLE_BYTES: u64 = 64 << 10;
+/// Longest message of the gateway's own errors, bytes. Parsers quote their input, and no budget covers these answers.
+const MAX_MESSAGE_BYTES: usize = 1 << 10;
 
 /// Error codes of answers that the gateway makes itself, as a node has them (EIP-1474).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,6 +128,8 @@ struct ListMembers<'a> {
 
 /// Returns the items of a node's answer as they were sent; `None` where it is no list.
 pub(crate) fn items(answer: &[u8]) -> Option<Result<Vec<&RawValue>, Refusal>> {
+    // The items stay text, however dense they are: only reserved keys are refused.
+    json::estimate(answer).ok()?;
     let members: ListMembers<'_> = serde_json::from_slice(answer).ok()?;
     match members.error {
         Some(refusal) => Some(Err(refusal)),
@@ -204,6 +211,7 @@ impl Reply {
 
     /// A refusal of the call with this id.
     pub(crate) fn error(id: Option<&str>, code: ErrorCode, message: &str) -> Self {
+        let message = &message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)];
         let error = json!({ "code": code as i64, "message": message });
         let id = id.unwrap_or("null");
         let text = format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"error\":{error}}}");
@@ -298,9 +306,7 @@ impl Reply {
 
     /// Returns the error in the answer, if there is one. No node sends a large one to a call that is looked at.
     pub(crate) fn refusal(&self) -> Option<Refusal> {
-        serde_json::from_slice::<Members<'_>>(self.text()?)
-            .ok()?
-            .error
+        json::from_slice::<Members<'_>>(self.text()?).ok()?.error
     }
 
     /// Returns the code of a refusal with this answer: `otherwise`, unless no node could answer.
@@ -313,13 +319,13 @@ impl Reply {
 
     /// Returns the result in a small answer as it was sent; `None` where it is `null`.
     pub(crate) fn result_text(&self) -> Option<&str> {
-        let members: Members<'_> = serde_json::from_slice(self.text()?).ok()?;
+        let members: Members<'_> = json::from_slice(self.text()?).ok()?;
         members.result.map(RawValue::get)
     }
 
     /// Returns the result in a small answer.
     pub(crate) fn value(&self) -> Option<Value> {
-        let members: Members<'_> = serde_json::from_slice(self.text()?).ok()?;
+        let members: Members<'_> = json::from_slice(self.text()?).ok()?;
         serde_json::from_str(members.result?.get()).ok()
     }
 }

@@ -1,5 +1,7 @@
 //! The gateway before nodes that fail on purpose.
 
+mod discovery;
+mod hostile;
 mod websocket;
 
 use std::{
@@ -531,20 +533,6 @@ async fn a_filter_waits_for_blocks_that_no_node_has() {
     assert_eq!(answer["error"]["data"]["reason"], "block_not_held");
     node.chain().lacks_blocks = false;
     assert_eq!(client.post(&call).await["result"], json!(["0x5", "0x6"]));
-}
-
-#[tokio::test]
-async fn a_node_cannot_end_the_gateway_by_its_height() {
-    let node = Node::start(4);
-    let client = Client::before(&[&node]).await;
-    node.chain().height = u64::MAX;
-    // The test server would only lose the connection over a panic; the process ends.
-    let call = json!({ "jsonrpc": "2.0", "id": 7, "method": "eth_newBlockFilter", "params": [] });
-    let answer = client.post(&call).await;
-    assert_eq!(answer["error"]["code"], -32000, "{answer}");
-    node.chain().height = 4;
-    let filter = client.call("eth_newBlockFilter", json!([])).await;
-    assert!(filter.is_string(), "{filter}");
 }
 
 #[tokio::test]

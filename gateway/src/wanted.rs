@@ -137,7 +137,7 @@ pub(crate) enum Wanted {
 impl Wanted {
     /// Reads the parameters.
     pub(crate) fn read(params: &str) -> Result<Self, Refused> {
-        let list: Vec<&RawValue> = serde_json::from_str(params).map_err(Refused::invalid)?;
+        let list: Vec<&RawValue> = json::from_slice(params.as_bytes()).map_err(Refused::invalid)?;
         let at_most = |most: usize| match list.len() > most {
             true => Err(Refused::new(
                 ErrorCode::InvalidParams,

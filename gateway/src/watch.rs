@@ -1,18 +1,26 @@
 //! Finds out which nodes there are, and which of them can be called.
 //!
-//! The registry lists the nodes; while it is away the last list counts. Each node is asked for its own status: one that
+//! The registry lists the nodes; while it is away the last list counts. Only approved ones are called: anybody with the
+//! join token could register an address, collect the nodes' token there and forge answers.
+//!
+//! Each node is asked for its own status: one that
 //! does not answer in time, fetches blocks, or is not the node that the registry means is not called. Transactions go to
 //! those that are ready.
 
 use std::{
+    fs, io,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use axolotl_common::{Epoch, Hash, Height, head_mark::HeadMark, registry_api::StatusResponse};
+use axolotl_common::{
+    Epoch, Hash, Height, head_mark::HeadMark, json, registry_api::StatusResponse,
+};
+use axolotl_service::telemetry::LogThrottle;
 use futures::future::{join, join_all};
-use serde::Deserialize;
-use tokio::time::{sleep, timeout};
+use reqwest::{RequestBuilder, StatusCode};
+use serde::{Deserialize, de::DeserializeOwned};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -30,7 +38,7 @@ const HURRY: Duration = Duration::from_secs(30);
 /// A node that does not answer within this is not called: together with the interval, a node that hangs is noticed after
 /// 1.5 s.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Largest status of a registry, bytes: some 2 KB for each of 1,024 nodes.
+/// Largest status, bytes: that of a registry has some 2 KB for each of 1,024 nodes.
 const MAX_STATUS_BYTES: usize = 4 << 20;
 
 /// The parts of a node's status that count here.
@@ -69,14 +77,24 @@ pub(crate) async fn run(gateway: Gateway, stop: CancellationToken) {
     let named: Vec<Place> = named.collect();
     gateway.nodes.follow(named.iter().cloned());
     let mut alone_since = Some(Instant::now());
+    let mut warnings = LogThrottle::default();
     loop {
         let nodes = gateway.nodes.all();
         let looks = join_all(nodes.iter().map(|node| look(&gateway, node)));
         let (_, listed) = join(looks, listed(&gateway)).await;
-        if let Some(listed) = listed {
-            for gone in gateway.nodes.follow(named.iter().cloned().chain(listed)) {
-                gateway.lose(&gone, GOSSIP_TIME).await;
+        match listed {
+            Ok(listed) => {
+                for gone in gateway.nodes.follow(named.iter().cloned().chain(listed)) {
+                    gateway.lose(&gone, GOSSIP_TIME).await;
+                }
             }
+            // Usual while the registry starts.
+            Err(StatusError::Http(error)) => {
+                tracing::debug!(%error, "the registry does not answer");
+            }
+            Err(error) => warnings.log(
+                || tracing::warn!(%error, "the registry lists no nodes; the last list counts"),
+            ),
         }
         gateway.nodes.review(Instant::now());
         let is_alone = gateway.nodes.count() == 0;
@@ -93,23 +111,50 @@ pub(crate) async fn run(gateway: Gateway, stop: CancellationToken) {
     }
 }
 
-/// Returns the nodes that the registry lists; `None` when it does not answer.
-async fn listed(gateway: &Gateway) -> Option<Vec<Place>> {
-    let url = format!("{}/status", gateway.registry.as_ref()?);
-    let read = async {
-        let mut response = gateway.http.get(url).send().await.ok()?;
-        let mut text = Vec::new();
-        while let Some(part) = response.chunk().await.ok()? {
-            text.extend_from_slice(&part);
-            if text.len() > MAX_STATUS_BYTES {
-                return None;
-            }
+/// Why there is no status.
+#[derive(Debug, thiserror::Error)]
+enum StatusError {
+    #[error("READ_TOKEN_FILE cannot be read: {0}")]
+    TokenFile(#[from] io::Error),
+    #[error("it asks for a token; name the file of its read token in READ_TOKEN_FILE")]
+    Unauthorized,
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+    #[error("its answer has more than {MAX_STATUS_BYTES} bytes")]
+    TooLarge,
+    #[error("its answer is no status: {0}")]
+    Json(#[from] serde_json::Error),
+}
+
+/// Asks the registry or a node for its status.
+async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, StatusError> {
+    let mut response = request.timeout(TIMEOUT).send().await?;
+    if response.status() == StatusCode::UNAUTHORIZED {
+        return Err(StatusError::Unauthorized);
+    }
+    let mut text = Vec::new();
+    while let Some(part) = response.chunk().await? {
+        text.extend_from_slice(&part);
+        if text.len() > MAX_STATUS_BYTES {
+            return Err(StatusError::TooLarge);
         }
-        serde_json::from_slice::<StatusResponse>(&text).ok()
+    }
+    Ok(json::from_slice(&text)?)
+}
+
+/// Returns the approved nodes that the registry lists, if there is a registry.
+async fn listed(gateway: &Gateway) -> Result<Vec<Place>, StatusError> {
+    let Some(registry) = &gateway.registry else {
+        return Ok(Vec::new());
     };
-    let status = timeout(TIMEOUT, read).await.ok()??;
-    let nodes = status.nodes.into_values();
-    let places = nodes.filter(|node| !node.rpc_url.is_empty()).map(|node| {
+    let mut request = gateway.http.get(format!("{registry}/status"));
+    // Read each time: a registry that starts beside the gateway may not have made the file yet.
+    if let Some(file) = &gateway.read_token_file {
+        request = request.bearer_auth(fs::read_to_string(file)?.trim());
+    }
+    let nodes = status::<StatusResponse>(request).await?.nodes.into_values();
+    let callable = nodes.filter(|node| node.approved && !node.rpc_url.is_empty());
+    let places = callable.map(|node| {
         let mut urls = vec![node.rpc_url];
         // Where the gateway is outside of the nodes' own network.
         urls.extend(node.public_rpc_url);
@@ -121,7 +166,7 @@ async fn listed(gateway: &Gateway) -> Option<Vec<Place>> {
             is_observer: node.role == axolotl_common::registry_api::Role::Observer,
         }
     });
-    Some(places.collect())
+    Ok(places.collect())
 }
 
 /// What a node that can be called says of itself.
@@ -148,13 +193,8 @@ async fn look(gateway: &Gateway, node: &Arc<Node>) {
 /// Returns what a node says of itself, if it can be called.
 pub(crate) async fn probe(gateway: &Gateway, node: &Node) -> Option<Seen> {
     for address in &node.place.urls {
-        let ask = async {
-            let body = request("1", "axolotl_status", &serde_json::json!([]));
-            let request = gateway.post(address).body(body);
-            let answer = request.send().await.ok()?.bytes().await.ok()?;
-            serde_json::from_slice::<Answer>(&answer).ok()
-        };
-        let Ok(Some(Answer { result: status })) = timeout(TIMEOUT, ask).await else {
+        let body = request("1", "axolotl_status", &serde_json::json!([]));
+        let Ok(Answer { result: status }) = status(gateway.post(address).body(body)).await else {
             continue;
         };
         // Its port belongs to another node now, or to this gateway.

@@ -101,14 +101,20 @@ async fn the_join_token_makes_nobody_a_validator() {
             .find(|n| n.peer_id == key_of_stranger);
         stranger.unwrap().multiaddrs.len()
     };
-    assert!(!api.node(&label).await.approved);
+    let is_scraped = async || {
+        let targets: Vec<serde_json::Value> = api.get("/metrics/targets").await.json();
+        targets
+            .iter()
+            .any(|target| target["labels"]["node"] == label.as_str())
+    };
+    assert!(!api.node(&label).await.approved && !is_scraped().await);
     assert_eq!(
         dialled_at().await,
         0,
         "a stranger's addresses are given to nobody"
     );
     assert_eq!(decide("approve", &label).await.status, 200);
-    assert!(api.node(&label).await.approved);
+    assert!(api.node(&label).await.approved && is_scraped().await);
     assert_eq!(dialled_at().await, 1);
     assert_eq!(decide("revoke", &label).await.status, 200);
     assert!(!api.node(&label).await.approved);

@@ -150,8 +150,12 @@ impl Registrar<'_> {
     ) -> Result<RegisterResponse, CallError> {
         let node = self.state.nodes.get(label).ok_or(Refusal::UnknownKey)?;
         let waiting_for = forming::waiting_for(self.state);
-        let is_approved = node.record.observer || self.state.may_validate(&node.record);
+        let is_approved = self.state.may_validate(&node.record);
         let message = match waiting_for {
+            _ if !is_approved && node.record.observer => format!(
+                "{welcome}; gateways and Prometheus call this node once an operator approves it: \
+                 axolotl-registry nodes approve {label}"
+            ),
             _ if !is_approved => format!(
                 "{welcome}; this node may become a validator once an operator approves it: \
                  axolotl-registry nodes approve {label}"

@@ -28,6 +28,10 @@ fn target(node: &NodeStatus) -> Option<ScrapeTarget> {
     if matches!(node.state, NodeState::Stopped | NodeState::Failed) {
         return None;
     }
+    // Prometheus sends the read token to each target.
+    if !node.approved {
+        return None;
+    }
     let address = node.http_url.strip_prefix("http://")?;
     Some(ScrapeTarget {
         targets: vec![address.trim_end_matches('/').to_owned()],

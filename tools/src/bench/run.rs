@@ -60,12 +60,12 @@ pub(super) struct System {
     scene: Scene,
 }
 
-/// Returns the JSON-RPC addresses of the healthy nodes, as this machine reaches them.
+/// Returns the JSON-RPC addresses of the healthy, approved nodes, as this machine reaches them.
 fn healthy_rpc_urls(status: &StatusResponse) -> anyhow::Result<Vec<String>> {
     let urls: Vec<String> = status
         .nodes
         .values()
-        .filter(|node| node.state == NodeState::Healthy)
+        .filter(|node| node.approved && node.state == NodeState::Healthy)
         .map(|node| url_of(node).to_owned())
         .collect();
     ensure!(

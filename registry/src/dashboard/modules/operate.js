@@ -135,7 +135,7 @@ export class Operations {
     element.update = (node) => {
       say(state, `${t(node.state)}, ${t(node.role)}`);
       kill.hidden = this.#status.chain_id !== DEVELOPMENT || !node.runtime;
-      approve.hidden = node.approved || node.role === "observer";
+      approve.hidden = node.approved;
     };
     return element;
   }

@@ -1,0 +1,42 @@
+//! Requests and answers that would end the gateway, or make it hold memory outside of its budgets.
+
+use super::*;
+use crate::call::Call;
+
+#[tokio::test]
+async fn long_inputs_are_neither_kept_nor_repeated() {
+    let client = Client::before(&[&Node::start(1)]).await;
+    let long = "x".repeat(10_000);
+
+    let call = json!({ "id": long, "method": "eth_uninstallFilter", "params": ["0x1"] });
+    assert!(
+        Call::read(call.to_string().into()).is_none(),
+        "a node refuses it"
+    );
+
+    let call = json!({ "id": 1, "method": "eth_sign", "params": long });
+    let answer = client.post(&call).await;
+    assert_eq!(
+        answer["error"]["message"].as_str().map(str::len),
+        Some(1_024),
+        "{answer}"
+    );
+
+    let faucet = client.http.post(format!("{}/faucet", client.url));
+    let status = faucet.body(long).send().await.unwrap().status();
+    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
+}
+
+#[tokio::test]
+async fn a_node_cannot_end_the_gateway_by_its_height() {
+    let node = Node::start(4);
+    let client = Client::before(&[&node]).await;
+    node.chain().height = u64::MAX;
+    // The test server would only lose the connection over a panic; the process ends.
+    let call = json!({ "jsonrpc": "2.0", "id": 7, "method": "eth_newBlockFilter", "params": [] });
+    let answer = client.post(&call).await;
+    assert_eq!(answer["error"]["code"], -32000, "{answer}");
+    node.chain().height = 4;
+    let filter = client.call("eth_newBlockFilter", json!([])).await;
+    assert!(filter.is_string(), "{filter}");
+}
