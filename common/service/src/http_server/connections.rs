@@ -5,6 +5,8 @@
 //! wait for the end of a request, or for its first byte, and are *anonymous*: they may take only a part of the table,
 //! and one address only a part of that. So a client that opens thousands of connections displaces its own, a new
 //! client is always admitted, and trusted connections stay.
+//!
+//! Nor can one address fill the table with busy connections: in a full table they give way to addresses that hold fewer.
 
 #[cfg(test)]
 mod tests;
@@ -31,7 +33,7 @@ use super::write_deadline::Unread;
 /// Bounds on the number of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// All connections. Beyond this number a new connection is refused if all are busy.
+    /// All connections. Beyond this number a new connection takes the place of another one, or is refused.
     pub total: usize,
     /// Anonymous connections. Beyond this number the one that has been idle longest is closed.
     pub anonymous: usize,
@@ -89,8 +91,12 @@ impl Slot {
         self.busy.load(Ordering::Relaxed) == 0
     }
 
+    fn is_trusted(&self) -> bool {
+        self.trusted.load(Ordering::Relaxed)
+    }
+
     fn is_anonymous(&self) -> bool {
-        self.is_idle() && !self.trusted.load(Ordering::Relaxed)
+        self.is_idle() && !self.is_trusted()
     }
 }
 
@@ -118,7 +124,7 @@ impl Connections {
         })
     }
 
-    /// Returns a place for a new connection from `address`; `None` when all are busy.
+    /// Returns a place for a new connection from `address`; `None` when no other one gives way to it.
     pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Place> {
         let mut open = self.lock();
         let anonymous = |of: &dyn Fn(&Slot) -> bool, open: &Open| {
@@ -132,10 +138,7 @@ impl Connections {
         if anonymous(&|_| true, &open) >= self.limits.anonymous {
             Self::close_idle(&mut open, Slot::is_anonymous);
         }
-        if open.slots.len() >= self.limits.total
-            && !Self::close_idle(&mut open, Slot::is_anonymous)
-            && !Self::close_idle(&mut open, Slot::is_idle)
-        {
+        if open.slots.len() >= self.limits.total && !Self::make_room_for(&mut open, address) {
             return None;
         }
         let number = open.next;
@@ -156,6 +159,26 @@ impl Connections {
             number,
             connection: Connection { table, slot },
         })
+    }
+
+    /// Closes a connection of a full table in favour of one from `address`. Returns whether it did.
+    fn make_room_for(open: &mut Open, address: IpAddr) -> bool {
+        let mut held = BTreeMap::<IpAddr, usize>::new();
+        for slot in open.slots.values().filter(|slot| !slot.is_trusted()) {
+            *held.entry(slot.address).or_default() += 1;
+        }
+        let held_by = |address| held.get(&address).copied().unwrap_or_default();
+        let own = held_by(address);
+        // Otherwise it would take back each place before the other client has sent its request.
+        if own > open.slots.len() / 2 {
+            return Self::close_idle(open, |slot| slot.is_anonymous() && slot.address == address);
+        }
+        let excess = |slot: &Slot| {
+            Some(held_by(slot.address)).filter(|held| *held > own + 1 && !slot.is_trusted())
+        };
+        Self::close_idle(open, Slot::is_anonymous)
+            || Self::close_idle(open, Slot::is_idle)
+            || Self::close_highest(open, excess)
     }
 
     /// Closes the anonymous connection that has been idle longest. Returns whether there was one.
@@ -252,7 +275,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Marks the connection busy, for as long as the mark exists: it is not closed to make room.
+    /// Marks the connection busy, for as long as the mark exists: it is the last to make room.
     pub fn busy(&self) -> Busy {
         self.slot.busy.fetch_add(1, Ordering::Relaxed);
         Busy(self.clone())

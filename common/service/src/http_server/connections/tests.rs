@@ -95,3 +95,19 @@ fn the_body_that_arrives_longest_makes_room() {
     drop(bodies);
     assert!(!own.close_slowest_body());
 }
+
+#[test]
+fn busy_connections_of_one_address_shut_no_other_out() {
+    let table = Connections::new(ConnectionLimits::total(8));
+    let all_it_can = |address| {
+        let busy = |place: Place| (place.connection.busy(), place);
+        (0..20)
+            .filter_map(|_| table.admit(address).map(busy))
+            .collect::<Vec<_>>()
+    };
+    let crowd = all_it_can(HERE);
+    assert_eq!(crowd.len(), 8);
+    let honest = table.admit(THERE).expect("a busy one makes room");
+    assert!(table.admit(HERE).is_none() && !is_closed(&honest));
+    assert_eq!(all_it_can(THERE).len(), 4, "each has half");
+}
