@@ -174,7 +174,7 @@ async fn fetch(
         let more = repeat_declined(|| network.request_blocks(peer, next, left)).await;
         let more = more.ok().filter(|more| !more.is_empty());
         let more = more.ok_or(Missed::NoAnswer)?;
-        bytes += more.iter().map(|block| block.block.len()).sum::<usize>();
+        bytes += more.iter().map(SyncBlock::size).sum::<usize>();
         blocks.extend(more);
     }
     let mut receipts: Vec<Option<Bytes>> = Vec::with_capacity(blocks.len());

@@ -10,6 +10,7 @@
 //! when they are full.
 
 pub mod engine;
+mod inbox_budget;
 pub mod sync;
 /// A small chain for tests, shared with those of `axolotl-chain`.
 #[cfg(test)]

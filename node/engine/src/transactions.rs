@@ -21,17 +21,24 @@ use axolotl_chain::Chain;
 use axolotl_common::PublicKey;
 use axolotl_ledger::{FlatState, Tx};
 use axolotl_metrics::spans::Spans;
-use axolotl_network::{Fault, MessageToken, Network, PublishError};
+use axolotl_network::{
+    Fault, MessageToken, Network, PublishError, limits::MAX_QUEUED_TRANSACTION_BYTES,
+};
 use axolotl_txpool::{Origin, Recovered, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::engine::{base_fee_above, sender_state};
+use crate::{
+    engine::{base_fee_above, sender_state},
+    inbox_budget::{Charge, InboxBudget},
+};
 
 /// Own transactions that wait to be gossiped; further ones are not gossiped.
 const OUTBOX: usize = 8_192;
 /// Batches from peers that may wait to be decoded; beyond that they are dropped: other peers and
 /// the sender's own node hold them.
 const INBOX: usize = 1_024;
+/// The same in bytes: twice what the network queues, and seconds of work for the decoders.
+const INBOX_BYTES: usize = 2 * MAX_QUEUED_TRANSACTION_BYTES;
 /// Batches that one thread takes when all were busy: few enough that another core soon has work, too.
 const DECODED_TOGETHER: usize = 16;
 /// Transactions that one batch gathers.
@@ -68,6 +75,7 @@ struct Arrived {
     from: PublicKey,
     batch: Vec<Bytes>,
     token: Option<MessageToken>,
+    _charge: Charge,
 }
 
 /// A batch that brought the pool something new, and may have to be relayed.
@@ -84,6 +92,7 @@ pub struct Transactions {
     txpool: TxPool,
     outbox: mpsc::Sender<Tx>,
     inbox: mpsc::Sender<Arrived>,
+    budget: InboxBudget,
     held: mpsc::Sender<Held>,
     network: Network,
     spans: Spans,
@@ -112,6 +121,7 @@ pub fn new(
         txpool,
         outbox,
         inbox,
+        budget: InboxBudget::new(INBOX_BYTES),
         held,
         network,
         spans,
@@ -140,7 +150,14 @@ impl Transactions {
 
     /// Queues a batch from a peer: gossiped, with its token, or sent directly.
     pub fn arrived(&self, from: PublicKey, batch: Vec<Bytes>, token: Option<MessageToken>) {
-        if self.inbox.try_send(Arrived { from, batch, token }).is_err() {
+        let bytes = batch.iter().map(|raw| size_of::<Bytes>() + raw.len()).sum();
+        let arrived = self.budget.charge(bytes).map(|charge| Arrived {
+            from,
+            batch,
+            token,
+            _charge: charge,
+        });
+        if arrived.is_none_or(|arrived| self.inbox.try_send(arrived).is_err()) {
             tracing::debug!(%from, "transactions dropped: too many wait to be decoded");
         }
     }
@@ -206,8 +223,8 @@ impl Transactions {
     }
 
     /// Decodes and pools a batch, and decides about its message.
-    fn process(&self, Arrived { from, batch, token }: Arrived) {
-        match (self.take(&batch), token) {
+    fn process(&self, arrived: Arrived) {
+        match (self.take(&arrived.batch), arrived.token) {
             (Content::New(new), Some(token)) => {
                 let since = Instant::now();
                 if let Err(error) = self.held.try_send(Held { token, since, new }) {
@@ -219,7 +236,7 @@ impl Transactions {
                 if let Some(token) = token {
                     self.network.reject(token);
                 }
-                self.network.report(from, Fault::InvalidMessage);
+                self.network.report(arrived.from, Fault::InvalidMessage);
             }
             (Content::New(_) | Content::Known, None) => {}
         }

@@ -133,6 +133,21 @@ fn a_copy_is_the_same() {
 }
 
 #[test]
+fn an_empty_slot_of_a_branch_is_no_child() {
+    let (state, root) = state(22, &[]);
+    let (copy, wrong) = copy(&state, root, SMALL, &mut |number, mut part| {
+        if let (1, Part::Branch { children, .. }) = (number, &mut part) {
+            let free = (0..16).find(|free| children.iter().all(|(nibble, _)| nibble != free));
+            // The branch keeps its hash, and no answer would ever fit this child.
+            children.push((free.unwrap(), vec![0x80]));
+            children.sort();
+        }
+        Some(part)
+    });
+    assert_eq!((copy, wrong), (state, 1));
+}
+
+#[test]
 fn codes_that_are_too_much_for_one_answer_come_in_several() {
     // 8 different codes of 3 bytes each.
     let (state, root) = state(3, &[(0, 0); 12]);

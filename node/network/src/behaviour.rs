@@ -1,6 +1,6 @@
 //! The libp2p behaviours of a node and their settings.
 
-use std::{collections::HashSet, num::NonZeroU8, time::Duration};
+use std::{collections::HashSet, io, num::NonZeroU8, time::Duration};
 
 use axolotl_common::ChainRef;
 use libp2p::{
@@ -31,8 +31,7 @@ use super::{
 };
 
 /// Gossip as we use it: only our own topics, no compression.
-pub(crate) type Gossip =
-    gossipsub::Behaviour<gossipsub::IdentityTransform, gossipsub::WhitelistSubscriptionFilter>;
+pub(crate) type Gossip = gossipsub::Behaviour<OwnTopics, gossipsub::WhitelistSubscriptionFilter>;
 type Exchange<Request, Response> = request_response::Behaviour<LimitedCodec<Request, Response>>;
 
 /// The behaviours of a node. The first three refuse connections, so they come first.
@@ -78,6 +77,22 @@ impl Topics {
     /// Returns the topics of messages that nobody relays.
     pub(crate) fn direct(&self) -> [&gossipsub::IdentTopic; 2] {
         [&self.consensus_direct, &self.transactions_direct]
+    }
+}
+
+/// Drops messages of other topics. Gossipsub would cache them without an event, so no limit of ours would count them.
+pub(crate) struct OwnTopics(HashSet<gossipsub::TopicHash>);
+
+impl gossipsub::DataTransform for OwnTopics {
+    fn inbound_transform(&self, raw: gossipsub::RawMessage) -> io::Result<gossipsub::Message> {
+        match self.0.contains(&raw.topic) {
+            true => gossipsub::IdentityTransform.inbound_transform(raw),
+            false => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    fn outbound_transform(&self, _: &gossipsub::TopicHash, data: Vec<u8>) -> io::Result<Vec<u8>> {
+        Ok(data)
     }
 }
 
@@ -146,10 +161,11 @@ fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkErro
     let relayed = [&topics.consensus, &topics.transactions, &topics.records];
     let all = || relayed.into_iter().chain(topics.direct());
     let ours: HashSet<_> = all().map(gossipsub::IdentTopic::hash).collect();
-    let mut gossip = Gossip::new_with_subscription_filter(
+    let mut gossip = Gossip::new_with_subscription_filter_and_transform(
         gossipsub::MessageAuthenticity::Anonymous,
         config,
-        gossipsub::WhitelistSubscriptionFilter(ours),
+        gossipsub::WhitelistSubscriptionFilter(ours.clone()),
+        OwnTopics(ours),
     )
     .map_err(NetworkError::setup)?;
     for topic in all() {
@@ -286,6 +302,24 @@ mod tests {
     use axolotl_common::{ChainId, Hash};
 
     use super::*;
+
+    #[test]
+    fn messages_of_other_topics_are_dropped() {
+        let filter = OwnTopics([gossipsub::TopicHash::from_raw("ours")].into());
+        let passes = |topic| {
+            let raw = gossipsub::RawMessage {
+                topic: gossipsub::TopicHash::from_raw(topic),
+                data: vec![1],
+                source: None,
+                sequence_number: None,
+                signature: None,
+                key: None,
+                validated: false,
+            };
+            gossipsub::DataTransform::inbound_transform(&filter, raw).is_ok()
+        };
+        assert!(passes("ours") && !passes("other"));
+    }
 
     #[test]
     fn topics_name_the_chain() {

@@ -4,7 +4,7 @@
 //! few of them, and strangers together not all: the others are for addresses from which an admitted peer was connected.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     convert::Infallible,
     net::IpAddr,
     task::{Context, Poll},
@@ -35,16 +35,33 @@ struct NoPlace(IpAddr);
 #[derive(Default)]
 pub(crate) struct Handshakes {
     pending: BTreeMap<ConnectionId, IpAddr>,
-    /// Addresses from which an admitted peer was connected.
-    known: BTreeSet<IpAddr>,
+    /// Addresses from which an admitted peer was connected, each with its last connection; ids only grow.
+    known: BTreeMap<IpAddr, ConnectionId>,
 }
 
 impl Handshakes {
+    /// Takes over the known addresses of a swarm that is being replaced.
+    pub(crate) fn inherit(&mut self, old: &mut Self) {
+        self.known = std::mem::take(&mut old.known);
+    }
+
+    /// Notes the address of an admitted peer; the one that connected longest ago makes room.
+    fn remember(&mut self, address: &Multiaddr, connection: ConnectionId) {
+        self.known.extend(ip_of(address).map(|ip| (ip, connection)));
+        if self.known.len() > MAX_ALLOWED_PEERS {
+            let oldest = self.known.values().min().copied();
+            self.known.retain(|_, last| Some(*last) != oldest);
+        }
+    }
+
     fn check(&self, from: IpAddr) -> Result<(), NoPlace> {
         let same = self.pending.values().filter(|other| **other == from);
-        let strangers = self.pending.values().filter(|ip| !self.known.contains(ip));
+        let strangers = self
+            .pending
+            .values()
+            .filter(|ip| !self.known.contains_key(ip));
         let is_full = same.count() >= MAX_PENDING_PER_ADDRESS
-            || !self.known.contains(&from) && strangers.count() >= MAX_PENDING_STRANGERS;
+            || !self.known.contains_key(&from) && strangers.count() >= MAX_PENDING_STRANGERS;
         match is_full {
             true => Err(NoPlace(from)),
             false => Ok(()),
@@ -106,9 +123,7 @@ impl NetworkBehaviour for Handshakes {
                     ConnectedPoint::Listener { send_back_addr, .. } => send_back_addr,
                     ConnectedPoint::Dialer { address, .. } => address,
                 };
-                if self.known.len() < MAX_ALLOWED_PEERS {
-                    self.known.extend(ip_of(address));
-                }
+                self.remember(address, established.connection_id);
             }
             FromSwarm::ListenFailure(failure) => {
                 self.pending.remove(&failure.connection_id);
@@ -145,7 +160,15 @@ mod tests {
     #[test]
     fn strangers_leave_places_for_known_addresses() {
         let mut places = Handshakes::default();
-        places.known.extend(ip_of(&address(1)));
+        // Years of pods with new addresses, and then a restart of the network.
+        let mut old = Handshakes::default();
+        for number in 0..MAX_ALLOWED_PEERS {
+            let pod = std::net::Ipv6Addr::from(number as u128);
+            old.remember(&pod.into(), ConnectionId::new_unchecked(number));
+        }
+        old.remember(&address(1), ConnectionId::new_unchecked(MAX_ALLOWED_PEERS));
+        places.inherit(&mut old);
+        assert_eq!(places.known.len(), MAX_ALLOWED_PEERS);
         let mut id = 0;
         let mut open = |places: &mut Handshakes, from: u8| {
             id += 1;

@@ -35,6 +35,10 @@ impl Service {
         for address in &self.parts.advertised {
             swarm.add_external_address(address.clone());
         }
+        swarm
+            .behaviour_mut()
+            .handshakes
+            .inherit(&mut self.behaviour().handshakes);
         // The old one goes first: both listen on one port.
         drop(std::mem::replace(&mut self.parts.swarm, swarm));
         self.listening.clear();

@@ -51,7 +51,7 @@ use axolotl_consensus::{
     agent::{DirectiveAnswer, DirectiveError, Repeat, Unfitness},
     seats::SeatFault,
 };
-use axolotl_network::{MessageToken, Network, SyncBlock};
+use axolotl_network::{MessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::TxPool;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -66,11 +66,16 @@ use self::{
     runner::Runner,
     worker::{JOB_QUEUE, Job, Worker},
 };
-use crate::sync::{ApplyError, ApplyFault};
+use crate::{
+    inbox_budget::{Charge, InboxBudget},
+    sync::{ApplyError, ApplyFault},
+};
 
 /// Messages from peers that may wait for the engine; beyond that they are dropped and counted
 /// (peers send votes again, and sync brings blocks).
 const INBOX: usize = 4_096;
+/// The same in bytes: as many as the network queues. The engine reads none while it waits for a state.
+const INBOX_BYTES: usize = MAX_QUEUED_CONSENSUS_BYTES;
 /// Answers of the worker that may wait for the engine: more than jobs can be under way, so that the
 /// two never wait for each other.
 const DONE_QUEUE: usize = 4 * JOB_QUEUE;
@@ -92,6 +97,7 @@ enum Inbound {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
+        _charge: Charge,
     },
     /// From a peer's status: the highest vote of this node that the peer holds, and the signed note
     /// of its seal.
@@ -115,6 +121,7 @@ enum Inbound {
         from: PublicKey,
         bytes: Bytes,
         token: MessageToken,
+        _charge: Charge,
     },
     /// A connected peer, which may lack the pending record or the one in force.
     Connected(PublicKey),
@@ -255,6 +262,7 @@ pub struct EngineParts {
 #[derive(Clone)]
 pub struct Engine {
     inbox: mpsc::Sender<Inbound>,
+    budget: InboxBudget,
     jobs: mpsc::Sender<Job>,
     chain: Chain,
     book: StatusBook,
@@ -303,6 +311,7 @@ impl Engine {
         Ok((
             Self {
                 inbox,
+                budget: InboxBudget::new(INBOX_BYTES),
                 jobs,
                 chain,
                 book,
@@ -322,14 +331,24 @@ impl Engine {
         bytes: Bytes,
         token: MessageToken,
     ) -> Result<(), MessageToken> {
-        let room = self.inbox.try_reserve();
-        match room {
-            Ok(permit) => {
-                permit.send(Inbound::Message { from, bytes, token });
-                Ok(())
-            }
-            Err(_) => Err(token),
-        }
+        let Some((place, charge)) = self.room_for(&bytes) else {
+            return Err(token);
+        };
+        place.send(Inbound::Message {
+            from,
+            bytes,
+            token,
+            _charge: charge,
+        });
+        Ok(())
+    }
+
+    /// Reserves a place and memory in the inbox for a peer's message.
+    fn room_for(&self, bytes: &[u8]) -> Option<(mpsc::Permit<'_, Inbound>, Charge)> {
+        self.inbox
+            .try_reserve()
+            .ok()
+            .zip(self.budget.charge(bytes.len()))
     }
 
     /// Queues a peer's report of this node's highest vote and seal. Statuses arrive every second, so
@@ -400,13 +419,16 @@ impl Engine {
         bytes: Bytes,
         token: MessageToken,
     ) -> Result<(), MessageToken> {
-        match self.inbox.try_reserve() {
-            Ok(permit) => {
-                permit.send(Inbound::RecordGossiped { from, bytes, token });
-                Ok(())
-            }
-            Err(_) => Err(token),
-        }
+        let Some((place, charge)) = self.room_for(&bytes) else {
+            return Err(token);
+        };
+        place.send(Inbound::RecordGossiped {
+            from,
+            bytes,
+            token,
+            _charge: charge,
+        });
+        Ok(())
     }
 
     /// Adds approvals to a planned record that waits for a block; invalid ones are ignored. Returns `false` when the engine

@@ -460,7 +460,9 @@ impl Runner {
 
     async fn on_inbound(&mut self, inbound: Inbound, turn: &mut Turn) -> Result<(), EngineError> {
         match inbound {
-            Inbound::Message { from, bytes, token } => {
+            Inbound::Message {
+                from, bytes, token, ..
+            } => {
                 self.on_message(from, &bytes, token, turn);
                 Ok(())
             }
@@ -477,9 +479,9 @@ impl Runner {
                 }
                 Ok(())
             }
-            Inbound::RecordGossiped { from, bytes, token } => {
-                self.on_record_gossip(from, &bytes, token).await
-            }
+            Inbound::RecordGossiped {
+                from, bytes, token, ..
+            } => self.on_record_gossip(from, &bytes, token).await,
             Inbound::Connected(peer) => {
                 tracing::debug!(%peer, "a peer connected that may lack a record");
                 self.notice(Notice::Connected).await

@@ -351,8 +351,11 @@ impl Copier {
         trusted: Epoch,
     ) -> Result<EpochWalk, Failure> {
         let (served, raw) = (head.proof.height(), head.clone());
+        // A peer could serve every block of the chain here, one by one.
+        let mut speed = Speed::of(source);
         let mut survey = EpochSurvey::new(self.chain.spec().clone());
         while let Some(blocks) = source.epochs(served, survey.height()).await? {
+            speed.check(source)?;
             let followed = tokio::task::spawn_blocking(move || {
                 let mut blocks = blocks.iter();
                 blocks.try_for_each(|block| survey.follow(block))?;
@@ -372,6 +375,7 @@ impl Copier {
         }
         let mut walk = EpochWalk::new(self.chain.clone()).through(blocks);
         while let Some(blocks) = source.epochs(served, walk.height()).await? {
+            speed.check(source)?;
             let followed = tokio::task::spawn_blocking(move || {
                 let mut blocks = blocks.iter();
                 blocks.try_for_each(|block| walk.follow(block))?;
@@ -403,6 +407,22 @@ struct Speed {
 }
 
 impl Speed {
+    /// Starts to measure.
+    fn of(source: &Source) -> Self {
+        Self {
+            since: Instant::now(),
+            before: source.received(),
+        }
+    }
+
+    /// Fails if the peer is too slow.
+    fn check(&mut self, source: &Source) -> Result<(), Failure> {
+        match self.is_too_low(Instant::now(), source.received()) {
+            true => Err(Failure::Slow),
+            false => Ok(()),
+        }
+    }
+
     /// Returns whether the peer is too slow; `received` is what has arrived since the copy began.
     fn is_too_low(&mut self, now: Instant, received: u64) -> bool {
         if now.saturating_duration_since(self.since) < SPEED_PERIOD {
@@ -422,10 +442,7 @@ async fn fetch(
     stop: &CancellationToken,
 ) -> Result<StateCopy, Failure> {
     let head = copy.height();
-    let mut speed = Speed {
-        since: Instant::now(),
-        before: source.received(),
-    };
+    let mut speed = Speed::of(source);
     let mut open: JoinSet<(PartRequest, Result<SnapshotAnswer, Failure>)> = JoinSet::new();
     loop {
         while open.len() < OPEN_PARTS
@@ -462,7 +479,7 @@ async fn fetch(
         });
         copy = taken.await??;
         progress.send_replace(Some(copy.progress()));
-        if speed.is_too_low(Instant::now(), source.received()) && !copy.is_complete() {
+        if speed.check(source).is_err() && !copy.is_complete() {
             // Where no other peer gives a state, this one goes on later.
             save(copy).await?;
             return Err(Failure::Slow);

@@ -306,9 +306,17 @@ fn expected(root: B256) -> Expected {
     RlpNode::word_rlp(&root).to_vec()
 }
 
-/// A node as it appears in a branch node: a hash, or the encoding of a shorter one.
+/// A node as it appears in a branch node: a hash, or the encoding of a shorter one. The hash of a branch covers only the
+/// concatenation of its children, so each must be exactly one such item.
 fn node_of(bytes: &[u8]) -> Option<RlpNode> {
-    RlpNode::from_raw(bytes).filter(|node| !node.is_empty())
+    let (first, payload) = bytes.split_first()?;
+    let length = match first {
+        // RLP: a string of 32 bytes, or a list of fewer in all.
+        0xa0 => 32,
+        0xc0..0xdf => first - 0xc0,
+        _ => return None,
+    };
+    RlpNode::from_raw(bytes).filter(|_| payload.len() == usize::from(length))
 }
 
 /// Accounts that were taken.

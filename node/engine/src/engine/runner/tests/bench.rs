@@ -284,9 +284,12 @@ impl Bench {
 
     async fn event(&mut self, event: NetworkEvent) {
         let inbound = match event {
-            NetworkEvent::Record { from, bytes, token } => {
-                Inbound::RecordGossiped { from, bytes, token }
-            }
+            NetworkEvent::Record { from, bytes, token } => Inbound::RecordGossiped {
+                from,
+                bytes,
+                token,
+                _charge: Default::default(),
+            },
             NetworkEvent::Connected(peer) => Inbound::Connected(peer),
             _ => return,
         };
