@@ -95,7 +95,7 @@ async fn blocking<T: Send + 'static>(
     done.await.context("checking the block log panicked")
 }
 
-/// Asks the peers for a block until one of them has it.
+/// Asks the peers for a block until one of them has it, or this node has pruned it.
 async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::Result<Scrub> {
     tracing::error!(%height, "a block is damaged in the block log; it is fetched from the peers");
     let mut pauses = ExponentialBuilder::default()
@@ -131,6 +131,11 @@ async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::
         let pause = pauses.next().unwrap_or(RETRY.1);
         tracing::warn!(%height, ?pause, "no peer gave the damaged block; they are asked again");
         tokio::time::sleep(pause).await;
+        let (back, read) = blocking(scrub, Scrub::step).await?;
+        scrub = back;
+        if read? != Scrubbed::Damaged(height) {
+            return Ok(scrub);
+        }
     }
 }
 

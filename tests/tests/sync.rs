@@ -299,3 +299,37 @@ async fn damaged_files_are_repaired_or_refused() -> anyhow::Result<()> {
     checks::all_present(&hands.cluster.rpcs()?, &acknowledged).await?;
     hands.cluster.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_reports_and_repairs_a_block_that_nobody_reads() -> anyhow::Result<()> {
+    let mut hands = Hands::start(4).await?;
+    let rpcs = hands.cluster.rpcs()?;
+    let traffic = Load::start(&rpcs, 4).await?;
+    checks::reach(&rpcs[2], 30).await?;
+    let acknowledged = traffic.stop().await?;
+    hands.stop("node3").await?;
+    let mut node = hands.node("node3")?;
+    node.env
+        .push(("SCRUB_INTERVAL".to_owned(), "1s".to_owned()));
+    hands.cluster.start_hand(&node)?;
+    let client = client_of(&node)?;
+    checks::reach(&client, 30).await?;
+    // While the node runs: a start reads blocks, too.
+    let path = node.data.join("blocks").join(format!("{:020}.log", 0));
+    let blocks = OpenOptions::new().write(true).open(path)?;
+    blocks.write_all_at(&[0xa5; 16], blocks.metadata()?.len() / 4)?;
+    wait::until(
+        "the damage to be reported and repaired",
+        CATCH_UP,
+        async || {
+            let log = fs::read_to_string(hands.cluster.home().join("node3.log"))?;
+            for line in ["a block is damaged", "a damaged block was replaced"] {
+                ensure!(log.contains(line), "not logged: {line}");
+            }
+            Ok(())
+        },
+    )
+    .await?;
+    checks::all_present(&[client], &acknowledged).await?;
+    hands.cluster.finish().await
+}

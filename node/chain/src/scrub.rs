@@ -109,10 +109,8 @@ impl Scrub {
                 let followed = decoded.and_then(|()| self.follow(&record));
                 followed.map(|()| record.size())
             }
-            Ok(None) if height < self.chain.oldest_block() => {
-                self.next = height.next();
-                return Ok(Scrubbed::Whole(0));
-            }
+            // Pruned, perhaps since it was found damaged.
+            Ok(None) if height < self.chain.oldest_block() => Ok(0),
             Ok(None) => return Ok(Scrubbed::End),
             Err(error) => Err(error),
         };

@@ -308,8 +308,12 @@ fn old_blocks_are_dropped_and_those_that_change_the_validators_stay() {
                 "{height}"
             );
         }
+        // Found damaged, and pruned before its repair.
+        let noted = &chain.inner.damaged;
+        noted.send_modify(|known| known.extend([Height(2)]));
         let mut scrub = Scrub::new(chain.clone());
         while !matches!(scrub.step().unwrap(), Scrubbed::End) {}
+        assert!(noted.borrow().is_empty(), "or passes would never end");
     };
     check(&chain);
     drop(chain);
