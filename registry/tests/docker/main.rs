@@ -6,7 +6,10 @@ mod faults;
 #[path = "../support/program.rs"]
 mod program;
 
-use std::time::{Duration, Instant};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
 use axolotl_registry::runtime::{Change, Crash, Exit, Origin, Runtime, SpawnSpec};
@@ -152,6 +155,23 @@ async fn a_paused_container_runs_and_can_be_stopped() {
     assert_eq!(bench.ended(&instance).await, Exit::Clean);
     bench.runtime.remove(&instance.node).await.unwrap();
     assert_eq!(bench.containers(), "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn labels_alone_get_a_container_no_token() {
+    let bench = Bench::new().await;
+    let name = bench.name("node2");
+    let has_token = async || {
+        bench.found(2).await;
+        let file = format!("{name}:/data/join_token");
+        let copied = Command::new("docker").args(["cp", &file, "-"]).output();
+        copied.unwrap().status.success()
+    };
+    bench.given("node2");
+    assert!(!has_token().await);
+    docker(&["network", "create", bench.network()]);
+    docker(&["network", "connect", bench.network(), &name]);
+    assert!(has_token().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

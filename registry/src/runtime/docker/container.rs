@@ -51,6 +51,8 @@ pub(super) struct Container {
     pub(super) status: String,
     /// Host ports of the container.
     pub(super) ports: Vec<u16>,
+    /// Names of the networks that the container is attached to.
+    pub(super) networks: Vec<String>,
     generation: u64,
     public_rpc_url: Option<String>,
     machine: Option<Machine>,
@@ -101,7 +103,9 @@ impl Container {
         let published = summary.ports.unwrap_or_default();
         let mut ports = labels.ports();
         ports.extend(published.iter().filter_map(|port| port.public_port));
+        let networks = summary.network_settings.and_then(|all| all.networks);
         Some(Self {
+            networks: networks.unwrap_or_default().into_keys().collect(),
             id: summary.id?,
             name: own_name(&summary.names?)?,
             node: labels.node()?,
@@ -221,6 +225,7 @@ mod tests {
             created,
             status: "Exited (0)".to_owned(),
             ports: Vec::new(),
+            networks: Vec::new(),
             generation: 0,
             public_rpc_url: None,
             machine: None,

@@ -68,13 +68,20 @@ impl Inner {
                 && container.origin == Origin::Given
                 && !self.served().contains(&container.id);
             if is_due {
-                self.try_hand_token(&container.id, &container.node).await;
+                self.try_hand_token(container).await;
             }
         }
     }
 
     /// Hands a token to a container that others started; a failure is logged, and the next listing tries again.
-    pub(super) async fn try_hand_token(&self, id: &str, node: &NodeId) {
+    pub(super) async fn try_hand_token(&self, container: &Container) {
+        let Container { id, node, name, .. } = container;
+        let network = &self.options.network;
+        // The token is good for a seat. Any image can bring the labels along; only its operator chooses the network.
+        if !container.networks.contains(network) {
+            tracing::warn!(%node, "container {name}: not in network {network}, so it gets no token; connect it if it is a node");
+            return;
+        }
         if let Err(error) = self.hand_token(id, node).await {
             tracing::warn!(%node, %error, "{node} got no token: it cannot join if it is new; tried again");
         }

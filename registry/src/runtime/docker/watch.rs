@@ -196,10 +196,6 @@ impl Watcher {
         let change = match seen {
             None => return,
             Some(Seen::Started) => {
-                // What the registry starts has its token already.
-                if labels.origin() == Origin::Given {
-                    self.inner.try_hand_token(&id, &node).await;
-                }
                 let name = attributes.get("name").cloned().unwrap_or_default();
                 Change::Started(self.started(&id).await.unwrap_or_else(|| Found {
                     instance: Instance {
@@ -224,10 +220,14 @@ impl Watcher {
         self.tell(change).await;
     }
 
-    /// Returns a container that was started, with its ports, which events do not contain.
+    /// Hands a container that was started its token. Returns it with its ports, which events do not contain.
     async fn started(&self, id: &str) -> Option<Found> {
         let containers = self.inner.containers(None).await.ok()?;
         let container = containers.into_iter().find(|c| c.id == id)?;
+        // What the registry starts has its token already.
+        if container.origin == Origin::Given {
+            self.inner.try_hand_token(&container).await;
+        }
         // For one that has ended again, the start is reported first.
         (container.life == Life::Runs).then(|| container.found(None))
     }
