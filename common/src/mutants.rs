@@ -59,6 +59,12 @@ crate::mutants! {
     NumbersJump,
     /// A record that contradicts a chain ends the process, whatever else is wrong with the record.
     ConflictFirst,
+    /// A valid record that contradicts a chain is only refused, and the node goes on voting.
+    ConflictIgnored,
     /// A forced record needs no sealed member and no acknowledgements.
     ForcedUnfounded,
+    /// A registry takes over without an appointment, although the genesis names offline keys.
+    TakeOverUnappointed,
+    /// The counter of a start is bounded by the last one only, although the genesis names offline keys.
+    StartsRatchet,
 }

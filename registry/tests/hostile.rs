@@ -18,6 +18,7 @@ use axolotl_common::{
 };
 use open_files::raise_open_files;
 use reqwest::Method;
+use serde_json::json;
 use support::{Calls, DEADLINE, TestRegistry, beat, key, next_counter, now_ms, request, wait_for};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, Interest},
@@ -208,5 +209,25 @@ async fn unread_answers_stop_the_connection_and_nobody_else() {
         answered > 0.0 && answered < asked as f64 / 2.0,
         "{answered} of {asked} were answered: {text}"
     );
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reason_that_could_not_be_read_again_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = TestRegistry::start(dir.path(), &[]).await;
+    let api = registry.api();
+    api.register_all(4).await;
+    for (depth, expected) in [(8, 200), (124, 422)] {
+        let data = (0..depth).fold(json!(0), |inner, _| json!([inner]));
+        let mut deep = beat(1, depth, 1);
+        deep.unfit = Some(Notice {
+            data: Some(data),
+            ..Notice::new("x", "x")
+        });
+        let answer = api.beat(&key(1), &deep).await;
+        assert_eq!(answer.status, expected, "{answer:?}");
+        assert_eq!(api.status().await.nodes.len(), 4);
+    }
     registry.stop().await;
 }

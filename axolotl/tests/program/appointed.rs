@@ -1,10 +1,10 @@
-//! The offline keys have replaced a stolen authority key while a node was away.
+//! A stolen authority key, on a chain whose genesis names offline keys.
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use axolotl_common::{
     Appointment, Approval, KeyPair, OfflineKeys, SignedRecord,
     genesis::DEV_CHAIN_ID,
-    registry_api::{Directive, SignedDirective},
+    registry_api::{Directive, SignedDirective, StopReason},
 };
 
 use crate::{
@@ -59,6 +59,53 @@ async fn a_record_of_the_successor_ends_the_power_of_a_stolen_key() -> anyhow::R
     })
     .await?;
     ensure!(!answered.contains(&1), "the thief was obeyed: {answered:?}");
+    node.stop(&solo.data).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stolen_key_stops_no_validator() -> anyhow::Result<()> {
+    let home = tempfile::tempdir()?;
+    let (solo, stolen) = (Solo::new(home.path())?, KeyPair::from_seed(&[99; 32]));
+    solo.name_authority(&stolen)?;
+    solo.name_offline_keys(&OfflineKeys {
+        keys: vec![KeyPair::from_seed(&[91; 32]).public()],
+        threshold: 1,
+    })?;
+    let stop = Directive::Stop {
+        reason: StopReason::TakenOut,
+    };
+    let mind = Mind {
+        orders: vec![SignedDirective::new(
+            &stolen,
+            DEV_CHAIN_ID,
+            solo.public_key(),
+            1,
+            stop,
+        )],
+        ..Mind::default()
+    };
+    let registry = Registry::start(0, mind).await?;
+    let node = solo.start().env("REGISTRY_URL", registry.url()).spawn()?;
+    let answer = until("the directive to be answered", async || {
+        lock(&registry.mind)
+            .answers
+            .first()
+            .cloned()
+            .context("no answer")
+    })
+    .await?;
+    ensure!(
+        answer
+            .refusal
+            .as_ref()
+            .is_some_and(|why| why.code == "has_seat"),
+        "{answer:?}"
+    );
+
+    registry.change(|mind| mind.other_process = Some(stolen));
+    node.says("runs on although it is refused").await?;
+    node.goes_on(3).await?;
     node.stop(&solo.data).await?;
     Ok(())
 }

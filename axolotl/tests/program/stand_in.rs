@@ -241,6 +241,9 @@ async fn heartbeat(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Byte
         Ok(beat) => beat,
         Err(error) => return refusal(StatusCode::BAD_REQUEST, "about:blank", error.to_string()),
     };
+    if mind.other_process.is_some() {
+        return refusal(StatusCode::NOT_FOUND, problem::UNKNOWN_NODE, String::new());
+    }
     mind.beats += 1;
     let answer = json!({
         "node_id": beat.node_id,

@@ -25,6 +25,11 @@ impl StartId {
 /// registry would have none above it.
 pub const MAX_COUNTER_STEP: u64 = 1 << 20;
 
+/// Returns the highest counter of a start that nodes accept of the authorities before this generation.
+pub fn counters_before(generation: u64) -> u64 {
+    generation.saturating_mul(MAX_COUNTER_STEP)
+}
+
 /// One start of the registry. The registry's store lists all of them; a node that has met a start accepts no registry
 /// whose list lacks it.
 #[derive(

@@ -26,7 +26,7 @@ pub mod statement;
 mod tests;
 pub mod veto;
 
-pub use ballot::{Ballot, MAX_COUNTER_STEP, RegistryStart, StartId};
+pub use ballot::{Ballot, MAX_COUNTER_STEP, RegistryStart, StartId, counters_before};
 pub use draft::{
     Acknowledgement, AcknowledgementFault, DraftError, Handover, check_acknowledgements,
     check_draft,

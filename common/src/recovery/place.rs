@@ -25,8 +25,8 @@ use std::sync::Arc;
 
 pub use self::fault::{BlockFault, Conflict, MalformedRecord, Misplaced, PlaceError, Void};
 use super::{
-    Ballot, DraftError, Finding, Handover, RestartFault, Sets, StatedLock, check_acknowledgements,
-    check_draft, check_restart, old_validator, with_set,
+    Ballot, DraftError, Finding, Handover, RestartFault, Sets, check_acknowledgements, check_draft,
+    check_restart, old_validator, with_set,
 };
 use crate::{
     authority::{Authorities, Decision},
@@ -348,10 +348,11 @@ fn check_base<L: ExecuteAdopted>(
     let Some(conflict) = conflict(view, base, handover) else {
         return Ok(());
     };
-    if !mutant!(ConflictFirst) && !is_proven_fork(view, handover) {
+    if !mutant!(ConflictFirst) {
         let mut known = view.sets.values();
         let succeeded = known.find(|set| set.record_hash() == record.succeeds);
         let epoch = view.validators.epoch();
+        let succeeded = succeeded.filter(|_| !mutant!(ConflictIgnored));
         let succeeded = succeeded.ok_or(Void::Predecessor { epoch, base })?;
         check_founded(view, subject, (succeeded, view.sets), ledger)?;
     }
@@ -375,20 +376,6 @@ fn conflict(view: &ChainView<'_>, base: Height, handover: &Handover) -> Option<C
         }),
         _ => Some(Conflict::Above { base, head }),
     }
-}
-
-/// Returns whether a survivor proves that a quorum known here stood behind an adopted block which is not in this
-/// chain and carries a planned record: then the epoch that the record succeeds is not known here either, and the rest
-/// cannot be checked.
-fn is_proven_fork(view: &ChainView<'_>, handover: &Handover) -> bool {
-    let carries_unknown = |lock: &StatedLock| {
-        let unknown = |epoch: Epoch| !view.sets.contains_key(&epoch);
-        lock.block() == handover.base && lock.carries.is_some_and(unknown)
-    };
-    handover.statements.iter().any(|signed| {
-        let lock = signed.statement.lock.as_ref();
-        lock.is_some_and(carries_unknown) && signed.check(view.chain, view.sets).is_ok()
-    })
 }
 
 /// Checks that the adopted block carries the planned record that the statements name.

@@ -6,7 +6,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{Ballot, MAX_COUNTER_STEP, RegistryStart};
+use super::{Ballot, MAX_COUNTER_STEP, RegistryStart, counters_before};
 use crate::mutant;
 
 /// Why a registry, or a directive of it, is not obeyed.
@@ -87,10 +87,46 @@ impl Promises {
     /// # Errors
     /// Returns why the registry is refused.
     pub fn meet(self, starts: &[RegistryStart], take_over: bool) -> Result<Self, PromiseRefusal> {
+        let last = self.met.map_or(0, |met| met.counter);
+        self.meet_above(last, starts, take_over)
+    }
+
+    /// As [`Self::meet`], where the genesis names offline keys; `generation` is that of the registry's authority.
+    ///
+    /// A take-over needs a higher generation than the last registry had. Counters are bounded by the generation, not by
+    /// the last start: a thief could raise that on some nodes, step by step, until no counter suits them all.
+    ///
+    /// # Errors
+    /// Returns why the registry is refused.
+    pub fn meet_appointed(
+        self,
+        generation: u64,
+        starts: &[RegistryStart],
+        take_over: bool,
+    ) -> Result<Self, PromiseRefusal> {
+        let is_known = self.met.is_none_or(|met| starts.contains(&met));
+        if take_over && !is_known && generation <= self.generation && !mutant!(TakeOverUnappointed)
+        {
+            return Err(PromiseRefusal::NotAppointed(self.generation));
+        }
+        let met = match mutant!(StartsRatchet) {
+            true => self.meet(starts, take_over),
+            false => self.meet_above(counters_before(generation), starts, take_over),
+        };
+        Ok(Self { generation, ..met? })
+    }
+
+    /// Meets a start whose counter is at most [`MAX_COUNTER_STEP`] above `last`.
+    fn meet_above(
+        self,
+        last: u64,
+        starts: &[RegistryStart],
+        take_over: bool,
+    ) -> Result<Self, PromiseRefusal> {
         let Some(speaks) = starts.last() else {
             return Err(PromiseRefusal::NoStart);
         };
-        check_step(speaks.counter, self.met.map_or(0, |met| met.counter))?;
+        check_step(speaks.counter, last)?;
         match self.met {
             Some(met) if !take_over && !starts.contains(&met) => {
                 Err(PromiseRefusal::OtherStore(met))
@@ -208,6 +244,22 @@ mod tests {
             .meet(&[low], true)
             .unwrap();
         assert!(taken.check(&ballot(low, 5)).is_err());
+    }
+
+    #[test]
+    fn each_generation_has_room_above_all_counters_of_the_last() {
+        let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
+        let robbed = Promises::default()
+            .meet_appointed(0, &[highest], false)
+            .unwrap();
+        let refusal =
+            |starts: &[RegistryStart]| robbed.meet_appointed(0, starts, true).unwrap_err().code();
+        assert_eq!(refusal(&[highest, above]), "number_jump");
+        assert_eq!(refusal(&[start(1, 1)]), "not_appointed");
+        for node in [robbed, Promises::default()] {
+            let met = node.meet_appointed(1, &[above], true).unwrap();
+            assert_eq!((met.met, met.generation), (Some(above), 1));
+        }
     }
 
     #[test]

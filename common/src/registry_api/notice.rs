@@ -69,6 +69,20 @@ impl Notice {
     pub fn size(&self) -> usize {
         serde_json::to_vec(self).map_or(usize::MAX, |json| json.len())
     }
+
+    /// Returns how deeply the data is nested; 0 for none, or a scalar.
+    pub fn depth(&self) -> usize {
+        self.data.as_ref().map_or(0, depth)
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    let deepest = match value {
+        Value::Array(items) => items.iter().map(depth).max(),
+        Value::Object(fields) => fields.values().map(depth).max(),
+        _ => return 0,
+    };
+    1 + deepest.unwrap_or(0)
 }
 
 impl<T: Coded> From<&T> for Notice {

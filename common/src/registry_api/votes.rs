@@ -134,6 +134,7 @@ pub struct Symptom {
     /// Code of the fault.
     pub code: SymptomCode,
     /// The fault as text.
+    #[serde(deserialize_with = "crate::text::read")]
     pub text: String,
     /// Height of the last vote that any of the reporters received, or of the conflicting messages.
     pub height: Height,

@@ -47,4 +47,10 @@ axolotl_common::mutants! {
     UnknownForkActivated,
     /// The node follows a restart for which the authority alone answers.
     RestartAlone,
+    /// The node seals epochs however far above the one in force.
+    SealJumps,
+    /// A validator stops when the authority says so, although the genesis names offline keys.
+    ValidatorStopped,
+    /// The node votes at once for a record that moves no seat and that no member needs.
+    RenumberedAtOnce,
 }

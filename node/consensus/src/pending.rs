@@ -105,6 +105,15 @@ pub(crate) struct Waiting {
     pub(crate) since: Now,
 }
 
+impl Waiting {
+    /// Returns the generation of the record's authority, then its number: a replaced key keeps no place by high numbers.
+    fn rank(&self) -> (u64, Epoch) {
+        let appointment = self.signed.appointment.as_ref();
+        let generation = appointment.map_or(0, |appointment| appointment.generation);
+        (generation, self.signed.record.number)
+    }
+}
+
 /// The records that wait, in ascending order of their numbers.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRecords {
@@ -129,7 +138,7 @@ impl PendingRecords {
     }
 
     /// Offers a record from the registry or from a peer. When there is no room, a record for which this node would not
-    /// vote (`is_useful`) gives way, the one with the lowest number first.
+    /// vote (`is_useful`) gives way, the one with the lowest [`Waiting::rank`] first.
     pub(crate) fn offer(
         &mut self,
         standing: &Standing<'_>,
@@ -169,11 +178,13 @@ impl PendingRecords {
             since: now,
         };
         if self.waiting.len() >= MAX_WAITING {
-            let useless = self.waiting.iter().position(|other| !is_useful(other));
-            match useless {
-                Some(place)
-                    if is_useful(&new) || self.waiting[place].signed.record.number < number =>
-                {
+            let useless = self
+                .waiting
+                .iter()
+                .enumerate()
+                .filter(|(_, other)| !is_useful(other));
+            match useless.min_by_key(|(_, other)| other.rank()) {
+                Some((place, lowest)) if is_useful(&new) || lowest.rank() < new.rank() => {
                     self.waiting.remove(place);
                 }
                 _ => return Err(NotKept::Full(number)),

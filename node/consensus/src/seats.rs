@@ -8,7 +8,8 @@
 //! 3. each node that gains a seat has accepted it, so that no seat is given to a key that does not exist, nor to a node that
 //!    could not follow the chain, and
 //! 4. one of these holds:
-//!    - nobody gains or loses a seat, and no fork is activated;
+//!    - nobody gains or loses a seat, and the record cancels a fork or a member approves it, which a sealed one does (each
+//!      record voids all that wait, so a stream of needless ones would keep a failed validator in its seat);
 //!    - as many nodes gain a seat as lose one, and each that loses its seat is silent here, or approves;
 //!    - nobody gains a seat, and each node that loses its seat approves;
 //!    - the holders of the offline keys approve;
@@ -159,8 +160,12 @@ impl SeatView<'_> {
             offline == Some(true)
         };
         let left = self.rules.change_delay.saturating_sub(known);
-        let is_immediate =
-            (activated.is_none() && change.is_immediate()) || mutant!(ChangeDelayIgnored);
+        let is_needless = signed.record.kind == RecordKind::Planned
+            && change.gained + change.lost == 0
+            && !old.iter().any(|member| approves(&member))
+            && !mutant!(RenumberedAtOnce);
+        let is_immediate = (activated.is_none() && !is_needless && change.is_immediate())
+            || mutant!(ChangeDelayIgnored);
         if left.is_zero() || is_immediate || is_approved() {
             return Ok(());
         }

@@ -119,7 +119,7 @@ impl Validator {
 
     /// Adds the record to offer to each order for a block. Only the first round has one: if the others do not agree,
     /// the next round decides a block without it.
-    fn with_records(&mut self, now: Now, mut effects: Vec<Effect>) -> Vec<Effect> {
+    pub(crate) fn with_records(&mut self, now: Now, mut effects: Vec<Effect>) -> Vec<Effect> {
         for effect in &mut effects {
             if let Effect::BuildBlock {
                 height,

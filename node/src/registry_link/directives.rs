@@ -126,8 +126,8 @@ impl Servant {
             self.node.trust.signed(epoch);
         }
         match directive {
-            // Lists of peers were applied before; a stop follows the answer.
-            Directive::Peers { .. } | Directive::Stop { .. } => {}
+            // Lists of peers were applied before.
+            Directive::Peers { .. } => {}
             Directive::Probe => self.prompt.notify_one(),
             Directive::Successor { epoch } => {
                 let answer = RecoveryAnswer {
@@ -140,7 +140,8 @@ impl Servant {
             | Directive::Meet { .. }
             | Directive::SealPreview { .. }
             | Directive::Seal { .. }
-            | Directive::Stage { .. }) => {
+            | Directive::Stage { .. }
+            | Directive::Stop { .. }) => {
                 let answer = self.node.engine.obey(directive).await;
                 if let Ok(done) = &answer.outcome {
                     tracing::debug!(%done, "a directive is carried out");

@@ -217,7 +217,7 @@ where
     ///
     /// # Errors
     /// The refusal, when another process has had this node's key for [`OTHER_PROCESS_TIMEOUT`]: of two,
-    /// one must end.
+    /// one must end. A validator under offline keys runs on, since a thief would take its seat (decision 16).
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), CallError> {
         tokio::select! {
             biased;
@@ -261,7 +261,12 @@ where
                 Err(error) if is_refused(&error) => {
                     let since = *refused_since.get_or_insert_with(Instant::now);
                     if since.elapsed() >= OTHER_PROCESS_TIMEOUT {
-                        return Err(error);
+                        if !authority.is_some_and(|authority| authority.cannot_stop(&key)) {
+                            return Err(error);
+                        }
+                        tracing::error!(
+                            "this validator runs on although it is refused: stop the other process with its key; if there is none, the authority's key is stolen"
+                        );
                     }
                     tracing::warn!(%error, "the registry does not take this node: {error}");
                     sleep(backoff.next_delay()).await;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use axolotl_common::{Height, NodeId, PublicKey, membership::MAX_MEMBERS, registry_api::Heartbeat};
 
 use super::{
-    MAX_REPORTED_PEERS, MAX_TEXT_LEN, Now,
+    MAX_REPORTED_PEERS, Now,
     disks::space,
+    notices,
     observed::CAUGHT_UP_BLOCKS,
     registration::{FieldFault, Refusal},
     restart::Backoff,
@@ -36,10 +37,7 @@ impl State {
                 return invalid(field, FieldFault::TooMany { max });
             }
         }
-        let unfit = beat.unfit.as_ref();
-        if unfit.is_some_and(|unfit| unfit.size() > MAX_TEXT_LEN) {
-            return invalid("unfit", FieldFault::TooLong { max: MAX_TEXT_LEN });
-        }
+        notices::check("unfit", beat.unfit.as_ref())?;
         let known = node.record.incarnation;
         if beat.incarnation != known {
             return Err(Refusal::Incarnation {

@@ -42,6 +42,7 @@ pub mod liveness;
 mod membership;
 #[cfg(mutants)]
 pub mod mutants;
+mod notices;
 pub mod observed;
 pub mod observers;
 pub mod occurrence;

@@ -1,5 +1,7 @@
 //! Occurrences and decisions: each becomes an event of `GET /events`.
 
+mod scaled;
+
 use std::{fmt, time::Duration};
 
 use axolotl_common::{
@@ -242,6 +244,8 @@ pub enum Occurrence {
         wanted: usize,
         /// Validators that do not vote: the number is not raised before they vote or are replaced.
         failed: Vec<NodeId>,
+        /// Time for which validators hold back each change that the offline keys have not approved, seconds.
+        delay_s: u64,
     },
     /// The operator removes a node.
     Leaving {
@@ -305,9 +309,6 @@ pub enum Occurrence {
     #[strum(transparent)]
     Waiting(Waiting),
 }
-
-/// Smallest number of validators that tolerates the loss of one.
-const BEARS_ONE_LOSS: usize = 4;
 
 impl Occurrence {
     /// Returns the kind of the event.
@@ -521,7 +522,8 @@ impl fmt::Display for Occurrence {
                 have,
                 wanted,
                 failed,
-            } => scaled(f, *have, *wanted, failed),
+                delay_s,
+            } => scaled::describe(f, *have, *wanted, failed, *delay_s),
             Self::Leaving { node, how, votes } => {
                 match votes {
                     true => write!(f, "{node} leaves the validators, then it is stopped; ")?,
@@ -560,36 +562,4 @@ impl fmt::Display for Occurrence {
             Self::Waiting(waiting) => waiting.fmt(f),
         }
     }
-}
-
-fn scaled(
-    f: &mut fmt::Formatter<'_>,
-    have: usize,
-    wanted: usize,
-    failed: &[NodeId],
-) -> fmt::Result {
-    if wanted == have {
-        write!(f, "{wanted} validators are wanted, and there are {have}")?;
-    } else {
-        write!(f, "{have} validators become {wanted}, one by one")?;
-    }
-    if wanted < have {
-        f.write_str(": followers before the leader, the newest first")?;
-    }
-    if wanted > have && !failed.is_empty() {
-        write!(
-            f,
-            "; deferred until {} votes again or is replaced: the number of validators is not raised while \
-             one is failed",
-            names(failed, ", ")
-        )?;
-    }
-    if wanted < BEARS_ONE_LOSS {
-        write!(
-            f,
-            "; with {wanted} validators every failure stops the chain until the node is back, \
-             {BEARS_ONE_LOSS} is the smallest number that bears one"
-        )?;
-    }
-    Ok(())
 }

@@ -66,6 +66,7 @@ impl Operator<'_> {
             return Err(Refusal::Limits { target, min, max }.into());
         }
         let n = chain.validators.len();
+        let delay_s = chain.document.axolotl().change_delay().as_secs();
         self.out
             .persist(Write::Target(StoredTarget { target, setting }));
         self.state.target = target;
@@ -75,6 +76,7 @@ impl Operator<'_> {
         Ok(self.plan_response(&Occurrence::Scaled {
             have: n,
             wanted: target,
+            delay_s,
             failed: failed.map(|seat| seat.member.node_id.clone()).collect(),
         }))
     }

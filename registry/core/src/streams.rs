@@ -3,7 +3,7 @@
 use axolotl_common::{
     Epoch, Fork, NodeId, SignedRecord,
     membership::RecordKind,
-    recovery::{MAX_COUNTER_STEP, RegistryStart},
+    recovery::{MAX_COUNTER_STEP, RegistryStart, counters_before},
     registry_api::{
         ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, Notice, PeerEntry, RecoveryAnswer,
         SignedDirective,
@@ -11,8 +11,9 @@ use axolotl_common::{
 };
 
 use crate::{
-    CallError, MAX_TEXT_LEN, Settings, Signed,
+    CallError, Settings, Signed,
     effect::{Effect, Output},
+    notices,
     recovery::Recovery,
     registration::{FieldFault, Refusal},
     state::State,
@@ -187,16 +188,14 @@ impl Streams<'_> {
             .count(self.out.at.now, &signed.key, signed.counter)?;
         self.state.speaks_for(&signed.key, &answer.node_id)?;
         let refusal = answer.refusal;
-        if refusal.as_ref().is_some_and(|r| r.size() > MAX_TEXT_LEN) {
-            return Err(Refusal::Invalid {
-                field: "refusal",
-                fault: FieldFault::TooLong { max: MAX_TEXT_LEN },
-            }
-            .into());
-        }
+        notices::check("refusal", refusal.as_ref())?;
+        let survey = answer.recovery.as_ref().and_then(|all| all.survey.as_ref());
+        notices::check("veto", survey.and_then(|survey| survey.veto.as_ref()))?;
+        let appointment = self.settings.appointment.as_ref();
+        let generation = appointment.map_or(0, |appointment| appointment.generation);
         let starts = &self.recovery.memory().starts;
         if let Some(recovery) = &answer.recovery
-            && !is_credible(recovery, starts)
+            && !is_credible(recovery, starts, generation)
         {
             return Err(Refusal::Invalid {
                 field: "recovery",
@@ -221,12 +220,17 @@ impl Streams<'_> {
     }
 }
 
-/// Whether the starts and ballots that a node reports are possible, given the known ones.
-fn is_credible(answer: &RecoveryAnswer, known: &[RegistryStart]) -> bool {
-    let newest = known.iter().map(|start| start.counter).max();
-    let most = newest.unwrap_or_default().saturating_add(MAX_MISSED);
+/// Whether the starts and ballots that a node reports are possible, given the known ones and the generation of this authority.
+/// A thief of an earlier key may have used every counter of its generation, with any number of attempts.
+fn is_credible(answer: &RecoveryAnswer, known: &[RegistryStart], generation: u64) -> bool {
+    let earlier = counters_before(generation);
+    let newest = known
+        .iter()
+        .map(|start| start.counter)
+        .fold(earlier, u64::max);
     let staged = answer.staged.as_ref().map(|staged| staged.ballot);
     let ballots = || answer.promised.into_iter().chain(staged);
     let mut starts = answer.met.into_iter().chain(ballots().map(|b| b.start));
-    starts.all(|start| start.counter <= most) && ballots().all(|b| b.attempt <= MAX_MISSED)
+    starts.all(|start| start.counter <= newest.saturating_add(MAX_MISSED))
+        && ballots().all(|b| b.attempt <= MAX_MISSED || b.start.counter <= earlier)
 }

@@ -112,6 +112,7 @@ pub(crate) fn field_faults() -> Vec<Notice> {
             other: "target_nodes",
         },
         FieldFault::TooLong { max: 1_024 },
+        FieldFault::TooDeep { max: 8 },
         FieldFault::TooMany { max: 256 },
         FieldFault::Count { min: 1, max: 8 },
         FieldFault::TooLarge { max: 1_000_000 },

@@ -416,6 +416,7 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             reason: "no block for 10.0 s although there is work".to_owned(),
         },
         Occurrence::Scaled {
+            delay_s: 600,
             have: 4,
             wanted: 5,
             failed: vec![node(3)],

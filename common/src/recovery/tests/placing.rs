@@ -177,25 +177,18 @@ fn a_conflict_is_found_last() {
     }
 }
 
-/// The adopted block carries a planned record that this chain lacks, and a quorum of this chain's validators stood
-/// behind it: the rest cannot be checked, and need not be.
+/// Anybody can copy the prevotes for a block, and claim that it carries a planned record which this chain lacks.
 #[test]
-fn another_block_with_a_quorum_behind_it_is_a_conflict() {
+fn a_lock_alone_proves_no_conflict() {
     let mut carrying = lock(0, 0, A, &[1, 2, 3]);
     carrying.carries = Some(Epoch(1));
     let mut adopting = draft(&[1, 2, 5, 6], Some(carrying));
     adopting.succeeds = sets(4)[&Epoch(1)].record_hash();
-    let place = |draft: &EpochRecord| {
-        let record = sign(draft.clone(), &[1, 2, 5]);
-        with(H.next(), |view| {
-            code(place_record(view, &record, None, &Ledger))
-        })
-    };
-    assert_eq!(place(&adopting), Some("conflict_fork"));
-    let statements = &mut adopting.handover.as_mut().unwrap().statements;
-    let lock = statements[0].statement.lock.as_mut().unwrap();
-    lock.proof.signatures.pop();
-    assert_eq!(place(&adopting), Some("predecessor"));
+    let record = sign(adopting, &[]);
+    let placed = with(H.next(), |view| {
+        code(place_record(view, &record, None, &Ledger))
+    });
+    assert_eq!(placed, Some("predecessor"));
 }
 
 #[test]

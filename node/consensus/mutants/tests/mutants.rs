@@ -23,7 +23,7 @@ use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
     byzantine::ActorKind, fleets, losses::random_loss, lost_votes, random_setup, run, schedules,
-    world::Setup,
+    thefts, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -211,30 +211,61 @@ fn the_fence() {
 
 #[test]
 fn a_veto_comes_before_a_promise() {
-    finds(Mutant::PromisedBeforeVeto, "progress", 5, schedules::thief);
+    finds(Mutant::PromisedBeforeVeto, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
 fn numbers_leave_room_above_them() {
-    finds(OfAll::NumbersJump, "progress", 5, schedules::thief);
+    finds(OfAll::NumbersJump, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
 fn a_conflict_is_found_last() {
-    finds(OfAll::ConflictFirst, "agreement", 5, schedules::thief);
+    finds(OfAll::ConflictFirst, "agreement", 5, thefts::sabotaged);
+}
+
+#[test]
+fn a_valid_record_stops_the_nodes_that_contradict_it() {
+    let setup = schedules::quorum_back_after_its_loss;
+    finds(OfAll::ConflictIgnored, "one_chain", 5, setup);
 }
 
 #[test]
 fn a_forced_record_rests_on_a_survivor() {
-    finds(OfAll::ForcedUnfounded, "progress", 5, schedules::thief);
+    finds(OfAll::ForcedUnfounded, "progress", 5, thefts::sabotaged);
 }
 
 #[test]
 fn no_node_leaves_a_living_chain_for_a_restart() {
-    finds(Mutant::RestartAlone, "progress", 5, schedules::thief);
+    finds(Mutant::RestartAlone, "progress", 5, thefts::sabotaged);
+}
+
+#[test]
+fn a_take_over_needs_an_appointment() {
+    finds(OfAll::TakeOverUnappointed, "progress", 5, thefts::intruded);
+}
+
+#[test]
+fn no_directive_stops_a_validator() {
+    finds(Mutant::ValidatorStopped, "progress", 5, thefts::intruded);
+}
+
+#[test]
+fn a_successor_has_a_counter_that_all_nodes_accept() {
+    finds(OfAll::StartsRatchet, "progress", 10, thefts::usurped);
+}
+
+#[test]
+fn a_seal_leaves_a_number_for_the_record() {
+    finds(Mutant::SealJumps, "progress", 10, thefts::usurped);
 }
 
 // Changes of the validators.
+
+#[test]
+fn needless_records_wait() {
+    finds(Mutant::RenumberedAtOnce, "progress", 3, thefts::renumbered);
+}
 
 #[test]
 fn a_seat_is_taken_only_from_the_silent() {

@@ -36,6 +36,8 @@ pub enum DirectiveDone {
     Pending(Epoch),
     /// The planned record of this epoch was waiting for a block before.
     StillPending(Epoch),
+    /// The node stops once it has answered.
+    Dismissed,
 }
 
 impl fmt::Display for DirectiveDone {
@@ -48,6 +50,7 @@ impl fmt::Display for DirectiveDone {
             Self::InForce(epoch) => write!(f, "epoch {epoch} is in force"),
             Self::Pending(epoch) => write!(f, "epoch {epoch} waits for a block"),
             Self::StillPending(epoch) => write!(f, "epoch {epoch} waits for a block already"),
+            Self::Dismissed => f.write_str("the node stops"),
         }
     }
 }
@@ -112,6 +115,9 @@ pub enum DirectiveError {
     /// The planned record was refused.
     #[error(transparent)]
     NotKept(#[from] NotKept),
+    /// The node is to stop, and is a validator.
+    #[error("this node is a validator of epoch {0}; it stops once a record has taken its seat")]
+    HasSeat(Epoch),
     /// The directive is not for the agent.
     #[error("this order is about neither a recovery nor a record")]
     Foreign,
@@ -157,6 +163,7 @@ impl DirectiveError {
             Self::BlockMissing { .. } => "block_missing",
             Self::Late => "late",
             Self::NotKept(why) => why.code(),
+            Self::HasSeat(_) => "has_seat",
             Self::Foreign => "foreign",
             Self::Overloaded(_) => "overloaded",
             Self::Stopping => "stopping",

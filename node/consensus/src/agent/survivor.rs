@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use axolotl_common::{
     ChainRef, Epoch, KeyPair, SignedRecord,
-    recovery::{Ballot, Promises, Sight, SignedStatement, Statement, Veto, veto},
+    membership::MAX_EPOCH_STEP,
+    recovery::{Ballot, Misplaced, Promises, Sight, SignedStatement, Statement, Veto, Void, veto},
     registry_api::{Notice, SealPreview},
 };
 
@@ -51,6 +52,11 @@ impl Survivor<'_> {
         let in_force = self.situation.validators.epoch();
         if in_force > epoch {
             return Err(DirectiveError::Superseded { in_force, epoch });
+        }
+        // A seal is for good, and the record that follows it needs a higher number.
+        if epoch.0 - in_force.0 >= MAX_EPOCH_STEP && !mutant!(SealJumps) {
+            let number = Epoch(epoch.0.saturating_add(1));
+            return Err(Misplaced::from(Void::Jump { number, in_force }).into());
         }
         match self.unfitness() {
             Some(why) => Err(DirectiveError::Unfit(why)),

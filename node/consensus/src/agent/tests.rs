@@ -1,3 +1,5 @@
+mod planned;
+
 use std::sync::Arc;
 
 use axolotl_common::{
@@ -39,6 +41,17 @@ fn ballot(attempt: u64) -> Ballot {
     }
 }
 
+fn height_start(height: u64) -> HeightStart {
+    HeightStart {
+        height: Height(height),
+        validators: Arc::new(set(EPOCH.0, &[1, 2, 3, 4])),
+        last_builder: None,
+        successor: None,
+        previous_validators: None,
+        last_certificate: None,
+    }
+}
+
 /// Validator 1 of 1 to 4 at height 5, with its state: no peers in reach, and no block for a minute.
 struct Bench {
     validator: Validator,
@@ -75,15 +88,7 @@ impl Bench {
         };
         let validators = Arc::new(set(EPOCH.0, &[1, 2, 3, 4]));
         let mut validator = Validator::new(config, agent);
-        let height = HeightStart {
-            height: Height(5),
-            validators: Arc::clone(&validators),
-            last_builder: None,
-            successor: None,
-            previous_validators: None,
-            last_certificate: None,
-        };
-        validator.replay(MINUTE, height, Vec::new());
+        validator.replay(MINUTE, height_start(5), Vec::new());
         let sees = Situation {
             promises: Promises {
                 met: Some(start(1)),

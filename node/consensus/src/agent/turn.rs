@@ -154,10 +154,8 @@ impl Turn<'_> {
                 }
                 return self.answer_with(reply, outcome, None);
             }
-            Directive::Peers { .. }
-            | Directive::Successor { .. }
-            | Directive::Stop { .. }
-            | Directive::Probe => {
+            Directive::Stop { .. } => return self.answer_with(reply, self.dismiss(), None),
+            Directive::Peers { .. } | Directive::Successor { .. } | Directive::Probe => {
                 return self.answer_with(reply, Err(DirectiveError::Foreign), None);
             }
         };
@@ -196,17 +194,25 @@ impl Turn<'_> {
         self.ask(AgentEffect::Answer { reply, answer });
     }
 
-    /// Returns the promises after a registry has introduced itself. Where the genesis names offline keys, the authority's
-    /// signature is not enough for a registry whose store lacks the start that this node has met.
+    /// Returns the promises after a registry has introduced itself.
     fn meet(&self, starts: &[RegistryStart], take_over: bool) -> Result<Promises, PromiseRefusal> {
         let (promises, generation) = (self.promises, self.situation.generation);
-        let known = promises.met.is_none_or(|met| starts.contains(&met));
-        let needs_appointment = self.config.seats.authorities.offline.is_some();
-        if take_over && !known && needs_appointment && generation <= promises.generation {
-            return Err(PromiseRefusal::NotAppointed(promises.generation));
+        match self.config.seats.authorities.offline {
+            Some(_) => promises.meet_appointed(generation, starts, take_over),
+            None => promises.meet(starts, take_over),
         }
-        let met = promises.meet(starts, take_over)?;
-        Ok(Promises { generation, ..met })
+    }
+
+    /// Judges a directive to stop. A registry stops only nodes that have left the validators; a thief would silence a
+    /// validator to take its seat without the change delay.
+    fn dismiss(&self) -> Result<DirectiveDone, DirectiveError> {
+        let validators = &self.situation.validators;
+        let is_protected = self.config.seats.authorities.offline.is_some()
+            && validators.contains(&self.config.identity.public());
+        match is_protected && !mutant!(ValidatorStopped) {
+            true => Err(DirectiveError::HasSeat(validators.epoch())),
+            false => Ok(DirectiveDone::Dismissed),
+        }
     }
 
     /// Makes promises durable before any later effect.

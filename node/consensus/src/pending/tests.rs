@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Decision, EpochRecord, ForkActivation, ForkChange, Hash, KeyPair, OfflineKeys,
+    Appointment, Decision, EpochRecord, ForkActivation, ForkChange, Hash, KeyPair, OfflineKeys,
 };
 
 use super::*;
@@ -237,4 +237,30 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
     let offered = with(&of(&mine), 11, |at| offer(&mut pending, at, &signed));
     assert_eq!(offered, Ok(Kept::InForce));
     assert_eq!(pending.newest(), None);
+}
+
+#[test]
+fn records_of_a_replaced_authority_make_room_whatever_their_numbers() {
+    let in_force = set(0, &[1, 2, 3, 4]);
+    let mut appointment = Appointment {
+        generation: 1,
+        key: key(98).public(),
+        approvals: Vec::new(),
+    };
+    appointment.approvals = vec![Approval::new(&chain(), &appointment.decision(), &key(91))];
+    let of_successor = SignedRecord {
+        appointment: Some(Box::new(appointment)),
+        ..record(&in_force, 1, None).sign(&chain(), &key(98))
+    };
+    let stolen = |number| signed(record(&in_force, number, None));
+    let mut pending = PendingRecords::default();
+    with(&in_force, 10, |at| {
+        for record in (1_001..=1_004)
+            .map(stolen)
+            .chain([of_successor, stolen(1_005)])
+        {
+            assert_eq!(offer(&mut pending, at, &record), Ok(Kept::New));
+        }
+    });
+    assert_eq!(numbers(&pending), [1, 1_003, 1_004, 1_005]);
 }

@@ -88,9 +88,10 @@ fn no_signature_of_the_authority_takes_a_seat_from_a_validator_that_votes() {
         &'static [u8],
         Option<&'static str>,
     );
-    let table: [Row; 16] = [
-        // Another order.
-        (&[4, 3, 2, 1], &[], &[], None),
+    let table: [Row; 17] = [
+        // No seat moves: at once only for a member that needs a new epoch.
+        (&[4, 3, 2, 1], &[], &[4], early),
+        (&[1, 2, 3, 4], &[4], &[], None),
         // A swap.
         (&[1, 2, 3, 5], &[5], &[4], None),
         (&[1, 2, 3, 5], &[5], &[], early),

@@ -74,13 +74,17 @@ fn a_thief_takes_no_seat_and_healing_goes_on() {
         }
     }
     holds(4, fleets::few_raided);
+    holds(4, crate::sim::thefts::renumbered);
 }
 
 #[test]
 fn two_failures_on_an_idle_chain_are_given_two_replacements() {
     for seed in 0..8 {
         match run(fleets::stopped_on_an_idle_chain(seed)) {
-            Ok(outcome) => assert_eq!(outcome.tally.get("node added"), Some(&2), "seed {seed}"),
+            Ok(outcome) => {
+                let counts = ["node added", "recovery record"].map(|what| outcome.tally.get(what));
+                assert_eq!(counts, [Some(&2), None], "seed {seed}");
+            }
             Err((violation, trace)) => panic!("{trace}\nseed {seed}: {violation:?}"),
         }
     }

@@ -17,10 +17,11 @@ use crate::{
         rate, run,
         schedules::{
             back_before_the_seal, cut_off_registry, lost_with_the_registry,
-            older_store_under_the_lease, thief,
+            older_store_under_the_lease, quorum_back_after_its_loss,
         },
         seeds,
         survivors::lying_survivor,
+        thefts,
         world::{Setup, Tally},
     },
 };
@@ -216,12 +217,40 @@ const STOLEN: [&str; 5] = [
 
 #[test]
 fn a_thief_of_the_authoritys_key_ends_no_recovery() {
-    let (runs, tally) = run_all(THEFTS, thief);
+    let (runs, tally) = run_all(THEFTS, thefts::sabotaged);
     println!("{tally:?}");
     let missing = STOLEN.into_iter().filter(|what| !tally.contains_key(*what));
     let missing: Vec<&str> = missing.collect();
     assert!((runs as u64) < THEFTS || missing.is_empty(), "{missing:?}");
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
+}
+
+#[test]
+fn with_offline_keys_validators_refuse_a_stop_and_an_unappointed_take_over() {
+    let (runs, tally) = run_all(THEFTS, thefts::intruded);
+    assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
+    for what in ["refused: has_seat", "refused: not_appointed"] {
+        assert!(tally.contains_key(what), "{what}: {tally:?}");
+    }
+}
+
+#[test]
+fn an_appointed_registry_recovers_what_a_thief_has_sealed() {
+    let (runs, tally) = run_all(THEFTS, thefts::usurped);
+    println!("{tally:?}");
+    assert_eq!(tally.get("take-over"), Some(&runs), "{tally:?}");
+    let has_recovered = tally.contains_key("record after a take-over");
+    assert!((runs as u64) < THEFTS || has_recovered, "{tally:?}");
+}
+
+#[test]
+fn a_quorum_that_returns_after_its_loss_was_accepted_stops() {
+    let (runs, tally) = run_all(20, quorum_back_after_its_loss);
+    assert_eq!(
+        tally.get("conflict after force"),
+        Some(&(3 * runs)),
+        "{tally:?}"
+    );
 }
 
 /// Seeds of survivors that lie: each lie under both settings of trust.

@@ -31,6 +31,8 @@ pub(crate) struct Disk {
     pub(crate) volume: VolumeId,
     /// Promises to registries.
     pub(crate) promises: Promises,
+    /// Highest generation of an authority whose directive arrived.
+    pub(crate) generation: u64,
     pub(crate) staged: Option<Staged>,
     /// The chain contradicts a record of the authority: this volume is kept, and never votes again.
     pub(crate) conflict: bool,
@@ -44,6 +46,7 @@ impl Disk {
             chain,
             volume,
             promises: Promises::default(),
+            generation: 0,
             staged: None,
             conflict: false,
         }

@@ -9,6 +9,7 @@ use super::{
     losses::{Expect, Loss, LossFault, Trap},
     machine::{Fleet, FleetFault},
     net::Micros,
+    thefts::Theft,
     world::{Setup, copies::Copying, turns::Turns},
 };
 
@@ -150,7 +151,12 @@ pub(crate) fn few_raided(seed: u64) -> Setup {
 }
 
 fn with_raids(mut setup: Setup) -> Setup {
-    let raids = (4..76).map(|half| (half * SECOND / 2, Fault::Loss(LossFault::Raid)));
+    let raids = (4..76).map(|half| {
+        (
+            half * SECOND / 2,
+            Fault::Loss(LossFault::Theft(Theft::Raid)),
+        )
+    });
     setup.plan.events.extend(raids);
     setup.plan.events.sort_by_key(|(at, _)| *at);
     Setup {
@@ -181,6 +187,7 @@ pub(crate) fn stopped_on_an_idle_chain(seed: u64) -> Setup {
     ];
     let mut setup = four(seed, 10, events, 60 * SECOND);
     setup.plan.transaction_every = 20 * SECOND;
+    setup.guarded = true;
     setup
 }
 

@@ -9,6 +9,7 @@ use super::{
     faults::{Fault, Plan},
     net::{Micros, Script},
     survivors::Lie,
+    thefts::Theft,
     world::{Setup, copies::Copying, turns::Turns},
 };
 
@@ -43,10 +44,8 @@ pub(crate) enum LossFault {
     TakeOver(usize),
     /// An operator accepts that data may be lost.
     AcceptLoss,
-    /// Somebody uses the authority's key to end healing and recovery.
-    Thief,
-    /// Somebody signs changes of the validators with the authority's key, and sends them to every node.
-    Raid,
+    /// Somebody uses the authority's key.
+    Theft(Theft),
 }
 
 /// Faults at a write of a registry, counted over all registries.

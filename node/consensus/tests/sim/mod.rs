@@ -19,6 +19,7 @@ pub(crate) mod node;
 pub(crate) mod registry;
 pub(crate) mod schedules;
 pub(crate) mod survivors;
+pub(crate) mod thefts;
 pub(crate) mod world;
 
 use std::{

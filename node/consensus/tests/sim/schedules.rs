@@ -430,24 +430,27 @@ pub(crate) fn older_store_under_the_lease(seed: u64) -> Setup {
     setup
 }
 
-/// Somebody uses the authority's key on a healthy chain; then two of four are lost.
-pub(crate) fn thief(seed: u64) -> Setup {
-    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0007_41ef);
-    let events = vec![
-        (
-            rng.random_range(2 * SECOND..6 * SECOND),
-            Fault::Loss(LossFault::Thief),
-        ),
-        (8 * SECOND, Fault::Loss(LossFault::Lose(vec![2, 3]))),
-    ];
-    let loss = plain(Vec::new(), Expect::Blocks);
-    setup(seed, (4, 2), 35 * SECOND, events, loss)
-}
-
 /// Two of four are lost, and come back when the registry has written down that the others seal.
 pub(crate) fn back_before_the_seal(seed: u64) -> Setup {
     let back = [2, 3].map(|node| (0, Fault::Loss(LossFault::Return(node))));
     let events = vec![(2 * SECOND, Fault::Loss(LossFault::Lose(vec![2, 3])))];
     let loss = plain(vec![after(2, back.into())], Expect::Either);
     setup(seed, (4, 2), 30 * SECOND, events, loss)
+}
+
+/// Three of four decide blocks that nobody else has, and are lost. The operator accepts the loss. Then they return, a quorum of the
+/// old epoch.
+pub(crate) fn quorum_back_after_its_loss(seed: u64) -> Setup {
+    let loss = |at: Micros, fault| (at * SECOND, Fault::Loss(fault));
+    let (behind, ahead) = ([0, 4, 5, 6], [1, 2, 3]);
+    let mut events = vec![
+        loss(2, LossFault::Lose(behind.into())),
+        loss(12, LossFault::Lose(ahead.into())),
+        loss(35, LossFault::AcceptLoss),
+    ];
+    events.extend(behind.map(|node| loss(13, LossFault::Return(node))));
+    events.extend(ahead.map(|node| loss(50, LossFault::Return(node))));
+    let mut accepted = plain(Vec::new(), Expect::Blocks);
+    accepted.forced = true;
+    setup(seed, (4, 3), 60 * SECOND, events, accepted)
 }

@@ -1,6 +1,6 @@
 //! A survivor of a lost quorum that lies to the registry.
 
-use axolotl_common::{Hash, QuorumRule, recovery::Statement};
+use axolotl_common::{Hash, QuorumRule, membership::MAX_EPOCH_STEP, recovery::Statement};
 use axolotl_registry_core::recovery::Trust;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
@@ -23,12 +23,15 @@ pub(crate) enum Lie {
     HigherHead,
     /// Fewer than a quorum finalised its last block.
     WeakCertificate,
+    /// The survivor has sealed so many epochs that no record could follow.
+    FarSeal,
 }
 
 impl Lie {
     pub(crate) fn tell(self, statement: &mut Statement) {
         match self {
             Self::NoLock => statement.lock = None,
+            Self::FarSeal => statement.sealed.0 += MAX_EPOCH_STEP,
             Self::HigherHead => {
                 statement.head = statement.head.next();
                 statement.head_hash = Hash([13; 32]);
@@ -51,8 +54,13 @@ pub(crate) fn lying_survivor(seed: u64) -> Setup {
         true => Trust::Crash,
         false => Trust::Byzantine,
     };
-    let lies = [Lie::NoLock, Lie::HigherHead, Lie::WeakCertificate];
-    let lie = lies[usize::try_from(seed / 2 % 3).unwrap()];
+    let lies = [
+        Lie::NoLock,
+        Lie::HigherHead,
+        Lie::WeakCertificate,
+        Lie::FarSeal,
+    ];
+    let lie = lies[usize::try_from(seed / 2 % 4).unwrap()];
     let n = [5, 6, 8][rng.random_range(0..3)];
     let quorum = QuorumRule::Byzantine.quorum(n);
     let liars = QuorumRule::Byzantine.byzantine_faults(n);
@@ -75,7 +83,7 @@ pub(crate) fn lying_survivor(seed: u64) -> Setup {
     ];
     // Where a lie is detected, there may be one survivor less than needed.
     let expect = match (trust, lie) {
-        (Trust::Byzantine, Lie::HigherHead | Lie::WeakCertificate) => Expect::Either,
+        (Trust::Byzantine, Lie::HigherHead | Lie::WeakCertificate | Lie::FarSeal) => Expect::Either,
         _ => Expect::Blocks,
     };
     let mut loss = plain(Vec::new(), expect);

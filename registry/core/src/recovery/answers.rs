@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
     Epoch, EpochRecord, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
+    membership::MAX_EPOCH_STEP,
     recovery::{
         Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement, StatementError,
     },
@@ -42,6 +43,9 @@ pub enum AnswerFault {
     /// Neither a certificate nor a record of this authority makes its last block final.
     #[error("it does not show that its last block is final")]
     NotFinal,
+    /// No record could have a number above the sealed epoch; nodes refuse to seal so far ahead.
+    #[error("it claims a seal too far above the epoch in force")]
+    SealJump,
     /// The statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
@@ -68,6 +72,7 @@ impl AnswerFault {
             Self::ForeignAcknowledgement => "foreign_acknowledgement",
             Self::ForeignStatement => "foreign_statement",
             Self::NotFinal => "not_final",
+            Self::SealJump => "seal_jump",
             Self::Statement(_) => "statement",
             Self::Members { .. } => "members",
             Self::Authority { .. } => "authority",
@@ -274,6 +279,9 @@ fn is_member(epochs: &Epochs<'_>, key: &PublicKey) -> bool {
 fn checked(epochs: &Epochs<'_>, statement: &Statement, key: PublicKey) -> Result<(), AnswerFault> {
     if statement.author != key {
         return Err(AnswerFault::ForeignStatement);
+    }
+    if statement.sealed.0.saturating_sub(epochs.in_force.0) >= MAX_EPOCH_STEP {
+        return Err(AnswerFault::SealJump);
     }
     let head = (statement.head, statement.head_hash);
     // Without a certificate only a record of this authority makes a block final.

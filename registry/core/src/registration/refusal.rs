@@ -333,6 +333,12 @@ pub enum FieldFault {
         /// Most bytes.
         max: usize,
     },
+    /// The field is nested too deeply.
+    #[error("nested at most {max} levels deep")]
+    TooDeep {
+        /// Most levels.
+        max: usize,
+    },
     /// The field has too many entries.
     #[error("at most {max}")]
     TooMany {

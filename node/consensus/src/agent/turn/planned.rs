@@ -67,8 +67,8 @@ impl Turn<'_> {
         kept
     }
 
-    /// Returns a record that gives this node a seat with its approval: nobody votes for the record before. `None` for
-    /// other records, and those that have the approval.
+    /// Returns a record with this node's approval, if it gives the node a seat, or its vote back after a seal: nobody
+    /// votes for the record before. `None` for other records, and those that have the approval.
     fn accepted(&self, record: &SignedRecord) -> Option<SignedRecord> {
         let (identity, volume) = (&self.config.identity, self.driver.volume());
         let me = identity.public();
@@ -76,8 +76,14 @@ impl Turn<'_> {
             let mut members = members.iter();
             members.any(|member| (member.public_key, member.volume_id) == (me, volume))
         };
+        let in_force = &self.situation.validators;
+        let ended = in_force.epoch()..record.record.number;
+        let lifts_seal = self
+            .driver
+            .sealed()
+            .is_some_and(|sealed| ended.contains(&sealed));
         let gains =
-            names_me(&record.record.members) && !names_me(self.situation.validators.members());
+            names_me(&record.record.members) && (lifts_seal || !names_me(in_force.members()));
         let is_new = !record.approvals.iter().any(|approval| approval.key == me);
         let knows_forks = self.situation.forks.newest() <= self.config.seats.newest_fork;
         let is_fit = self.situation.unfit.is_none() && !self.driver.is_unfit() && knows_forks;

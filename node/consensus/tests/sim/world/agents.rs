@@ -22,8 +22,10 @@ use super::{Event, World};
 use crate::sim::{
     disk::Staged,
     execution::Execution,
+    faults::Fault,
     invariants::Violation,
     ledger::{authority, chain_ref, key, member},
+    losses::LossFault,
     net::Micros,
     node::Reply,
 };
@@ -73,7 +75,7 @@ impl World {
         };
         Some(Situation {
             promises: disk.promises,
-            generation: 0,
+            generation: disk.generation,
             final_generation: 0,
             head: StatedHead {
                 height: chain.height(),
@@ -171,6 +173,9 @@ impl World {
         if let Err(why) = &answer.outcome {
             self.log(format_args!("{node} refuses: {why}"));
             self.count(format!("refused: {}", why.code()));
+        }
+        if answer.outcome == Ok(DirectiveDone::Dismissed) {
+            self.after(0, Event::Fault(Fault::Loss(LossFault::Lose(vec![node]))));
         }
         let (Some(to), Some(said)) = (Reply::of(reply), answer.recovery.as_mut()) else {
             return Ok(());

@@ -35,6 +35,9 @@ impl World {
                 boot,
                 order,
             } if self.is_up(node, boot) => {
+                let Some(order) = self.admitted(node, from, order) else {
+                    return Ok(());
+                };
                 if let Directive::Successor { epoch } = order {
                     self.report_successor(from, node, epoch);
                     return Ok(());
@@ -91,7 +94,7 @@ impl World {
         match fault {
             LossFault::Lose(nodes) => {
                 let (n, gone) = (self.setup.n, self.lost.len() + nodes.len());
-                self.count(format!("{} of {n} stay", n - gone));
+                self.count(format!("{} of {n} stay", n.saturating_sub(gone)));
                 for node in nodes {
                     self.crash(node);
                     self.lost.insert(node);
@@ -122,8 +125,7 @@ impl World {
             LossFault::Planned => return self.plan_record(),
             LossFault::TakeOver(slot) => return self.take_over(slot),
             LossFault::AcceptLoss => return self.accept_loss(),
-            LossFault::Thief => self.steal(),
-            LossFault::Raid => self.raid(),
+            LossFault::Theft(theft) => self.steal(theft),
         }
         Ok(())
     }

@@ -125,14 +125,35 @@ impl World {
                     Expect::Either => reached || waited,
                 };
                 if due {
-                    if loss.expect == Expect::Nothing {
-                        self.check_nothing_done()?;
+                    match loss.expect {
+                        Expect::Nothing => self.check_nothing_done()?,
+                        Expect::Blocks if loss.forced => self.check_one_chain()?,
+                        _ => {}
                     }
                     self.log(format_args!("all return"));
                     self.whole()?;
                 }
                 Ok(false)
             }
+        }
+    }
+
+    /// Checks that the running nodes have reached the goal by one block. After an accepted loss, stopped ones may hold others.
+    fn check_one_chain(&self) -> Result<(), Violation> {
+        let running = self.nodes.iter().filter(|node| node.running.is_some());
+        let blocks = running
+            .flat_map(|node| node.disk.chain.held())
+            .map(|stored| &stored.block);
+        let mut at_goal: Vec<_> = blocks
+            .filter(|block| Some(block.height) == self.goal)
+            .collect();
+        at_goal.dedup();
+        match at_goal.len() > 1 {
+            true => self.broken(
+                "one_chain",
+                format!("two chains have reached {:?}", self.goal),
+            ),
+            false => Ok(()),
         }
     }
 

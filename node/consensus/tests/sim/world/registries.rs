@@ -47,6 +47,7 @@ impl World {
         };
         let trust = self.setup.loss.as_ref().map(|loss| loss.trust);
         let mut settings = settings(self.setup.n, trust.unwrap_or_default(), self.setup.fleet);
+        settings.appointment = self.appointment(slot);
         settings.rules.takes_lease = self.setup.plan.leased;
         let stored = self.stores[store].stored.clone();
         let at = Moment {

@@ -3,19 +3,22 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Authorities, Epoch, EpochRecord, Fork, Hash, Height, Member, OfflineKeys,
+    Appointment, Authorities, Epoch, EpochRecord, Fork, Hash, Height, Member, OfflineKeys,
     membership::{MAX_EPOCH_STEP, RecordKind},
-    recovery::{Ballot, Handover, RegistryStart, StartId},
-    registry_api::{Directive, RecoveryAnswer},
+    recovery::{Ballot, Handover, MAX_COUNTER_STEP, RegistryStart, StartId},
+    registry_api::{Directive, RecoveryAnswer, StopReason},
 };
 use axolotl_consensus::seats::SeatRules;
 
 use super::{Event, World};
 use crate::sim::{
+    faults::Fault,
     invariants::Violation,
     ledger::{Stored, authorities, authority, chain_ref, key, member, number_of},
+    losses::LossFault,
     net::Micros,
     node::Reply,
+    thefts::{SUCCESSOR, Theft},
 };
 
 /// Time between two directives to one node, which works on one record at a time.
@@ -31,6 +34,14 @@ const OFFLINE: [usize; 3] = [210, 211, 212];
 const CHANGE_DELAY: Duration = Duration::from_secs(86_400);
 /// A validator that has run for this long keeps its seat.
 const SETTLED: Micros = 3_000_000;
+
+/// Returns a start of the thief's registry.
+fn own_start(counter: u64) -> RegistryStart {
+    RegistryStart {
+        counter,
+        id: StartId([7; 16]),
+    }
+}
 
 impl World {
     /// Returns the rules by which a node votes for changes of the validators.
@@ -59,19 +70,113 @@ impl World {
         }
     }
 
-    /// Sends every node records that take the seats of its validators: one by one, all at once, by adding a hundred
-    /// keys and by removing all but one; for nodes that exist and for keys that do not.
-    pub(super) fn raid(&mut self) {
+    /// Returns the appointment of the registry in a slot. It has no approvals and names the first key again: all runs share one
+    /// genesis, which cannot verify appointments.
+    pub(super) fn appointment(&self, slot: usize) -> Option<Box<Appointment>> {
+        let appointment = || Appointment {
+            generation: 1,
+            key: authority().public(),
+            approvals: Vec::new(),
+        };
+        (self.setup.guarded && slot == SUCCESSOR).then(|| Box::new(appointment()))
+    }
+
+    /// Stands in for a node's check of appointments: returns the directive, unless the node has met a higher generation.
+    pub(super) fn admitted(
+        &mut self,
+        node: usize,
+        from: Reply,
+        mut order: Directive,
+    ) -> Option<Directive> {
+        if let Directive::EpochRecord { record } = &mut order {
+            record.appointment = None;
+        }
+        let generation = self.appointment(from.slot).map_or(0, |own| own.generation);
+        let met = &mut self.nodes[node].disk.generation;
+        *met = generation.max(*met);
+        (*met == generation).then_some(order)
+    }
+
+    /// Sends every node the thief's directives.
+    pub(super) fn steal(&mut self, theft: Theft) {
         for node in 0..self.nodes.len() {
-            let mut delay = 0;
-            for record in self.raids(node) {
-                delay += PAUSE / 10;
-                self.direct(node, delay, Directive::EpochRecord { record });
+            let (pause, orders) = match theft {
+                Theft::Sabotage => (PAUSE, self.stolen(node)),
+                Theft::Raid => (PAUSE / 10, self.raids(node)),
+                Theft::Renumber => {
+                    let members = self.nodes[node].disk.chain.set.members().to_vec();
+                    (0, vec![self.planned(node, MAX_EPOCH_STEP, members)])
+                }
+                Theft::Intrude => (PAUSE, self.intrusion(node)),
+                Theft::Usurp => (PAUSE, self.usurpation(node)),
+            };
+            for (place, order) in (1..).zip(orders) {
+                self.direct(node, place * pause, order);
             }
+        }
+        if let Theft::Renumber = theft {
+            self.after(
+                2 * PAUSE,
+                Event::Fault(Fault::Loss(LossFault::Theft(theft))),
+            );
         }
     }
 
-    fn raids(&self, node: usize) -> Vec<axolotl_common::SignedRecord> {
+    fn intrusion(&self, node: usize) -> Vec<Directive> {
+        let meet = Directive::Meet {
+            starts: vec![own_start(2)],
+            take_over: true,
+        };
+        let reason = StopReason::TakenOut;
+        let stop = (node < self.setup.n).then_some(Directive::Stop { reason });
+        [meet].into_iter().chain(stop).collect()
+    }
+
+    fn usurpation(&self, node: usize) -> Vec<Directive> {
+        let disk = &self.nodes[node].disk;
+        let mut starts: Vec<_> = disk.promises.met.into_iter().collect();
+        let mut orders = Vec::new();
+        for step in 1..=3 {
+            let start = own_start(step * MAX_COUNTER_STEP);
+            starts.push(start);
+            orders.push(Directive::Meet {
+                starts: starts.clone(),
+                take_over: false,
+            });
+            orders.extend(
+                [MAX_EPOCH_STEP - 1, MAX_EPOCH_STEP].map(|ahead| Directive::Seal {
+                    ballot: Ballot {
+                        start,
+                        attempt: MAX_COUNTER_STEP,
+                    },
+                    epoch: Epoch(disk.chain.set.epoch().0 + ahead),
+                    forced: false,
+                }),
+            );
+        }
+        orders
+    }
+
+    /// Returns a planned record `step` numbers above the node's epoch.
+    fn planned(&self, node: usize, step: u64, members: Vec<Member>) -> Directive {
+        let chain = &self.nodes[node].disk.chain;
+        let record = EpochRecord {
+            number: Epoch(chain.set.epoch().0 + step),
+            kind: RecordKind::Planned,
+            succeeds: chain.set.record_hash(),
+            members,
+            base_height: chain.height(),
+            expiry_height: Some(Height(chain.height().0 + 1_000)),
+            handover: None,
+        };
+        Directive::EpochRecord {
+            record: record.sign(&chain_ref(), &authority()),
+        }
+    }
+
+    /// Returns records that take the seats of a node's validators: one by one, all at once, by adding a hundred keys and by
+    /// removing all but one; for nodes that exist and for keys that do not.
+    fn raids(&self, node: usize) -> Vec<Directive> {
         let chain = &self.nodes[node].disk.chain;
         let members = chain.set.members();
         let learner = (0..self.nodes.len())
@@ -91,20 +196,10 @@ impl World {
         let strangers = (DEAD..DEAD + 100).map(member);
         sets.push(members.iter().cloned().chain(strangers).collect());
         sets.push((DEAD..DEAD + members.len()).map(member).collect());
-        let epoch = chain.set.epoch();
-        let numbers = [1, 2, 3, MAX_EPOCH_STEP].into_iter().cycle();
-        let record = |(step, members)| EpochRecord {
-            number: Epoch(epoch.0 + step),
-            kind: RecordKind::Planned,
-            succeeds: chain.set.record_hash(),
-            members,
-            base_height: chain.height(),
-            expiry_height: Some(Height(chain.height().0 + 1_000)),
-            handover: None,
-        };
-        let records = numbers.zip(sets).map(record);
-        records
-            .map(|record| record.sign(&chain_ref(), &authority()))
+        let steps = [1, 2, 3, MAX_EPOCH_STEP].into_iter().cycle();
+        steps
+            .zip(sets)
+            .map(|(step, members)| self.planned(node, step, members))
             .collect()
     }
 
@@ -173,17 +268,7 @@ impl World {
         self.after(PAUSE / 20, event);
     }
 
-    /// Sends every node what could end healing and recovery for good.
-    pub(super) fn steal(&mut self) {
-        for node in 0..self.nodes.len() {
-            let mut delay = 0;
-            for order in self.stolen(node) {
-                delay += PAUSE;
-                self.direct(node, delay, order);
-            }
-        }
-    }
-
+    /// Returns what could end healing and recovery for good.
     fn stolen(&self, node: usize) -> Vec<Directive> {
         let chain = &self.nodes[node].disk.chain;
         let process = self.registries[0].as_ref();
@@ -197,10 +282,7 @@ impl World {
             epoch,
             forced: false,
         };
-        starts.push(RegistryStart {
-            counter: u64::MAX,
-            id: StartId([7; 16]),
-        });
+        starts.push(own_start(u64::MAX));
         let record = |kind, (base_height, base)| EpochRecord {
             number: Epoch(epoch.0 + 1),
             kind,

@@ -1,0 +1,63 @@
+//! Which planned records a validator approves and proposes.
+
+use axolotl_common::Round;
+
+use super::*;
+
+/// Hands the validator a planned record that moves no seat.
+fn renumber(bench: &mut Bench) {
+    let record = signed(EpochRecord {
+        kind: RecordKind::Planned,
+        members: bench.sees.validators.members().to_vec(),
+        handover: None,
+        ..record(bench, false)
+    });
+    assert_eq!(
+        refusal(bench.order(Directive::EpochRecord { record })),
+        None
+    );
+}
+
+#[test]
+fn a_member_approves_a_record_that_moves_no_seat_only_if_it_is_sealed() {
+    for is_sealed in [false, true] {
+        let mut bench = Bench::new();
+        if is_sealed {
+            assert_eq!(refusal(bench.seal(3)), None);
+        }
+        renumber(&mut bench);
+        let approvals = &bench.validator.pending().unwrap().approvals;
+        assert_eq!(approvals.len(), usize::from(is_sealed));
+    }
+}
+
+#[test]
+fn a_record_that_others_refuse_is_proposed_in_round_0_only_and_ever_less_often() {
+    let mut bench = Bench::new();
+    renumber(&mut bench);
+    let mut proposed = Vec::new();
+    for height in 6..30 {
+        bench
+            .validator
+            .step(MINUTE, Input::Begin(height_start(height)));
+        for round in [0, 1] {
+            let build = Effect::BuildBlock {
+                height: Height(height),
+                round: Round(round),
+                budget: MINUTE,
+                record: None,
+                successor: None,
+            };
+            let effects = bench.validator.with_records(MINUTE, vec![build]);
+            if let [
+                Effect::BuildBlock {
+                    record: Some(_), ..
+                },
+            ] = effects[..]
+            {
+                proposed.push((height, round));
+            }
+        }
+    }
+    assert_eq!(proposed, [(6, 0), (9, 0), (14, 0), (23, 0)]);
+}

@@ -1,0 +1,111 @@
+//! Runs with a thief of the authority's key; `world/thief.rs` has his directives.
+
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::{
+    faults::Fault,
+    fleets,
+    losses::{Expect, LossFault, plain, setup},
+    machine::FleetFault,
+    net::Micros,
+    world::Setup,
+};
+
+const SECOND: Micros = 1_000_000;
+/// Slot of the registry that the offline keys appoint, where the genesis names some. Its directives are of generation 1.
+pub(crate) const SUCCESSOR: usize = 1;
+
+/// What the thief does.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Theft {
+    /// Tries to end healing and recovery: the largest numbers, and unfounded records.
+    Sabotage,
+    /// Signs changes of the validators.
+    Raid,
+    /// Signs records that move no seat, again and again until the run ends.
+    Renumber,
+    /// Tries to stop the validators, and to take over without knowing the registry's starts.
+    Intrude,
+    /// Takes the registry's place with its list of starts, raises the counters as far as he can, and has the nodes seal.
+    Usurp,
+}
+
+fn at(time: Micros, fault: LossFault) -> (Micros, Fault) {
+    (time, Fault::Loss(fault))
+}
+
+/// The thief acts on a healthy chain; then two of four are lost.
+fn before_a_loss(seed: u64, theft: Theft) -> Setup {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0007_41ef);
+    let events = vec![
+        at(
+            rng.random_range(2 * SECOND..6 * SECOND),
+            LossFault::Theft(theft),
+        ),
+        at(8 * SECOND, LossFault::Lose(vec![2, 3])),
+    ];
+    setup(
+        seed,
+        (4, 2),
+        35 * SECOND,
+        events,
+        plain(Vec::new(), Expect::Blocks),
+    )
+}
+
+/// [`Theft::Sabotage`] before a loss, without offline keys.
+pub(crate) fn sabotaged(seed: u64) -> Setup {
+    before_a_loss(seed, Theft::Sabotage)
+}
+
+/// [`Theft::Intrude`] before a loss, with offline keys.
+pub(crate) fn intruded(seed: u64) -> Setup {
+    Setup {
+        guarded: true,
+        ..before_a_loss(seed, Theft::Intrude)
+    }
+}
+
+/// [`Theft::Renumber`] while one of four is removed, with offline keys.
+pub(crate) fn renumbered(seed: u64) -> Setup {
+    let mut setup = fleets::one_stopped(seed);
+    setup.plan.events = vec![
+        at(SECOND, LossFault::Theft(Theft::Renumber)),
+        (3 * SECOND, Fault::Fleet(FleetFault::Remove(1))),
+    ];
+    Setup {
+        guarded: true,
+        not_checked: vec!["records"],
+        ..setup
+    }
+}
+
+/// Two of four are lost, and the registry dies at some point of the recovery. The thief takes its place. One validator returns,
+/// and an appointed registry takes over on an old copy of the store. The thief tries again, and another validator is lost.
+pub(crate) fn usurped(seed: u64) -> Setup {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0005_0b5d);
+    let successor = LossFault::StartRegistry {
+        slot: SUCCESSOR,
+        store: 1,
+    };
+    let events = vec![
+        at(SECOND, LossFault::CopyStore(1)),
+        at(2 * SECOND, LossFault::Lose(vec![2, 3])),
+        at(
+            rng.random_range(2 * SECOND..20 * SECOND),
+            LossFault::KillRegistry(0),
+        ),
+        at(22 * SECOND, LossFault::Theft(Theft::Usurp)),
+        at(24 * SECOND, LossFault::Return(2)),
+        at(25 * SECOND, successor),
+        at(30 * SECOND, LossFault::TakeOver(SUCCESSOR)),
+        at(35 * SECOND, LossFault::Theft(Theft::Usurp)),
+        at(60 * SECOND, LossFault::Lose(vec![0])),
+    ];
+    let loss = plain(Vec::new(), Expect::Blocks);
+    Setup {
+        guarded: true,
+        ..setup(seed, (4, 3), 65 * SECOND, events, loss)
+    }
+}
