@@ -1,7 +1,15 @@
 //! Strangers who reach the ports of containers, and what they cost: connections, calls and filters without end.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::{Duration, Instant},
+};
 
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -9,7 +17,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::{DockerCluster, cluster::CALL, docker::docker, wait};
+use crate::{DockerCluster, cluster::CALL, docker::docker, times::Latencies, wait};
 
 /// Where a node's container listens for JSON-RPC.
 pub const RPC_PORT: u16 = 8_545;
@@ -19,11 +27,21 @@ const REGISTRY_PORT: u16 = 9_090;
 pub const ATTACKED: &str = "node2";
 /// Ninety-nine of a hundred honest calls at the attacked node are answered within this: twenty times what two cores took
 /// under all loads at once (docs/benchmarks.md).
-pub const HONEST_P99: Duration = Duration::from_secs(1);
+const HONEST_P99: Duration = Duration::from_secs(1);
 /// A connection that was ended is opened again after this.
 const OPENED_AGAIN: Duration = Duration::from_secs(5);
 /// Time between two calls of one client.
-pub const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(50);
+/// Filters that are made before the attack counts as under way: twice as many as a node keeps.
+const FILTERS: usize = 2_000;
+/// Deadline for that.
+const FILTERS_MADE: Duration = Duration::from_secs(120);
+/// Time for a validator to be replaced.
+const REPLACED: Duration = Duration::from_secs(30);
+/// Honest calls between two looks at the registry: about a second.
+const CALLS_PER_LOOK: usize = 20;
+/// Containers that no test kills.
+pub const SURVIVORS: [&str; 4] = ["registry", "node1", "node2", "node3"];
 
 /// What strangers do, each kind for itself. Clients that read no answer are a test's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,13 +74,17 @@ impl Attack {
 
 /// Strangers at work, until they are dropped.
 #[derive(Default)]
-pub struct Strangers(JoinSet<()>);
+pub struct Strangers {
+    tasks: JoinSet<()>,
+    /// Calls that had a result. Only those that make a filter have one.
+    results: Arc<AtomicUsize>,
+}
 
 impl Strangers {
     /// Lets more of them begin.
     ///
     /// # Errors
-    /// When the container does not run.
+    /// When the container does not run, or refuses the filters.
     pub async fn begin(&mut self, cluster: &DockerCluster, attack: Attack) -> anyhow::Result<()> {
         let (name, port) = match attack {
             Attack::IdleConnections | Attack::HeavyCalls | Attack::Filters => (ATTACKED, RPC_PORT),
@@ -82,13 +104,21 @@ impl Strangers {
             ),
             Attack::IdleAtRegistry => self.hold(address, 1_100, ""),
         }
+        if attack == Attack::Filters {
+            wait::until("the filters to be made", FILTERS_MADE, async || {
+                let made = self.results.load(Ordering::Relaxed);
+                ensure!(made >= FILTERS, "{made} of {FILTERS}");
+                Ok(())
+            })
+            .await?;
+        }
         Ok(())
     }
 
     /// Keeps `count` connections open that begin with `text`; opens those again that are ended.
     fn hold(&mut self, address: SocketAddr, count: usize, text: &'static str) {
         for _ in 0..count {
-            self.0.spawn(async move {
+            self.tasks.spawn(async move {
                 loop {
                     if let Ok(mut stream) = TcpStream::connect(address).await {
                         // Whatever becomes of it, it was tried.
@@ -109,17 +139,83 @@ impl Strangers {
                 .timeout(CALL)
                 .build()?;
             let (url, call) = (format!("http://{address}"), call.clone());
-            self.0.spawn(async move {
+            let results = Arc::clone(&self.results);
+            self.tasks.spawn(async move {
                 loop {
-                    let answer = http.post(&url).json(&call).send().await;
-                    if answer.is_err() {
-                        wait::span(PAUSE).await;
+                    let answer = async {
+                        http.post(&url)
+                            .json(&call)
+                            .send()
+                            .await?
+                            .json::<Value>()
+                            .await
+                    };
+                    match answer.await {
+                        Ok(answer) if answer.get("result").is_some() => {
+                            results.fetch_add(1, Ordering::Relaxed);
+                        }
+                        Ok(_) => {}
+                        Err(_) => wait::span(PAUSE).await,
                     }
                 }
             });
         }
         Ok(())
     }
+}
+
+/// Checks that the cluster works under the attack `name`, and prints the figures: a validator that is killed is replaced in time;
+/// then, for `span`, the attacked node serves honest calls and the registry hears every survivor. `meanwhile` runs after each call.
+///
+/// # Errors
+/// When one of these does not hold.
+pub async fn withstands(
+    cluster: &DockerCluster,
+    name: &str,
+    span: Duration,
+    mut meanwhile: impl AsyncFnMut() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let seats = cluster.validators().await?;
+    let victim = seats
+        .iter()
+        .find(|label| !SURVIVORS.contains(&label.as_str()));
+    let victim = victim.context("no fourth validator")?;
+    cluster.do_to(&["kill"], victim).await?;
+    let killed = Instant::now();
+    cluster
+        .settled("the killed validator to be replaced", |now| {
+            now.len() == seats.len() && !now.contains(victim)
+        })
+        .await?;
+    let replaced = killed.elapsed();
+    ensure!(replaced <= REPLACED, "{name}: replaced after {replaced:?}");
+
+    let attacked = cluster.rpc(ATTACKED).await?;
+    let (started, mut calls) = (Instant::now(), Vec::new());
+    while started.elapsed() < span {
+        let asked = Instant::now();
+        attacked.block_number().await.context(name.to_owned())?;
+        calls.push(asked.elapsed());
+        if calls.len() % CALLS_PER_LOOK == 0 {
+            for node in cluster.status().await?.nodes.values() {
+                let is_survivor = SURVIVORS.contains(&node.id.as_str());
+                ensure!(node.is_healthy || !is_survivor, "{name}: {node:?}");
+            }
+        }
+        meanwhile().await?;
+        wait::span(PAUSE).await;
+    }
+    let calls = Latencies::of(calls);
+    let slowest = calls.percentile(99);
+    println!(
+        "MEASURED {name}: {victim} was killed and replaced after {replaced:.1?}; {} honest calls at the attacked node, p99 {slowest:.1?}",
+        calls.count()
+    );
+    ensure!(
+        slowest <= HONEST_P99,
+        "{name}: honest calls took {slowest:?}"
+    );
+    Ok(())
 }
 
 /// A call of code that does not end: JUMPDEST, PUSH0, JUMP.

@@ -7,17 +7,13 @@ mod silent_readers;
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use axolotl_tests::{
     DockerCluster,
-    cluster::START,
-    docker::{COMPOSE_NODES, docker},
+    docker::docker,
     soak,
-    strangers::{ATTACKED, Attack, HONEST_P99, PAUSE, RPC_PORT, Strangers, lives},
-    times::Latencies,
-    wait,
+    strangers::{ATTACKED, Attack, RPC_PORT, SURVIVORS, Strangers, lives, withstands},
 };
-use axolotl_tools::json_rpc::JsonRpc;
 use open_files::raise_open_files;
 use silent_readers::{AHEAD, OUTPUT_BYTES, SilentReaders};
 
@@ -30,33 +26,6 @@ const DEADLINE: Duration = Duration::from_secs(120);
 /// What a short run tries alone: one attack on a node, one on the registry. All of them together are in `under_siege`.
 const ALONE: [Attack; 2] = [Attack::HeavyCalls, Attack::UnfinishedRequests];
 
-/// One kind of attack for itself: honest calls are served, and heartbeats arrive.
-async fn alone(cluster: &DockerCluster, honest: &JsonRpc, attack: Attack) -> anyhow::Result<()> {
-    let span = Duration::from_secs(if soak() { 60 } else { 5 });
-    let mut strangers = Strangers::default();
-    strangers.begin(cluster, attack).await?;
-    let (started, mut calls) = (Instant::now(), Vec::new());
-    while started.elapsed() < span {
-        let asked = Instant::now();
-        let answer = honest.block_number().await;
-        answer.with_context(|| format!("{attack:?}"))?;
-        calls.push(asked.elapsed());
-        wait::span(PAUSE).await;
-    }
-    cluster.wait_healthy(COMPOSE_NODES.into(), START).await?;
-    let calls = Latencies::of(calls);
-    let slowest = calls.percentile(99);
-    println!(
-        "MEASURED {attack:?} alone: {} honest calls, p99 {slowest:?}",
-        calls.count()
-    );
-    ensure!(
-        slowest <= HONEST_P99,
-        "{attack:?}: honest calls took {slowest:?}"
-    );
-    Ok(())
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
     raise_open_files(4_096)?;
@@ -64,8 +33,7 @@ async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
     let container = cluster.container(ATTACKED);
     let limit = docker(&["inspect", "-f", "{{.HostConfig.Memory}}", &container]).await?;
     ensure!(limit == LIMIT_BYTES.to_string(), "{limit}");
-    let containers = ["registry", "node1", "node2", "node3", "node4"];
-    let before = lives(&cluster, &containers).await?;
+    let before = lives(&cluster, &SURVIVORS).await?;
 
     let rpc = cluster.rpc(ATTACKED).await?;
     let height = rpc.block_number().await?;
@@ -93,11 +61,18 @@ async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
          calls in {slowest:?} at most",
         (2 * OUTPUT_BYTES) >> 20,
     );
+    let span = Duration::from_secs(if soak() { 60 } else { 5 });
+    withstands(&cluster, "SilentReaders", span, async || {
+        silent.renew().await.map(drop)
+    })
+    .await?;
     drop(silent);
     let attacks = Attack::ALL.into_iter();
     for attack in attacks.filter(|attack| soak() || ALONE.contains(attack)) {
-        alone(&cluster, &rpc, attack).await?;
-        let after = lives(&cluster, &containers).await?;
+        let mut strangers = Strangers::default();
+        strangers.begin(&cluster, attack).await?;
+        withstands(&cluster, &format!("{attack:?}"), span, async || Ok(())).await?;
+        let after = lives(&cluster, &SURVIVORS).await?;
         ensure!(before == after, "{attack:?}: {before:?}, then {after:?}");
     }
     axolotl_tests::checks::reach(&rpc, height + 3).await?;
