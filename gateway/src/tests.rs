@@ -1,7 +1,7 @@
 //! The gateway before nodes that fail on purpose.
 
-mod discovery;
 mod hostile;
+mod registry;
 mod websocket;
 
 use std::{

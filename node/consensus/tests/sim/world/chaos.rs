@@ -10,11 +10,14 @@ use crate::sim::{
     faults::{Change, Fault},
     invariants::Violation,
     ledger::{authority, chain_ref, member, new_volume, number_of},
+    losses::LossFault,
+    thefts::Theft,
 };
 
 impl World {
     pub(super) fn fault(&mut self, fault: Fault) -> Result<(), Violation> {
-        if self.setup.loss.is_some() && self.healed {
+        let is_endless = matches!(fault, Fault::Loss(LossFault::Theft(Theft::Renumber)));
+        if self.setup.loss.is_some() && self.healed && !is_endless {
             return Ok(());
         }
         self.log(format_args!("fault {fault:?}"));
