@@ -86,7 +86,7 @@ pub fn calls() -> Vec<(&'static str, Value)> {
         let first =
             json!({ "blockOverrides": block, "stateOverrides": state, "calls": [call, creation] });
         let options = json!({
-            "blockStateCalls": [first, { "calls": [creation] }],
+            "blockStateCalls": [first, { "blockOverrides": { "baseFeePerGas": "0x2" }, "calls": [creation] }],
             "traceTransfers": true, "validation": validation, "returnFullTransactions": true,
         });
         ("eth_simulateV1", json!([options, "latest"]))

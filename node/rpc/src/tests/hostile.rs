@@ -11,7 +11,7 @@ use super::{
     ok,
 };
 use crate::{
-    ErrorKind, RpcLimits, fuzzing,
+    ErrorKind, RpcError, RpcLimits, fuzzing,
     subscriptions::{Caller, Subscriber},
 };
 
@@ -19,6 +19,12 @@ use crate::{
 const CALLS: u64 = 10_000;
 /// `Internal error` (JSON-RPC 2.0, section 5.1).
 const INTERNAL: i64 = -32_603;
+
+/// Returns whether a call failed inside the node. As in geth, `eth_simulateV1` has the same code for invalid transactions that have
+/// none of their own; their message gives the reason.
+fn is_internal(method: &str, error: &RpcError) -> bool {
+    error.code() == INTERNAL && !(method == "eth_simulateV1" && error.message.starts_with("err: "))
+}
 
 /// Values that clients send by mistake or on purpose.
 fn hostile(known: &Value) -> Vec<Value> {
@@ -121,9 +127,8 @@ async fn wrong_parameters_of_any_method_get_an_answer_and_never_an_internal_erro
         let answer = call_from(&varied.rpc, caller.clone(), method, params.clone()).await;
         if let Err(error) = answer {
             let shown: String = params.to_string().chars().take(1_000).collect();
-            assert_ne!(
-                error.code(),
-                INTERNAL,
+            assert!(
+                !is_internal(method, &error),
                 "seed {seed}: {method} {shown}: {error}"
             );
             refused += 1;
@@ -146,7 +151,7 @@ async fn no_value_of_an_optional_member_causes_an_internal_error() {
                 replace(&mut params, place, value);
                 let answer =
                     call_from(&varied.rpc, Caller::default(), method, params.clone()).await;
-                if answer.is_err_and(|error| error.code() == INTERNAL) {
+                if answer.is_err_and(|error| is_internal(method, &error)) {
                     failures.push(format!("{method} {:.2000}", params.to_string()));
                 }
             }
