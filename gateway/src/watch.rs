@@ -83,7 +83,8 @@ pub(crate) async fn run(gateway: Gateway, stop: CancellationToken) {
         let looks = join_all(nodes.iter().map(|node| look(&gateway, node)));
         let (_, listed) = join(looks, listed(&gateway)).await;
         match listed {
-            Ok(listed) => {
+            Ok(None) => {}
+            Ok(Some(listed)) => {
                 for gone in gateway.nodes.follow(named.iter().cloned().chain(listed)) {
                     gateway.lose(&gone, GOSSIP_TIME).await;
                 }
@@ -143,9 +144,9 @@ async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, Statu
 }
 
 /// Returns the approved nodes that the registry lists, if there is a registry.
-async fn listed(gateway: &Gateway) -> Result<Vec<Place>, StatusError> {
+async fn listed(gateway: &Gateway) -> Result<Option<Vec<Place>>, StatusError> {
     let Some(registry) = &gateway.registry else {
-        return Ok(Vec::new());
+        return Ok(None);
     };
     let mut request = gateway.http.get(format!("{registry}/status"));
     // Read each time: a registry that starts beside the gateway may not have made the file yet.
@@ -166,7 +167,7 @@ async fn listed(gateway: &Gateway) -> Result<Vec<Place>, StatusError> {
             is_observer: node.role == axolotl_common::registry_api::Role::Observer,
         }
     });
-    Ok(places.collect())
+    Ok(Some(places.collect()))
 }
 
 /// What a node that can be called says of itself.
