@@ -6,7 +6,7 @@ use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_common::{
     Epoch,
-    registry_api::{NodeSelfStatus, StatusResponse},
+    registry_api::{NodeSelfStatus, PlanResponse, StatusResponse},
 };
 use axolotl_tests::{
     Cluster, Dice, HandNode, Load, Options, checks,
@@ -20,6 +20,7 @@ use axolotl_tests::{
 };
 use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use rcgen::{CertificateParams, date_time_ymd};
+use serde_json::json;
 
 /// Timeout for blocks after any fault.
 const AGAIN: Duration = Duration::from_secs(60);
@@ -297,6 +298,15 @@ async fn faults_fire_their_alerts() -> anyhow::Result<()> {
 
     let observer = with_expired_certificate(&cluster)?;
     cluster.start_hand(&observer)?;
+    // Prometheus is sent to approved nodes only.
+    wait::until("the observer to be approved", START, async || {
+        let status: StatusResponse = cluster.get("/status").await?;
+        let waiting = status.nodes.values().find(|node| !node.approved);
+        let label = &waiting.context("it has not registered")?.id;
+        let path = format!("/nodes/{label}/approve");
+        cluster.post::<PlanResponse>(&path, &json!({})).await
+    })
+    .await?;
     monitoring.fired(&["AxolotlCertificateExpiresSoon"]).await?;
     cluster.finish().await
 }
