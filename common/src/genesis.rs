@@ -267,7 +267,7 @@ impl GenesisDocument {
     /// # Errors
     /// When the text is not JSON, or the chain id or the `axolotl` object is missing or wrong.
     pub fn parse(text: &[u8]) -> Result<Self, GenesisError> {
-        let value = serde_json::from_slice(text).map_err(|e| GenesisError::NotJson {
+        let value = crate::json::dense_value(text).map_err(|e| GenesisError::NotJson {
             detail: e.to_string(),
         })?;
         Self::from_value(value)

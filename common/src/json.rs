@@ -35,6 +35,15 @@ pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_jso
     serde_json::from_slice(text)
 }
 
+/// Parses a text of any density, such as a genesis with many empty objects. The caller bounds its length.
+///
+/// # Errors
+/// When it has a reserved key, or is no JSON.
+pub fn dense_value(text: &[u8]) -> Result<Value, serde_json::Error> {
+    estimate(text)?;
+    serde_json::from_slice(text)
+}
+
 /// Reads free-form data, whose memory no type bounds, if it is at most [`MAX_DATA_BYTES`] long.
 pub(crate) fn data<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Value>, D::Error> {
     let Some(text) = Option::<Box<RawValue>>::deserialize(d)? else {

@@ -7,11 +7,12 @@ use axolotl_decoders::DECODERS;
 use crate::{report, source::sources};
 
 /// Calls that turn bytes into values.
-const CALLS: [&str; 9] = [
+const CALLS: [&str; 10] = [
     "borsh::from_slice(",
     "try_from_slice(",
     "serde_json::from_",
     "json::from_slice(",
+    "json::dense_value(",
     "Deserializer::from_reader(",
     "FrameHeader::parse(",
     "decode_2718",

@@ -9,7 +9,10 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256};
-use axolotl_common::genesis::{DEV_ACCOUNTS, check_numbers};
+use axolotl_common::{
+    genesis::{DEV_ACCOUNTS, check_numbers},
+    json,
+};
 use axolotl_ledger::{
     FieldFault, GenesisError,
     genesis::{AllocAccount, history_account, read_account, read_address, read_slot},
@@ -17,7 +20,7 @@ use axolotl_ledger::{
     state::account_key,
 };
 use serde::de::{DeserializeSeed, Deserializer as _, Error, MapAccess, Visitor};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, value::RawValue};
 
 use super::{Funds, GenesisFileFault, MAX_ENTRY_BYTES, accounts, canonical};
 use crate::{files::FileError, sorter::Sorter};
@@ -96,14 +99,15 @@ fn fault(error: serde_json::Error, failed: Option<FileError>, meter: &Meter) -> 
     if error.is_eof() {
         return GenesisFileFault::Cut { line };
     }
-    let text = error.to_string();
-    if error.is_io() {
-        return GenesisFileFault::Line { line, detail: text };
-    }
-    let (line, column) = (error.line(), error.column());
-    let place = format!(" at line {line} column {column}");
-    let detail = text.strip_suffix(&place).unwrap_or(&text).to_owned();
+    let line = if error.is_io() { line } else { error.line() };
+    let detail = without_position(&error);
     GenesisFileFault::Line { line, detail }
+}
+
+fn without_position(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    text.strip_suffix(&position).unwrap_or(&text).to_owned()
 }
 
 /// Counts what the parser reads.
@@ -249,7 +253,9 @@ fn next_name<'de, A: MapAccess<'de>>(
 
 /// Reads the value of a field into memory.
 fn next_value<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Value, A::Error> {
-    let value = map.next_value()?;
+    let text: Box<RawValue> = map.next_value()?;
+    let value = json::dense_value(text.get().as_bytes());
+    let value = value.map_err(|error| A::Error::custom(without_position(&error)))?;
     check_numbers(&value).map_err(A::Error::custom)?;
     Ok(value)
 }

@@ -190,6 +190,18 @@ fn each_fault_is_named_with_its_place() {
         ),
         (String::new(), vec!["line 1: "]),
         (
+            whole.replacen(
+                rich,
+                r#"{"balance": {"$serde_json::private::RawValue": "1"}}"#,
+                1,
+            ),
+            vec!["line ", "are reserved"],
+        ),
+        (
+            "{\n\n\"a\": 1e999}".to_owned(),
+            vec!["line 3: number out of range"],
+        ),
+        (
             whole.replacen("nonce\":", "nonce\"", 1),
             vec!["line 2: ", "axolotl genesis make"],
         ),
