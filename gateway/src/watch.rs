@@ -16,7 +16,7 @@ use std::{
 use axolotl_common::{
     Epoch, Hash, Height, head_mark::HeadMark, json, registry_api::StatusResponse,
 };
-use axolotl_service::telemetry::LogThrottle;
+use axolotl_service::{http_client::read_body, telemetry::LogThrottle};
 use futures::future::{join, join_all};
 use reqwest::{RequestBuilder, StatusCode};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -129,18 +129,12 @@ enum StatusError {
 
 /// Asks the registry or a node for its status.
 async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, StatusError> {
-    let mut response = request.timeout(TIMEOUT).send().await?;
+    let response = request.timeout(TIMEOUT).send().await?;
     if response.status() == StatusCode::UNAUTHORIZED {
         return Err(StatusError::Unauthorized);
     }
-    let mut text = Vec::new();
-    while let Some(part) = response.chunk().await? {
-        text.extend_from_slice(&part);
-        if text.len() > MAX_STATUS_BYTES {
-            return Err(StatusError::TooLarge);
-        }
-    }
-    Ok(json::from_slice(&text)?)
+    let body = read_body(response, MAX_STATUS_BYTES).await?;
+    Ok(json::from_slice(&body.ok_or(StatusError::TooLarge)?)?)
 }
 
 /// Returns the approved nodes that the registry lists, if there is a registry.

@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use reqwest::ClientBuilder;
+use reqwest::{ClientBuilder, Response};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage,
     PeerIncompatible, RootCertStore, SignatureScheme,
@@ -229,6 +229,24 @@ pub fn trusting(trust: Trust) -> ClientBuilder {
         .with_custom_certificate_verifier(Arc::new(trust))
         .with_no_client_auth();
     reqwest::Client::builder().tls_backend_preconfigured(config)
+}
+
+/// Reads the body of a response; `None` as soon as it exceeds `max_bytes`.
+///
+/// # Errors
+/// When the connection fails or times out.
+pub async fn read_body(
+    mut response: Response,
+    max_bytes: usize,
+) -> reqwest::Result<Option<Vec<u8>>> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if body.len() + chunk.len() > max_bytes {
+            return Ok(None);
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(Some(body))
 }
 
 /// Why a client does not believe a server, or does not understand it.

@@ -21,7 +21,7 @@ use axolotl_common::{
     tokens::{HEADER_TOKEN, ParseTokenError, Token},
 };
 use axolotl_service::{
-    http_client::{ServerFault, Trust, trusting},
+    http_client::{ServerFault, Trust, read_body, trusting},
     request_id::REQUEST_ID_HEADER,
 };
 use axolotl_storage::genesis_file::GenesisSummary;
@@ -436,15 +436,10 @@ fn blank_problem(status: StatusCode) -> Problem {
     }
 }
 
-async fn body(mut response: Response, max_bytes: usize) -> Result<Vec<u8>, CallError> {
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(|e| unreachable(&e))? {
-        if body.len() + chunk.len() > max_bytes {
-            return Err(CallError::TooLong(max_bytes));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(body)
+async fn body(response: Response, max_bytes: usize) -> Result<Vec<u8>, CallError> {
+    let body = read_body(response, max_bytes).await;
+    body.map_err(|e| unreachable(&e))?
+        .ok_or(CallError::TooLong(max_bytes))
 }
 
 async fn read<T: DeserializeOwned>(response: Response) -> Result<T, CallError> {
