@@ -17,7 +17,13 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::{DockerCluster, cluster::CALL, docker::docker, times::Latencies, wait};
+use crate::{
+    DockerCluster,
+    cluster::{CALL, START},
+    docker::docker,
+    times::Latencies,
+    wait,
+};
 
 /// Where a node's container listens for JSON-RPC.
 pub const RPC_PORT: u16 = 8_545;
@@ -165,7 +171,8 @@ impl Strangers {
 }
 
 /// Checks that the cluster works under the attack `name`, and prints the figures: a validator that is killed is replaced in time;
-/// then, for `span`, the attacked node serves honest calls and the registry hears every survivor. `meanwhile` runs after each call.
+/// then, for `span`, the attacked node serves honest calls, the registry hears all four validators, and none of them restarts.
+/// `meanwhile` runs after each call.
 ///
 /// # Errors
 /// When one of these does not hold.
@@ -190,6 +197,9 @@ pub async fn withstands(
     let replaced = killed.elapsed();
     ensure!(replaced <= REPLACED, "{name}: replaced after {replaced:?}");
 
+    let seats = cluster.validators().await?;
+    let watched: Vec<&str> = seats.iter().map(String::as_str).collect();
+    let before = lives(cluster, &watched).await?;
     let attacked = cluster.rpc(ATTACKED).await?;
     let (started, mut calls) = (Instant::now(), Vec::new());
     while started.elapsed() < span {
@@ -198,13 +208,16 @@ pub async fn withstands(
         calls.push(asked.elapsed());
         if calls.len() % CALLS_PER_LOOK == 0 {
             for node in cluster.status().await?.nodes.values() {
-                let is_survivor = SURVIVORS.contains(&node.id.as_str());
-                ensure!(node.is_healthy || !is_survivor, "{name}: {node:?}");
+                let is_watched = watched.contains(&node.id.as_str());
+                ensure!(node.is_healthy || !is_watched, "{name}: {node:?}");
             }
         }
         meanwhile().await?;
         wait::span(PAUSE).await;
     }
+    cluster.wait_healthy(seats.len(), START).await?;
+    let after = lives(cluster, &watched).await?;
+    ensure!(before == after, "{name}: {before:?}, then {after:?}");
     let calls = Latencies::of(calls);
     let slowest = calls.percentile(99);
     println!(
