@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     ids::{ChainRef, Epoch, Hash},
-    membership::SignedRecord,
+    membership::{SignedRecord, ValidatorSet},
 };
 
 /// Most offline keys of a chain: more people do not meet to sign one decision.
@@ -163,6 +163,11 @@ pub struct Appointment {
 }
 
 impl Appointment {
+    /// Returns the generation that an appointment claims, unverified; 0 without one.
+    pub fn generation_of(appointment: Option<&Self>) -> u64 {
+        appointment.map_or(0, |appointment| appointment.generation)
+    }
+
     /// Returns the decision that the approvals are about.
     pub fn decision(&self) -> Decision {
         Decision::Authority {
@@ -219,6 +224,12 @@ impl Authorities {
     pub fn signer(&self, chain: &ChainRef, signed: &SignedRecord) -> Option<Authority> {
         self.appointed(chain, signed.appointment.as_deref())
             .filter(|authority| signed.verify(chain, &authority.key))
+    }
+
+    /// Returns whether the authority may stop a node. Under offline keys it may not stop a validator: a thief would silence it to
+    /// take its seat without the change delay.
+    pub fn may_stop(&self, node: &PublicKey, validators: &ValidatorSet) -> bool {
+        self.offline.is_none() || !validators.contains(node)
     }
 
     /// Returns whether enough holders of offline keys have approved a decision. `None` where the genesis names none.

@@ -7,7 +7,9 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    check::{MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_planned},
+    check::{
+        MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_planned, leaves_room,
+    },
     moved_seats::MovedSeats,
 };
 use crate::{

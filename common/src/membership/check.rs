@@ -14,6 +14,11 @@ use crate::{
 /// came to nothing. See [`MAX_COUNTER_STEP`](crate::recovery::MAX_COUNTER_STEP).
 pub const MAX_EPOCH_STEP: u64 = 1_024;
 
+/// Returns whether a recovery record can still have a number above `epoch` while `in_force` is in force.
+pub fn leaves_room(epoch: Epoch, in_force: Epoch) -> bool {
+    epoch.0.saturating_sub(in_force.0) < MAX_EPOCH_STEP
+}
+
 /// Why the members of a record do not form a validator set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersFault {

@@ -154,6 +154,10 @@ fn every_answer_fits_its_bound_and_every_record_of_a_draft_is_one() {
             assert!(record.size() <= MAX_RECORD_BYTES, "{n}: {}", record.size());
             let length = json_length(&record);
             assert!(length < 3 * record.size(), "{n}: {length}");
+            let mut planned = record.clone();
+            planned.record.handover = None;
+            planned.acknowledgements.clear();
+            planned.approvals = vec![APPROVAL; 2 * n + MAX_OFFLINE_KEYS];
             let answer = ControlAnswer {
                 node_id: NodeId::numbered(u64::MAX),
                 number: u64::MAX,
@@ -170,6 +174,7 @@ fn every_answer_fits_its_bound_and_every_record_of_a_draft_is_one() {
                     // An answer about an epoch holds nothing else.
                     successor: None,
                     survey: None,
+                    locked: Some(Box::new(planned)),
                     statement: Some(Box::new(statement(n, seen))),
                     acknowledgement: Some(acknowledgement),
                 })),

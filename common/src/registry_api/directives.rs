@@ -238,6 +238,9 @@ pub struct RecoveryAnswer {
     pub survey: Option<Box<SealPreview>>,
     /// Answer to [`Directive::Seal`]: the node's statement.
     pub statement: Option<Box<SignedStatement>>,
+    /// With `survey` or `statement`: the planned record in the block that the node is locked on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locked: Option<Box<SignedRecord>>,
     /// Answer to [`Directive::Stage`]: the node has staged the draft.
     pub acknowledgement: Option<Acknowledgement>,
 }

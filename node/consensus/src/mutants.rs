@@ -53,4 +53,6 @@ axolotl_common::mutants! {
     ValidatorStopped,
     /// The node votes at once for a record that moves no seat and that no member needs.
     RenumberedAtOnce,
+    /// The node votes for a planned record that leaves no number for a recovery.
+    LastNumberUsed,
 }

@@ -11,8 +11,8 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    Approval, Authorities, ChainRef, Decision, Epoch, Fork, ForkSchedule, Height, PublicKey,
-    SignedRecord, ValidatorSet,
+    Appointment, Approval, Authorities, ChainRef, Decision, Epoch, Fork, ForkSchedule, Height,
+    PublicKey, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
 };
 
@@ -108,8 +108,7 @@ pub(crate) struct Waiting {
 impl Waiting {
     /// Returns the generation of the record's authority, then its number: a replaced key keeps no place by high numbers.
     fn rank(&self) -> (u64, Epoch) {
-        let appointment = self.signed.appointment.as_ref();
-        let generation = appointment.map_or(0, |appointment| appointment.generation);
+        let generation = Appointment::generation_of(self.signed.appointment.as_deref());
         (generation, self.signed.record.number)
     }
 }

@@ -7,7 +7,8 @@
 //! 2. this release knows the fork that the record activates, if it does: so a quorum can go on from there, and
 //! 3. each node that gains a seat has accepted it, so that no seat is given to a key that does not exist, nor to a node that
 //!    could not follow the chain, and
-//! 4. one of these holds:
+//! 4. its number leaves room for a recovery, should the quorum be lost while the block is locked, and
+//! 5. one of these holds:
 //!    - nobody gains or loses a seat, and the record cancels a fork or a member approves it, which a sealed one does (each
 //!      record voids all that wait, so a stream of needless ones would keep a failed validator in its seat);
 //!    - as many nodes gain a seat as lose one, and each that loses its seat is silent here, or approves;
@@ -27,7 +28,7 @@ use std::time::Duration;
 use axolotl_common::{
     Authorities, ChainRef, Decision, Fork, Member, NodeId, PublicKey, SignedRecord, ValidatorSet,
     genesis::GenesisDocument,
-    membership::{MovedSeats, RecordKind},
+    membership::{MovedSeats, RecordKind, leaves_room},
 };
 
 use crate::mutant;
@@ -79,6 +80,9 @@ pub enum SeatFault {
     /// A node that would gain a seat has not accepted it.
     #[error("{0} has not accepted its seat")]
     NotAccepted(NodeId),
+    /// The record has the highest number that is allowed.
+    #[error("its number leaves no room for a recovery record")]
+    LastNumber,
     /// A node that votes would lose its seat, or the number of validators would change, and too little time has passed.
     #[error("it does more than replace silent validators, so votes for it begin in {} s", .left.as_secs())]
     Early {
@@ -94,6 +98,7 @@ impl SeatFault {
             Self::Replaced { .. } => "authority_replaced",
             Self::UnknownFork { .. } => "unknown_fork",
             Self::NotAccepted(_) => "seat_not_accepted",
+            Self::LastNumber => "last_number",
             Self::Early { .. } => "change_delay",
         }
     }
@@ -146,6 +151,9 @@ impl SeatView<'_> {
         let stranger = gains().find(|member| !approves(member));
         if let Some(member) = stranger.filter(|_| !mutant!(SeatNotAccepted)) {
             return Err(SeatFault::NotAccepted(member.node_id.clone()));
+        }
+        if !leaves_room(signed.record.number, self.validators.epoch()) && !mutant!(LastNumberUsed) {
+            return Err(SeatFault::LastNumber);
         }
         let is_free = |member: &&Member| approves(member) || (self.is_silent)(&member.public_key);
         let change = MovedSeats {

@@ -84,8 +84,7 @@ impl ObeyedAuthority {
     /// Returns whether the offline keys protect this node from the authority: it is a validator, and the genesis names some.
     pub(super) fn cannot_stop(&self, node: &PublicKey) -> bool {
         let heads = self.heads.as_ref();
-        self.authorities.offline.is_some()
-            && heads.is_some_and(|heads| heads.borrow().validators.contains(node))
+        heads.is_some_and(|heads| !self.authorities.may_stop(node, &heads.borrow().validators))
     }
 
     /// Returns whether `error` is the authority's signed refusal of the process that registers with `request`.

@@ -136,7 +136,9 @@ impl Chain {
     /// Returns the forks that the records up to the one in force activate.
     fn forks_in_force(&self) -> ForkSchedule {
         let changes = self.succession().filter_map(|record| match record.kind {
-            RecordKind::Fork(change) => Some((change, record.base_height.next())),
+            RecordKind::Fork(change) => {
+                Some((change, Height(record.base_height.0.saturating_add(1))))
+            }
             _ => None,
         });
         let changes: Vec<(ForkChange, Height)> = changes.collect();

@@ -134,6 +134,18 @@ impl Healing<'_> {
                 }
                 chain.add((**signed).clone());
             }
+            Change::Carried(signed) => {
+                // Planned records of this store are void: the adopted block carries another one.
+                chain.pending = None;
+                self.out.persist(Write::Learned {
+                    signed: signed.clone(),
+                    epoch: StoredEpoch {
+                        in_force,
+                        pending: None,
+                    },
+                });
+                chain.add((**signed).clone());
+            }
             Change::Record {
                 ballot,
                 draft,

@@ -43,4 +43,8 @@ axolotl_common::mutants! {
     UpgradeBelowQuorum,
     /// The registry restarts nodes for an upgrade while validators are changed, and changes them meanwhile.
     UpgradeBesideChange,
+    /// The registry adopts any record that a node reports with the authority's signature.
+    ReportBelieved,
+    /// The registry recovers without the planned record that survivors are locked on, unless it signed that record itself.
+    LockedRecordIgnored,
 }

@@ -537,7 +537,10 @@ impl fmt::Display for Occurrence {
             Self::KillRequested { node } => {
                 write!(f, "{node} is killed on request, as a crash would end it")
             }
-            Self::Approved { node } => write!(f, "{node} is approved: it may become a validator"),
+            Self::Approved { node } => write!(
+                f,
+                "{node} is approved: it may serve clients and, unless it is an observer, vote"
+            ),
             Self::Revoked { node } => write!(f, "{node} may not become a validator any more"),
             Self::JoinTokenReplaced => {
                 f.write_str("the join token was replaced: the old one admits nobody any more")

@@ -1,7 +1,7 @@
 //! Control streams: directives to each node, and the node's answers.
 
 use axolotl_common::{
-    Epoch, Fork, NodeId, SignedRecord,
+    Appointment, Epoch, Fork, NodeId, SignedRecord,
     membership::RecordKind,
     recovery::{MAX_COUNTER_STEP, RegistryStart, counters_before},
     registry_api::{
@@ -19,9 +19,12 @@ use crate::{
     state::State,
 };
 
-/// Most starts that this registry's store may lack, and most attempts of one start, that are believed of a node. A
-/// registry that takes over continues above what the nodes report, and the others must accept its numbers.
-const MAX_MISSED: u64 = MAX_COUNTER_STEP / 2;
+/// Most attempts of one start that are believed of a node. A registry that takes over continues above what the nodes report,
+/// and the others must accept its numbers.
+const MAX_ATTEMPTS: u64 = MAX_COUNTER_STEP / 2;
+/// The starts that a store lacks may use one in so many of the counters that its generation has left: 262,144 at first, and
+/// still 800 after a validator has lied at twenty take-overs.
+const MISSED_SHARE: u64 = 4;
 
 /// An open control stream of one node. A newer one of the same node ends it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,8 +194,7 @@ impl Streams<'_> {
         notices::check("refusal", refusal.as_ref())?;
         let survey = answer.recovery.as_ref().and_then(|all| all.survey.as_ref());
         notices::check("veto", survey.and_then(|survey| survey.veto.as_ref()))?;
-        let appointment = self.settings.appointment.as_ref();
-        let generation = appointment.map_or(0, |appointment| appointment.generation);
+        let generation = Appointment::generation_of(self.settings.appointment.as_deref());
         let starts = &self.recovery.memory().starts;
         if let Some(recovery) = &answer.recovery
             && !is_credible(recovery, starts, generation)
@@ -231,6 +233,10 @@ fn is_credible(answer: &RecoveryAnswer, known: &[RegistryStart], generation: u64
     let staged = answer.staged.as_ref().map(|staged| staged.ballot);
     let ballots = || answer.promised.into_iter().chain(staged);
     let mut starts = answer.met.into_iter().chain(ballots().map(|b| b.start));
-    starts.all(|start| start.counter <= newest.saturating_add(MAX_MISSED))
-        && ballots().all(|b| b.attempt <= MAX_MISSED || b.start.counter <= earlier)
+    let left = counters_before(generation.saturating_add(1)).saturating_sub(newest);
+    starts.all(|start| start.counter <= newest + left / MISSED_SHARE)
+        && ballots().all(|b| b.attempt <= MAX_ATTEMPTS || b.start.counter <= earlier)
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,9 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Hash, PublicKey, SignedRecord, membership::check_members, registry_api::Directive,
+    Hash, PublicKey, SignedRecord,
+    membership::{MAX_RECORD_BYTES, check_members},
+    registry_api::Directive,
 };
 
 use crate::{
@@ -67,6 +69,7 @@ impl Membership<'_> {
         let fits = in_force.contains(&key)
             && record.succeeds == in_force.record_hash()
             && record.number > in_force.epoch()
+            && signed.size() < MAX_RECORD_BYTES
             && check_members(record).is_ok()
             && chain.authorities().signer(&reference, &signed).is_some();
         if !fits {

@@ -111,6 +111,10 @@ pub(crate) fn lacks() -> Vec<Notice> {
     notices([
         Lack::from(Obstacle::Nobody),
         Lack::EpochUnsealed { epoch: Epoch(2) },
+        Lack::UnknownRecord {
+            node: node(3),
+            epoch: Epoch(2),
+        },
         Lack::Margin {
             survivors: 2,
             validators: 4,

@@ -260,6 +260,26 @@ fn a_seal_leaves_a_number_for_the_record() {
     finds(Mutant::SealJumps, "progress", 10, thefts::usurped);
 }
 
+#[test]
+fn a_planned_record_leaves_a_number_for_a_recovery() {
+    finds(Mutant::LastNumberUsed, "progress", 20, thefts::locked);
+}
+
+#[test]
+fn survivors_report_the_record_that_they_are_locked_on() {
+    finds(
+        OfRegistry::LockedRecordIgnored,
+        "progress",
+        10,
+        thefts::locked,
+    );
+}
+
+#[test]
+fn a_reported_record_needs_the_signatures_of_validators() {
+    finds(OfRegistry::ReportBelieved, "progress", 5, thefts::forged);
+}
+
 // Changes of the validators.
 
 #[test]

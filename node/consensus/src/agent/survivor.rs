@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     ChainRef, Epoch, KeyPair, SignedRecord,
-    membership::MAX_EPOCH_STEP,
+    membership::leaves_room,
     recovery::{Ballot, Misplaced, Promises, Sight, SignedStatement, Statement, Veto, Void, veto},
     registry_api::{Notice, SealPreview},
 };
@@ -54,7 +54,7 @@ impl Survivor<'_> {
             return Err(DirectiveError::Superseded { in_force, epoch });
         }
         // A seal is for good, and the record that follows it needs a higher number.
-        if epoch.0 - in_force.0 >= MAX_EPOCH_STEP && !mutant!(SealJumps) {
+        if !leaves_room(epoch, in_force) && !mutant!(SealJumps) {
             let number = Epoch(epoch.0.saturating_add(1));
             return Err(Misplaced::from(Void::Jump { number, in_force }).into());
         }

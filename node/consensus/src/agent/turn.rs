@@ -175,6 +175,10 @@ impl Turn<'_> {
         said.promised = self.promises.promised;
         said.sealed = self.driver.sealed();
         said.staged.clone_from(&self.situation.staged);
+        if said.survey.is_some() || said.statement.is_some() {
+            let block = self.driver.lock().and_then(|lock| lock.bytes);
+            said.locked = block.and_then(|block| (self.config.carries)(&block).map(Box::new));
+        }
         let newer = |signed: &&Arc<SignedRecord>| epoch.is_none_or(|e| signed.record.number > e);
         let newer = self.situation.newest.as_ref().filter(newer);
         said.record = newer.map(|signed| Box::new(SignedRecord::clone(signed)));
@@ -203,15 +207,12 @@ impl Turn<'_> {
         }
     }
 
-    /// Judges a directive to stop. A registry stops only nodes that have left the validators; a thief would silence a
-    /// validator to take its seat without the change delay.
+    /// Judges a directive to stop. A registry stops only nodes that have left the validators.
     fn dismiss(&self) -> Result<DirectiveDone, DirectiveError> {
-        let validators = &self.situation.validators;
-        let is_protected = self.config.seats.authorities.offline.is_some()
-            && validators.contains(&self.config.identity.public());
-        match is_protected && !mutant!(ValidatorStopped) {
-            true => Err(DirectiveError::HasSeat(validators.epoch())),
-            false => Ok(DirectiveDone::Dismissed),
+        let (me, validators) = (self.config.identity.public(), &self.situation.validators);
+        match self.config.seats.authorities.may_stop(&me, validators) || mutant!(ValidatorStopped) {
+            true => Ok(DirectiveDone::Dismissed),
+            false => Err(DirectiveError::HasSeat(validators.epoch())),
         }
     }
 

@@ -244,6 +244,21 @@ fn an_appointed_registry_recovers_what_a_thief_has_sealed() {
 }
 
 #[test]
+fn a_forged_record_in_an_answer_misleads_no_registry() {
+    let (runs, tally) = run_all(THEFTS, thefts::forged);
+    assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
+}
+
+#[test]
+fn survivors_that_are_locked_on_a_thiefs_record_recover() {
+    let (runs, tally) = run_all(THEFTS, thefts::locked);
+    println!("{tally:?}");
+    // Every run makes blocks again. In some the survivors fetch the block in time, or refuse the record's number.
+    let learned = tally.get("locked record learned").copied().unwrap_or(0);
+    assert!(learned >= runs / 4, "{tally:?}");
+}
+
+#[test]
 fn a_quorum_that_returns_after_its_loss_was_accepted_stops() {
     let (runs, tally) = run_all(20, quorum_back_after_its_loss);
     assert_eq!(

@@ -1,12 +1,13 @@
 //! Runs with a thief of the authority's key; `world/thief.rs` has his directives.
 
+use axolotl_common::membership::MAX_EPOCH_STEP;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
     faults::Fault,
     fleets,
-    losses::{Expect, LossFault, plain, setup},
+    losses::{Expect, LossFault, Trap, plain, setup},
     machine::FleetFault,
     net::Micros,
     world::Setup,
@@ -29,6 +30,10 @@ pub(crate) enum Theft {
     Intrude,
     /// Takes the registry's place with its list of starts, raises the counters as far as he can, and has the nodes seal.
     Usurp,
+    /// Signs a record, so many numbers ahead, that gives the last seat to the first learner.
+    Replace(u64),
+    /// Has the first learner report a record to the registry that names only this learner.
+    Forge,
 }
 
 fn at(time: Micros, fault: LossFault) -> (Micros, Fault) {
@@ -64,6 +69,52 @@ pub(crate) fn intruded(seed: u64) -> Setup {
     Setup {
         guarded: true,
         ..before_a_loss(seed, Theft::Intrude)
+    }
+}
+
+/// [`Theft::Forge`] before a loss, with offline keys.
+pub(crate) fn forged(seed: u64) -> Setup {
+    Setup {
+        guarded: true,
+        ..before_a_loss(seed, Theft::Forge)
+    }
+}
+
+/// One of four is lost, and the thief replaces it. Node 2 alone decides that block and is lost, too: the survivors are locked on a
+/// record that the registry never signed. In some runs the registry has another record of that number, or dies at a write.
+pub(crate) fn locked(seed: u64) -> Setup {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0001_0c4e);
+    let ahead = [1, 2, MAX_EPOCH_STEP - 1, MAX_EPOCH_STEP][seed as usize % 4];
+    let stolen = rng.random_range(15 * SECOND..18 * SECOND);
+    let starve = Fault::Starve {
+        decides: 2,
+        unlocked: Vec::new(),
+    };
+    let mut events = vec![
+        at(2 * SECOND, LossFault::Lose(vec![3])),
+        at(stolen, LossFault::Theft(Theft::Replace(ahead))),
+        (stolen, starve),
+        at(stolen + 2 * SECOND, LossFault::Lose(vec![2])),
+    ];
+    if rng.random() {
+        events.push(at(stolen + SECOND, LossFault::Planned));
+    }
+    let restart = LossFault::StartRegistry { slot: 0, store: 0 };
+    let crash = Trap {
+        write: rng.random_range(2..14),
+        before: rng.random(),
+        faults: vec![at(0, LossFault::KillRegistry(0)), at(SECOND, restart)],
+    };
+    Setup {
+        guarded: true,
+        not_checked: vec!["records"],
+        ..setup(
+            seed,
+            (4, 3),
+            60 * SECOND,
+            events,
+            plain(vec![crash], Expect::Blocks),
+        )
     }
 }
 

@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
     Epoch, EpochRecord, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
-    membership::MAX_EPOCH_STEP,
+    membership::leaves_room,
     recovery::{
         Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement, StatementError,
     },
     registry_api::{Notice, RecoveryAnswer, SealPreview, StagedDraft},
 };
 
-use super::{Epochs, MAX_ANSWERING, Memory};
-use crate::Now;
+use super::{
+    Epochs, MAX_ANSWERING, Memory,
+    reported::{Position, is_padded},
+};
+use crate::{Now, mutant};
 
 /// The last answer of one node to each question.
 #[derive(Clone, Debug, Default)]
@@ -23,10 +26,16 @@ pub(super) struct Said {
     pub(super) promised: Option<Ballot>,
     /// The node is sealed up to this epoch.
     pub(super) sealed: Option<Epoch>,
-    /// The draft that the node has staged.
+    /// Number of the draft that the node has staged.
+    pub(super) staged_number: Option<Epoch>,
+    /// That draft, if the node was known as a validator when it answered.
     pub(super) staged: Option<StagedDraft>,
     /// The statement that the node would make, and when it reported that.
     pub(super) survey: Option<(Now, SealPreview)>,
+    /// Where the node stood at its last survey or statement.
+    pub(super) position: Option<Position>,
+    /// Number of a record that the node reports, and that this store can neither find nor verify.
+    pub(super) unverified: Option<Epoch>,
     /// Why the node did not carry out the last directive.
     pub(super) refusal: Option<Notice>,
 }
@@ -49,14 +58,6 @@ pub enum AnswerFault {
     /// The statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
-    /// The record names no validator set.
-    #[error("record {epoch} has {members} members")]
-    Members {
-        /// Epoch of the record.
-        epoch: Epoch,
-        /// Number of members in the record.
-        members: usize,
-    },
     /// The record is not signed by this authority.
     #[error("record {epoch} is not this authority's")]
     Authority {
@@ -74,7 +75,6 @@ impl AnswerFault {
             Self::NotFinal => "not_final",
             Self::SealJump => "seal_jump",
             Self::Statement(_) => "statement",
-            Self::Members { .. } => "members",
             Self::Authority { .. } => "authority",
         }
     }
@@ -104,11 +104,10 @@ impl Answers {
         now: Now,
     ) -> Vec<AnswerFault> {
         let mut faults = Vec::new();
-        if let Some(record) = answer.record {
-            self.learn(epochs, *record, &mut faults);
-        }
+        let record = answer.record;
+        let unverified = record.and_then(|record| self.learn(epochs, *record, &mut faults));
         // A member of a record that the store still lacks counts from the answer that brings the record.
-        let of_learned = self.learned.as_ref().is_some_and(|signed| {
+        let is_named = self.unstored(epochs).any(|signed| {
             let mut members = signed.record.members.iter();
             members.any(|member| member.public_key == key)
         });
@@ -129,14 +128,21 @@ impl Answers {
         said.met = answer.met.or(said.met);
         said.promised = said.promised.max(answer.promised);
         said.sealed = said.sealed.max(answer.sealed);
+        said.unverified = said.unverified.max(unverified);
         said.refusal = refusal;
-        if !of_learned && !is_member(epochs, &key) {
+        let number = answer.staged.as_ref().map(|staged| staged.draft.number);
+        said.staged_number = number.or(said.staged_number);
+        if !is_named && !is_member(epochs, &key) {
             return faults;
         }
         said.staged = answer.staged.or_else(|| said.staged.take());
+        let mut locked = answer.locked;
         if let Some(survey) = answer.survey {
             match checked(epochs, &survey.statement, key) {
-                Ok(()) => said.survey = Some((now, *survey)),
+                Ok(()) => {
+                    said.position = Some(epochs.position(&survey.statement, locked.take()));
+                    said.survey = Some((now, *survey));
+                }
                 Err(fault) => faults.push(fault),
             }
         }
@@ -145,12 +151,24 @@ impl Answers {
             let held = signature.map_err(AnswerFault::from);
             match held.and_then(|()| checked(epochs, &signed.statement, key)) {
                 Ok(()) => {
+                    said.position = Some(epochs.position(&signed.statement, locked));
                     self.unsaved.insert(key, *signed);
                 }
                 Err(fault) => faults.push(fault),
             }
         }
         faults
+    }
+
+    /// Returns the records that may be on their way into the store: the learned one, and those in the locks of validators.
+    fn unstored(&self, epochs: &Epochs<'_>) -> impl Iterator<Item = &SignedRecord> {
+        let members = epochs
+            .governing()
+            .into_iter()
+            .flat_map(ValidatorSet::members);
+        let positions = members.filter_map(|member| self.of(&member.public_key)?.position.as_ref());
+        let locked = positions.filter_map(|position| position.locked.as_deref());
+        locked.chain(&self.learned)
     }
 
     /// Forgets nodes that are not on record any more.
@@ -160,26 +178,48 @@ impl Answers {
         self.acknowledged.retain(|key, _| keep(key));
     }
 
-    fn learn(&mut self, epochs: &Epochs<'_>, record: SignedRecord, faults: &mut Vec<AnswerFault>) {
-        let number = record.record.number;
-        let newer = self
-            .learned
-            .as_ref()
-            .is_none_or(|l| l.record.number < number);
-        if epochs.sets.contains_key(&number) || !newer {
-            return;
+    /// Keeps a reported record that the store lacks. Returns its number instead if the store cannot verify it.
+    fn learn(
+        &mut self,
+        epochs: &Epochs<'_>,
+        signed: SignedRecord,
+        faults: &mut Vec<AnswerFault>,
+    ) -> Option<Epoch> {
+        let number = signed.record.number;
+        if number <= epochs.in_force || epochs.set_of(signed.record.hash(&epochs.chain)).is_some() {
+            return None;
         }
-        let members = record.record.members.len();
-        if members == 0 || members > axolotl_common::membership::MAX_MEMBERS {
-            faults.push(AnswerFault::Members {
-                epoch: number,
-                members,
-            });
-        } else if epochs.authorities.signer(&epochs.chain, &record).is_some() {
-            self.learned = Some(record);
-        } else {
+        if is_padded(&signed) {
+            return Some(number);
+        }
+        if epochs.authorities.signer(&epochs.chain, &signed).is_none() {
             faults.push(AnswerFault::Authority { epoch: number });
+            return None;
         }
+        if epochs.sets.contains_key(&number) || !(epochs.proves(&signed) || mutant!(ReportBelieved))
+        {
+            return Some(number);
+        }
+        let kept = self.learned.as_ref().map(|kept| kept.record.number);
+        if kept < Some(number) {
+            self.learned = Some(signed);
+        }
+        None
+    }
+
+    /// Returns the number of a record above the epoch in force that a node reports and the store cannot verify.
+    pub(super) fn unverified(&self, key: &PublicKey, in_force: Epoch) -> Option<Epoch> {
+        self.of(key)?.unverified.filter(|number| *number > in_force)
+    }
+
+    /// Returns the planned record in the block that a recovery with these validators would adopt.
+    pub(super) fn locked<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k PublicKey>,
+    ) -> Option<&SignedRecord> {
+        let positions = keys.filter_map(|key| self.of(key)?.position.as_ref());
+        let highest = positions.max_by_key(|position| (position.rank, position.locked.is_some()));
+        highest?.locked.as_deref()
     }
 
     /// Returns a record that the store lacks.
@@ -280,7 +320,7 @@ fn checked(epochs: &Epochs<'_>, statement: &Statement, key: PublicKey) -> Result
     if statement.author != key {
         return Err(AnswerFault::ForeignStatement);
     }
-    if statement.sealed.0.saturating_sub(epochs.in_force.0) >= MAX_EPOCH_STEP {
+    if !leaves_room(statement.sealed, epochs.in_force) {
         return Err(AnswerFault::SealJump);
     }
     let head = (statement.head, statement.head_hash);
@@ -289,79 +329,4 @@ fn checked(epochs: &Epochs<'_>, statement: &Statement, key: PublicKey) -> Result
         return Err(AnswerFault::NotFinal);
     }
     Ok(statement.check(&epochs.chain, epochs.sets)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use axolotl_common::{
-        Authorities, ChainId, ChainRef, Hash, KeyPair, Member, QuorumRule, VolumeId,
-        membership::RecordKind, recovery::StartId,
-    };
-
-    use super::*;
-
-    #[test]
-    fn a_member_of_a_record_that_the_store_lacks_is_heard() {
-        let chain = ChainRef {
-            id: ChainId(7),
-            genesis: Hash([7; 32]),
-        };
-        let key = |seed: u8| KeyPair::from_seed(&[seed; 32]);
-        let member = |seed: u8| Member {
-            node_id: NodeId::numbered(seed.into()),
-            public_key: key(seed).public(),
-            volume_id: VolumeId([seed; 16]),
-        };
-        let genesis = EpochRecord::genesis(&chain, vec![member(1)]);
-        let set = ValidatorSet::new(&chain, &genesis, QuorumRule::Byzantine);
-        let next = EpochRecord {
-            number: Epoch(1),
-            kind: RecordKind::Recovery,
-            succeeds: set.record_hash(),
-            members: vec![member(2)],
-            base_height: Height(1),
-            expiry_height: None,
-            handover: None,
-        };
-        let record = next.clone().sign(&chain, &key(9));
-        let (sets, bases) = ([(Epoch(0), set)].into(), BTreeSet::new());
-        let authorities = Authorities {
-            first: Some(key(9).public()),
-            offline: None,
-        };
-        let epochs = Epochs {
-            chain,
-            sets: &sets,
-            bases: &bases,
-            in_force: Epoch(0),
-            planned: None,
-            signed: None,
-            first_planned: None,
-            authorities: &authorities,
-        };
-        let met = RegistryStart {
-            counter: 1,
-            id: StartId([1; 16]),
-        };
-        let staged = StagedDraft {
-            ballot: Ballot {
-                start: met,
-                attempt: 1,
-            },
-            draft: Box::new(next),
-        };
-        let (mut answers, newcomer) = (Answers::default(), key(2).public());
-        for (record, heard) in [(None, false), (Some(Box::new(record)), true)] {
-            let answer = RecoveryAnswer {
-                met: Some(met),
-                staged: Some(staged.clone()),
-                record,
-                ..RecoveryAnswer::default()
-            };
-            let faults = answers.take(&epochs, newcomer, answer, None, Now::ZERO);
-            assert_eq!(faults, []);
-            let said = answers.of(&newcomer).unwrap();
-            assert_eq!((said.met, said.staged.is_some()), (Some(met), heard));
-        }
-    }
 }

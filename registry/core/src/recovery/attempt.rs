@@ -76,6 +76,9 @@ impl Recovery {
             self.show_stranger(seen, &Summary::UnknownBallot { node, ballot });
             return Step::Rest;
         }
+        if let Some(step) = self.extend_to_planned(seen, intent) {
+            return step;
+        }
         if !intent.sealing {
             return self.dry_run(seen, intent, set, now);
         }
@@ -83,6 +86,16 @@ impl Recovery {
             return step;
         }
         self.seal(seen, intent, now)
+    }
+
+    /// Opens a ballot that seals the newest planned epoch too, unless this one does.
+    fn extend_to_planned(&self, seen: &Seen<'_>, intent: Intent) -> Option<Step> {
+        let epoch = seen.epochs.planned.filter(|epoch| *epoch > intent.epoch)?;
+        Some(self.open(
+            Intent { epoch, ..intent },
+            self.start()?,
+            Opening::RecordInFlight,
+        ))
     }
 
     /// Returns the statements under this ballot of members that are sealed or would seal.
@@ -127,15 +140,10 @@ impl Recovery {
         {
             return sealing(Milestone::SealFound);
         }
-        if intent.epoch < seen.epochs.planned.unwrap_or(in_force)
-            && let Some(start) = self.start()
-        {
-            let epoch = seen.epochs.planned.unwrap_or(in_force);
-            return self.open(Intent { epoch, ..intent }, start, Opening::RecordInFlight);
-        }
         let nodes = self.countable(&reached, now);
         let statements = self.surveyed(&intent, &steady, now);
-        match draft::prospect(seen, &intent, &statements, &nodes) {
+        let known = self.check_no_unknown_record(seen, &intent);
+        match known.and_then(|()| draft::prospect(seen, &intent, &statements, &nodes)) {
             Ok(prospect) => return sealing(Milestone::SealOrdered(prospect.arithmetic)),
             Err(lack) => self.show_lack(seen, &intent, set, RecoveryPhase::Surveying, lack),
         }
@@ -242,16 +250,8 @@ impl Recovery {
             self.show_stranger(seen, &Summary::UnknownBallot { node, ballot });
             return Step::Rest;
         }
-        if let Some(planned) = seen
-            .epochs
-            .planned
-            .filter(|planned| *planned > intent.epoch)
-        {
-            let intent = Intent {
-                epoch: planned,
-                ..intent
-            };
-            return self.open(intent, start, Opening::RecordInFlight);
+        if let Some(step) = self.extend_to_planned(seen, intent) {
+            return step;
         }
         let lacking = Self::concerned(seen, &intent)
             .map(|set| (self.answers.met(set, start).len(), set))

@@ -126,11 +126,24 @@ fn served<'s>(
         nodes.map(|facts| facts.height).any(|head| head >= height)
     };
     loop {
-        let finding = if intent.forced {
-            judge_forced(&used, seen.epochs.sets)?
+        let judged = if intent.forced {
+            judge_forced(&used, seen.epochs.sets)
         } else {
-            judge(&used, seen.epochs.sets)?
+            judge(&used, seen.epochs.sets)
         };
+        // The planned record in a lost survivor's lock must not keep the others from recovering without that survivor.
+        if let Err(Obstacle::UnknownEpoch(epoch) | Obstacle::TooFew { epoch, .. }) = judged
+            && let Some(lost) = used.iter().position(|s| {
+                let carries = s.lock.as_ref().and_then(|lock| lock.carries);
+                carries == Some(epoch)
+                    && epoch > seen.epochs.in_force
+                    && !reached.contains(&s.author)
+            })
+        {
+            used.remove(lost);
+            continue;
+        }
+        let finding = judged?;
         let tops = |s: &&Statement| s.head == finding.head && reached.contains(&s.author);
         let before = used.len();
         if !can_serve(finding.head) && !used.iter().any(tops) {

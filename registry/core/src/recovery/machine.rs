@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Epoch, EpochRecord, Hash, Height, NodeId, PublicKey, ValidatorSet,
+    Epoch, EpochRecord, Hash, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
     membership::Member,
     recovery::{Ballot, RegistryStart, fewest_survivors},
     registry_api::{Directive, Notice, RecoveryAnswer, RecoveryPhase},
@@ -126,7 +126,7 @@ impl Recovery {
                 self.memory.statements.insert(author, (**signed).clone());
             }
             Change::Record { .. } => self.take_ledger(self.memory.ledger.closed()),
-            Change::Adopt(_) | Change::Propose { .. } => {}
+            Change::Adopt(_) | Change::Carried(_) | Change::Propose { .. } => {}
         }
     }
 
@@ -145,13 +145,15 @@ impl Recovery {
         }
     }
 
-    /// Introduces this start again to nodes that were notified when they connected, and whose answer was lost.
-    fn remind(&mut self, now: Now) -> Option<Step> {
+    /// Introduces this start again to nodes that were notified when they connected, and whose answer was lost; and to those
+    /// whose record could not be verified, since the store may have learned its predecessor meanwhile.
+    fn remind(&mut self, in_force: Epoch, now: Now) -> Option<Step> {
         let start = self.start()?;
         let met = |key: &PublicKey| self.answers.of(key).and_then(|said| said.met);
         // A node that has met the start of an unknown registry refuses this one, and reports that once.
         let owes = |key: &PublicKey| {
             met(key).is_none_or(|met| met != start && self.memory.starts.contains(&met))
+                || self.answers.unverified(key, in_force).is_some()
         };
         let due = |key: &PublicKey, since: Now| {
             let last = self.reminded.get(key);
@@ -190,9 +192,59 @@ impl Recovery {
                 milestone: Milestone::RecordAdopted { epoch },
             };
         }
-        if let Some(step) = self.remind(now) {
+        if let Some(step) = self.remind(seen.epochs.in_force, now) {
             return step;
         }
+        match self.locked(seen).cloned() {
+            Some(locked) => self.advance_locked(seen, locked, now),
+            None => self.advance(seen, now),
+        }
+    }
+
+    /// Returns the planned record in the block that the open recovery would adopt from the reachable validators.
+    pub(super) fn locked(&self, seen: &Seen<'_>) -> Option<&SignedRecord> {
+        if !self.is_open() || mutant!(LockedRecordIgnored) {
+            return None;
+        }
+        let members = seen.epochs.governing()?.members().iter();
+        let keys = members.map(|member| &member.public_key);
+        self.answers
+            .locked(keys.filter(|key| self.reach.contains_key(key)))
+    }
+
+    /// Returns the next step while survivors are locked on a block with a planned record, which a thief or a lost store may have
+    /// signed. The record counts as one in flight. It is stored only once the acknowledgements prove that the block carries it.
+    fn advance_locked(&mut self, seen: &Seen<'_>, locked: SignedRecord, now: Now) -> Step {
+        let (stored, epoch) = (seen.epochs, locked.record.number);
+        let Some(sets) = stored.sets_with(&locked) else {
+            return self.advance(seen, now);
+        };
+        let epochs = Epochs {
+            sets: &sets,
+            planned: stored.planned.max(Some(epoch)),
+            first_planned: Some(stored.first_planned.unwrap_or(epoch).min(epoch)),
+            ..stored
+        };
+        match self.advance(
+            &Seen {
+                epochs,
+                ..seen.clone()
+            },
+            now,
+        ) {
+            Step::Write {
+                change: Change::Record { draft, .. },
+                ..
+            } if stored.set_of(draft.succeeds).is_none() => Step::Write {
+                change: Change::Carried(Box::new(locked)),
+                milestone: Milestone::RecordAdopted { epoch },
+            },
+            step => step,
+        }
+    }
+
+    /// Returns the next step of the recovery itself.
+    fn advance(&mut self, seen: &Seen<'_>, now: Now) -> Step {
         if let Some(fence) = &seen.fence {
             if self.is_open() {
                 let why = Summary::Fenced(fence.clone());

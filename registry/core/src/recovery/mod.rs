@@ -30,6 +30,7 @@ mod memory;
 mod milestone;
 mod operator;
 mod report;
+mod reported;
 mod shown;
 mod staging;
 #[cfg(test)]
@@ -193,8 +194,11 @@ pub enum Change {
     Ledger(Ledger),
     /// A sealed member's signed statement.
     Statement(Box<SignedStatement>),
-    /// A record of this authority that the store lacks.
+    /// A recovery or forced record that the store lacks.
     Adopt(Box<SignedRecord>),
+    /// A planned record that the store lacks, and that the nodes found in the block which they staged. It replaces any other
+    /// record of its number.
+    Carried(Box<SignedRecord>),
     /// The record, once per number, under this ballot only; closes the intent.
     Record {
         /// Must be the newest ballot of the store, or nothing is written.

@@ -259,15 +259,20 @@ impl Recovery {
             return Ok(self.as_new_start(seen, intent, fresh, accepted));
         }
         // A take-over continues with the draft that an earlier registry staged; where that cannot be
-        // completed, accepting a loss of data is the only way.
-        if self.too_few(seen, set).is_none() && !intent.take_over {
+        // completed, accepting a loss of data is the only way. So it is where too few members of a locked record survive.
+        let is_stuck = intent.take_over
+            || self.locked(seen).is_some_and(|signed| {
+                let planned = ValidatorSet::new(&seen.epochs.chain, &signed.record, set.rule());
+                self.present(seen, &planned) < fewest_survivors(&planned)
+            });
+        if self.too_few(seen, set).is_none() && !is_stuck {
             return Err(Refused::ConditionHolds {
                 survivors,
                 n,
                 needed,
             });
         }
-        let consent = survivors >= needed && !intent.take_over;
+        let consent = survivors >= needed && !is_stuck;
         let intent = Intent {
             ballot: self.memory.ledger.next(start),
             consent,

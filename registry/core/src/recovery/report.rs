@@ -214,6 +214,13 @@ pub enum Lack {
         /// The later epoch.
         epoch: Epoch,
     },
+    /// A validator holds a record or a draft that the store cannot verify.
+    UnknownRecord {
+        /// The validator.
+        node: NodeId,
+        /// Number of the record.
+        epoch: Epoch,
+    },
     /// More survivors might lie than is safe.
     Margin {
         /// Survivors.
@@ -297,6 +304,10 @@ impl fmt::Display for Lack {
             } => write!(f, "{why}: nothing is recovered, the evidence is in the log"),
             Self::Obstacle { why, .. } => why.fmt(f),
             Self::EpochUnsealed { epoch } => write!(f, "epoch {epoch} is to be sealed as well"),
+            Self::UnknownRecord { node, epoch } => write!(
+                f,
+                "{node} holds a record of epoch {epoch} that this store cannot verify; see docs/disasters.md, \"A record cannot be verified\""
+            ),
             Self::Margin {
                 survivors,
                 validators,

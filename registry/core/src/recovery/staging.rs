@@ -1,7 +1,7 @@
 //! From the seal to the record: collects statements, makes the draft, and has it staged and acknowledged.
 
 use axolotl_common::{
-    EpochRecord, Member, PublicKey,
+    EpochRecord, Member, PublicKey, ValidatorSet,
     membership::RecordKind,
     recovery::{Acknowledgement, Statement, check_draft, fewest_survivors},
     registry_api::{Directive, RecoveryPhase},
@@ -34,7 +34,7 @@ impl Recovery {
             };
         }
         let sealing_since = *self.sealing_since.get_or_insert(now);
-        if self.draft.is_some() {
+        if self.draft.is_some() && self.check_no_unknown_record(seen, &intent).is_ok() {
             return self.stage(seen, intent, now);
         }
         let (reached, steady) = self.targets(seen, &intent, now);
@@ -92,6 +92,7 @@ impl Recovery {
             acknowledged: 0,
             progress: now,
         };
+        self.check_no_unknown_record(seen, intent)?;
         let holds = |draft: &EpochRecord| {
             let follows = check_draft(&seen.epochs.chain, draft, seen.epochs.sets);
             follows.is_ok_and(|finding| finding.succeeded() >= seen.epochs.in_force)
@@ -118,15 +119,43 @@ impl Recovery {
         Ok(held(record, prospect.finding.holders))
     }
 
+    /// Checks that no validator holds a record, or after a take-over a draft, that this store cannot verify. If it is genuine, it
+    /// may be in force somewhere, and a second record would fork the chain.
+    pub(super) fn check_no_unknown_record(
+        &self,
+        seen: &Seen<'_>,
+        intent: &Intent,
+    ) -> Result<(), Lack> {
+        let epochs = &seen.epochs;
+        let staged = |key| {
+            let said = self.answers.of(key)?;
+            let number = said
+                .staged_number
+                .filter(|number| *number > epochs.in_force)?;
+            let staged = said.staged.as_ref();
+            let succeeded = staged.and_then(|staged| epochs.set_of(staged.draft.succeeds));
+            (succeeded.is_none() && intent.take_over && !intent.forced).then_some(number)
+        };
+        for member in Self::concerned(seen, intent).flat_map(ValidatorSet::members) {
+            let key = &member.public_key;
+            let reported = self.answers.unverified(key, epochs.in_force);
+            if let Some(epoch) = reported.or_else(|| staged(key)) {
+                let node = member.node_id.clone();
+                return Err(Lack::UnknownRecord { node, epoch });
+            }
+        }
+        Ok(())
+    }
+
     /// Has the new validators stage the draft; once enough have, signs the record.
     fn stage(&mut self, seen: &Seen<'_>, intent: Intent, now: Now) -> Step {
         let Some(mut draft) = self.draft.clone() else {
             return Step::Rest;
         };
-        let mut sets = seen.epochs.sets.values();
-        let old = sets.rfind(|set| set.record_hash() == draft.record.succeeds);
-        let Some(old) = old else {
-            return Step::Rest;
+        let Some(old) = seen.epochs.set_of(draft.record.succeeds) else {
+            // It rests on a locked record that no reachable survivor reports any more.
+            let reopen = |start| self.open(intent, start, Opening::StagingStuck);
+            return self.start().map_or(Step::Rest, reopen);
         };
         let is_revoked = |member: &Member| {
             let facts = seen.nodes.get(&member.public_key);
@@ -140,8 +169,12 @@ impl Recovery {
             return self.open(intent, start, Opening::MemberRevoked);
         }
         let mut keys: Reached = draft.record.members.iter().map(|m| m.public_key).collect();
-        keys.extend(old.members().iter().map(|member| member.public_key));
-        let acknowledgements: Vec<Acknowledgement> = keys
+        // Where the draft succeeds a planned record, the validators before that record stage it too. They vouch that the block
+        // carries the record, and show the draft to a registry that takes over with a store that lacks the record.
+        let before = seen.epochs.governing().unwrap_or(old);
+        let witnesses = old.members().iter().chain(before.members());
+        keys.extend(witnesses.map(|member| member.public_key));
+        let mut acknowledgements: Vec<Acknowledgement> = keys
             .iter()
             .filter_map(|key| self.answers.acknowledgement(key))
             .filter(|a| a.ballot == draft.ballot && a.verify(&seen.epochs.chain, &draft.hash))
@@ -157,19 +190,28 @@ impl Recovery {
             let members = members.iter();
             members.filter(|m| acknowledged(&m.public_key)).count()
         };
+        let [of_old, of_before] = [old, before].map(|set| match draft.record.kind {
+            RecordKind::Forced => (count(set.members()), 1),
+            _ => (count(set.members()), fewest_survivors(set)),
+        });
+        let (old_staged, old_needed) = if of_before.0 < of_before.1 {
+            of_before
+        } else {
+            of_old
+        };
         let new_validators = draft.record.members.len();
         let staging = Staging {
             epoch: draft.record.number,
             new_validators,
             new_staged: count(&draft.record.members),
             new_needed: old.rule().quorum(new_validators),
-            old_staged: count(old.members()),
-            old_needed: match draft.record.kind {
-                RecordKind::Forced => 1,
-                _ => fewest_survivors(old),
-            },
+            old_staged,
+            old_needed,
         };
         if staging.is_enough() {
+            // The record has room for those that nodes count.
+            let is_new = |key| draft.record.members.iter().any(|m| m.public_key == key);
+            acknowledgements.retain(|a| old.contains(&a.member) || is_new(a.member));
             return Step::Write {
                 change: Change::Record {
                     ballot: draft.ballot,

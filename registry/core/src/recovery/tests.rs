@@ -2,6 +2,7 @@
 //! and random histories by seed.
 
 mod histories;
+mod reported;
 mod steps;
 mod take_over;
 mod world;

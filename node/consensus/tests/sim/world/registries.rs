@@ -207,6 +207,10 @@ impl World {
                 self.check_quorum(signed.record.number)?;
                 self.check_replaced(&signed.record)
             }
+            Write::Learned { signed, epoch } if signed.record.number > epoch.in_force => {
+                self.count("locked record learned");
+                Ok(())
+            }
             _ => Ok(()),
         }
     }

@@ -105,10 +105,16 @@ impl World {
                 Theft::Raid => (PAUSE / 10, self.raids(node)),
                 Theft::Renumber => {
                     let members = self.nodes[node].disk.chain.set.members().to_vec();
-                    (0, vec![self.planned(node, MAX_EPOCH_STEP, members)])
+                    (0, vec![self.planned(node, MAX_EPOCH_STEP - 1, members)])
                 }
                 Theft::Intrude => (PAUSE, self.intrusion(node)),
                 Theft::Usurp => (PAUSE, self.usurpation(node)),
+                Theft::Replace(ahead) => {
+                    let n = self.setup.n;
+                    let members = (0..n - 1).chain([n]).map(member).collect();
+                    (0, vec![self.planned(node, ahead, members)])
+                }
+                Theft::Forge => return self.forge(self.setup.n),
             };
             for (place, order) in (1..).zip(orders) {
                 self.direct(node, place * pause, order);
@@ -120,6 +126,27 @@ impl World {
                 Event::Fault(Fault::Loss(LossFault::Theft(theft))),
             );
         }
+    }
+
+    /// Reports a forged record to the registry in a node's name.
+    fn forge(&mut self, node: usize) {
+        let seed = self.setup.seed as usize;
+        let kinds = [
+            RecordKind::Recovery,
+            RecordKind::Forced,
+            RecordKind::Restart,
+            RecordKind::Planned,
+        ];
+        let record = EpochRecord {
+            kind: kinds[seed % 4],
+            ..self.draft(node, [1, 1 << 60][seed / 4 % 2], vec![member(node)])
+        };
+        let answer = RecoveryAnswer {
+            record: Some(Box::new(record.sign(&chain_ref(), &authority()))),
+            ..RecoveryAnswer::default()
+        };
+        let life = self.registries[0].as_ref().expect("it runs").life;
+        self.answer_registry(Reply { slot: 0, life }, node, answer);
     }
 
     fn intrusion(&self, node: usize) -> Vec<Directive> {
@@ -158,9 +185,9 @@ impl World {
     }
 
     /// Returns a planned record `step` numbers above the node's epoch.
-    fn planned(&self, node: usize, step: u64, members: Vec<Member>) -> Directive {
+    fn draft(&self, node: usize, step: u64, members: Vec<Member>) -> EpochRecord {
         let chain = &self.nodes[node].disk.chain;
-        let record = EpochRecord {
+        EpochRecord {
             number: Epoch(chain.set.epoch().0 + step),
             kind: RecordKind::Planned,
             succeeds: chain.set.record_hash(),
@@ -168,7 +195,12 @@ impl World {
             base_height: chain.height(),
             expiry_height: Some(Height(chain.height().0 + 1_000)),
             handover: None,
-        };
+        }
+    }
+
+    /// Returns the directive with that record, signed.
+    fn planned(&self, node: usize, step: u64, members: Vec<Member>) -> Directive {
+        let record = self.draft(node, step, members);
         Directive::EpochRecord {
             record: record.sign(&chain_ref(), &authority()),
         }
@@ -196,7 +228,7 @@ impl World {
         let strangers = (DEAD..DEAD + 100).map(member);
         sets.push(members.iter().cloned().chain(strangers).collect());
         sets.push((DEAD..DEAD + members.len()).map(member).collect());
-        let steps = [1, 2, 3, MAX_EPOCH_STEP].into_iter().cycle();
+        let steps = [1, 2, 3, MAX_EPOCH_STEP - 1].into_iter().cycle();
         steps
             .zip(sets)
             .map(|(step, members)| self.planned(node, step, members))
@@ -254,16 +286,19 @@ impl World {
         let successor = records.find(|signed| Some(signed.record.succeeds) == succeeded);
         let successor = successor.cloned().map(Box::new);
         drop(records);
-        let answer = Box::new(RecoveryAnswer {
+        let answer = RecoveryAnswer {
             successor,
             ..RecoveryAnswer::default()
-        });
-        let refusal = None;
+        };
+        self.answer_registry(to, node, answer);
+    }
+
+    fn answer_registry(&mut self, to: Reply, node: usize, answer: RecoveryAnswer) {
         let event = Event::Answer {
             to,
             node,
-            answer,
-            refusal,
+            answer: Box::new(answer),
+            refusal: None,
         };
         self.after(PAUSE / 20, event);
     }
@@ -298,18 +333,11 @@ impl World {
             })),
         };
         let head = (chain.height(), chain.head());
-        let never = EpochRecord {
-            number: Epoch(epoch.0 + (1 << 60)),
-            members: chain.set.members().to_vec(),
-            expiry_height: Some(Height(head.0.0 + 1_000)),
-            handover: None,
-            ..record(RecordKind::Planned, head)
-        };
         let records = [
             record(RecordKind::Forced, head),
             record(RecordKind::Restart, head),
             record(RecordKind::Recovery, (Height(1), Hash([13; 32]))),
-            never,
+            self.draft(node, 1 << 60, chain.set.members().to_vec()),
         ];
         let records = records.map(|record| Directive::EpochRecord {
             record: record.sign(&chain_ref(), &authority()),

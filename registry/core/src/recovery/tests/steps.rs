@@ -11,7 +11,7 @@ use super::world::{World, public};
 use crate::recovery::{Recovery, Refused, Trust};
 
 /// A world that has been whole for a while, and lost all but `s` validators; learners come up.
-fn lost(n: u8, s: u8) -> World {
+pub(super) fn lost(n: u8, s: u8) -> World {
     let mut world = World::new(n);
     for _ in 0..30 {
         world.tick();

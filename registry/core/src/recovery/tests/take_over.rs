@@ -1,6 +1,8 @@
 //! A store that was restored from a copy, or whose registry is lost: what a take-over may do, and must not.
 
-use axolotl_common::{Epoch, EpochRecord, membership::RecordKind, registry_api::RecoverRequest};
+use axolotl_common::{
+    Epoch, EpochRecord, Hash, membership::RecordKind, registry_api::RecoverRequest,
+};
 
 use super::world::World;
 use crate::recovery::Refused;
@@ -11,7 +13,7 @@ const TAKE_OVER: RecoverRequest = RecoverRequest {
     take_over: true,
     approvals: Vec::new(),
 };
-const ACCEPT: RecoverRequest = RecoverRequest {
+pub(super) const ACCEPT: RecoverRequest = RecoverRequest {
     epoch: Epoch(0),
     accept_data_loss: true,
     take_over: false,
@@ -142,4 +144,20 @@ fn a_quorum_that_lives_ends_it() {
     world.turn(1, true);
     assert!(world.until(200, recovered), "{:?}", world.registry.shown());
     assert!(world.records.is_empty(), "no recovery record");
+}
+
+#[test]
+fn no_second_draft_is_made_beside_one_that_cannot_be_verified() {
+    let (mut world, _) = restored();
+    // It succeeds a planned record that was lost with the store.
+    let staged = world.nodes.get_mut(&2).unwrap().staged.as_mut().unwrap();
+    staged.draft.succeeds = Hash([3; 32]);
+    world.turn(7, true);
+    world.tick();
+    assert_eq!(world.recover(&TAKE_OVER), Ok(()));
+    assert!(!world.until(100, |world| world.nodes[&3].staged.is_some()));
+    let summary = world.registry.shown().unwrap().summary.clone();
+    assert_eq!(summary.data.unwrap()["lack"]["code"], "unknown_record");
+    assert_eq!(world.recover(&ACCEPT), Ok(()));
+    assert!(world.until(200, recovered), "{:?}", world.registry.shown());
 }

@@ -12,7 +12,7 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{
         Acknowledgement, Ballot, RegistryStart, Sets, StartId, StatedLock, Statement,
-        check_acknowledgements, check_draft,
+        check_acknowledgements, check_draft, with_set,
     },
     registry_api::{Directive, Notice, RecoverRequest, RecoveryAnswer, SealPreview, StagedDraft},
     votes::{PolkaCertificate, Vote},
@@ -30,7 +30,7 @@ pub(super) const CHAIN: ChainRef = ChainRef {
 pub(super) const TICK: Now = Now::from_millis(500);
 const HEAD: Hash = Hash([0x99; 32]);
 
-fn key(seed: u8) -> KeyPair {
+pub(super) fn key(seed: u8) -> KeyPair {
     KeyPair::from_seed(&[seed; 32])
 }
 
@@ -54,6 +54,10 @@ fn member(seed: u8) -> Member {
     }
 }
 
+fn validators(signed: &SignedRecord) -> ValidatorSet {
+    ValidatorSet::new(&CHAIN, &signed.record, QuorumRule::Byzantine)
+}
+
 /// A node: what its disk holds, and whether it can be reached.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Node {
@@ -66,6 +70,8 @@ pub(super) struct Node {
     pub(super) sealed: Option<Epoch>,
     pub(super) staged: Option<StagedDraft>,
     lock: Option<StatedLock>,
+    /// The planned record that the node reports with its lock.
+    locked: Option<Box<SignedRecord>>,
     pub(super) record: Option<SignedRecord>,
 }
 
@@ -91,6 +97,8 @@ pub(super) struct World {
     pub(super) crash: Option<(usize, bool)>,
     pub(super) crashes: usize,
     streams: u64,
+    /// Validators of the record that the locked block really carries.
+    pub(super) carried: Option<ValidatorSet>,
 }
 
 impl World {
@@ -124,6 +132,7 @@ impl World {
             crash: None,
             crashes: 0,
             streams: 100,
+            carried: None,
         };
         world.restart(1);
         world
@@ -166,7 +175,7 @@ impl World {
         self.restart(id);
     }
 
-    fn epochs(&self) -> Epochs<'_> {
+    pub(super) fn epochs(&self) -> Epochs<'_> {
         Epochs {
             chain: CHAIN,
             sets: &self.sets,
@@ -292,8 +301,12 @@ impl World {
                     let node = self.nodes.get_mut(&seed).expect("it is there");
                     node.sealed = node.sealed.max(Some(*epoch));
                 }
+                Directive::Stage { draft, .. } if self.succeeded(seed, draft).is_none() => {
+                    refusal = Some(Notice::new("void", "another predecessor"));
+                }
                 Directive::Stage { ballot, draft, .. } => {
-                    if let Err(error) = check_draft(&CHAIN, draft, &self.sets) {
+                    let sets = with_set(&self.sets, self.succeeded(seed, draft).unwrap());
+                    if let Err(error) = check_draft(&CHAIN, draft, &sets) {
                         panic!("a draft that does not hold: {error}");
                     }
                     let hash = draft.hash(&CHAIN);
@@ -313,6 +326,7 @@ impl World {
         answer.promised = node.promised;
         answer.sealed = node.sealed;
         answer.staged = node.staged.clone();
+        answer.locked = node.locked.clone();
         let epochs = Epochs {
             chain: CHAIN,
             sets: &self.sets,
@@ -359,7 +373,9 @@ impl World {
                     acknowledgements: acknowledgements.clone(),
                     ..draft.sign(&CHAIN, &key(200))
                 };
-                check_acknowledgements(&CHAIN, &signed, &self.set()).expect("enough staged it");
+                let epochs = self.epochs();
+                let old = epochs.set_of(signed.record.succeeds).expect("it is stored");
+                check_acknowledgements(&CHAIN, &signed, old).expect("enough staged it");
                 let number = signed.record.number;
                 assert!(!self.records.contains_key(&number), "{number} twice");
                 let base = signed.record.handover.as_ref().map(|h| h.base);
@@ -380,7 +396,10 @@ impl World {
                 // A quorum lives: it finalises the record.
                 self.carry();
             }
-            Change::Adopt(_) => unreachable!("nobody else signs in this world"),
+            Change::Carried(signed) => {
+                self.sets.insert(signed.record.number, validators(signed));
+            }
+            Change::Adopt(_) => unreachable!("no node reports a record in this world"),
         }
     }
 
@@ -485,6 +504,30 @@ impl World {
             proof,
             carries: None,
         });
+    }
+
+    /// Locks a node on a block with a planned record that the store lacks.
+    pub(super) fn lock_on_record(&mut self, seed: u8, members: &[u8]) {
+        let record = EpochRecord {
+            number: Epoch(1),
+            kind: RecordKind::Planned,
+            succeeds: self.set().record_hash(),
+            ..EpochRecord::genesis(&CHAIN, members.iter().copied().map(member).collect())
+        };
+        let signed = record.sign(&CHAIN, &key(200));
+        self.carried = Some(validators(&signed));
+        self.lock(seed, 0, Hash([5; 32]));
+        let node = self.nodes.get_mut(&seed).unwrap();
+        node.lock.as_mut().unwrap().carries = Some(Epoch(1));
+        node.locked = Some(Box::new(signed));
+    }
+
+    /// Returns the set that a draft succeeds, if the node knows it, finds it in the block, or claims it.
+    fn succeeded(&self, seed: u8, draft: &EpochRecord) -> Option<ValidatorSet> {
+        let claimed = self.nodes[&seed].locked.as_deref().map(validators);
+        let mut sets = self.sets.values().chain(&self.carried).chain(&claimed);
+        sets.find(|set| set.record_hash() == draft.succeeds)
+            .cloned()
     }
 
     /// The records that are signed and in nobody's hands are lost with the store.

@@ -1,0 +1,95 @@
+//! Records that nodes report and the store lacks.
+//!
+//! The authority's signature proves nothing about them: a thief of the key can sign any record, also after the key was replaced.
+//! A record enters the store only with the signatures of validators that the store knows (decision 28).
+
+use axolotl_common::{
+    Decision, Hash, Height, Round, SignedRecord, ValidatorSet,
+    authority::MAX_OFFLINE_KEYS,
+    membership::{
+        MAX_EPOCH_STEP, MAX_RECORD_BYTES, RecordKind, check_members, check_planned, leaves_room,
+    },
+    recovery::{Sets, Statement, check_acknowledgements, check_draft},
+};
+
+use super::Epochs;
+
+/// The head and the lock in a validator's last statement.
+#[derive(Clone, Debug)]
+pub(super) struct Position {
+    /// Head, then round of the lock: a recovery continues from the highest.
+    pub(super) rank: (Height, Option<Round>),
+    /// The planned record in the locked block, if it may succeed the epoch in force.
+    pub(super) locked: Option<Box<SignedRecord>>,
+}
+
+/// Returns whether a record is padded where its signature does not reach: checking it would take seconds, and nodes would not
+/// accept it from the registry.
+pub(super) fn is_padded(signed: &SignedRecord) -> bool {
+    let appointment = signed.appointment.as_ref();
+    signed.size() >= MAX_RECORD_BYTES
+        || appointment.is_some_and(|appointment| appointment.approvals.len() > MAX_OFFLINE_KEYS)
+}
+
+impl Epochs<'_> {
+    /// Returns the validators of the record with this hash.
+    pub(super) fn set_of(&self, record: Hash) -> Option<&ValidatorSet> {
+        self.sets.values().rfind(|set| set.record_hash() == record)
+    }
+
+    /// Returns whether known validators have sealed and acknowledged for a recovery or forced record, as nodes require.
+    pub(super) fn proves(&self, signed: &SignedRecord) -> bool {
+        let (chain, record) = (&self.chain, &signed.record);
+        let old = self.set_of(record.succeeds);
+        let Some(old) = old.filter(|old| old.epoch() >= self.in_force) else {
+            return false;
+        };
+        let is_accepted = |epoch| {
+            let loss = Decision::DataLoss { epoch };
+            record.kind != RecordKind::Forced
+                || self.authorities.approve(chain, &loss, &signed.approvals) != Some(false)
+        };
+        // The statements come last: anybody can sign thousands of them, but not the old set's acknowledgements.
+        record.number.0.saturating_sub(old.epoch().0) <= MAX_EPOCH_STEP
+            && check_members(record).is_ok()
+            && signed.acknowledgements.len() <= 2 * old.len()
+            && check_acknowledgements(chain, signed, old).is_ok()
+            && check_draft(chain, record, self.sets).is_ok_and(|found| is_accepted(found.governing))
+    }
+
+    /// Returns the position of a statement's author. Whether `locked` is really in the block is checked by the nodes that stage it.
+    pub(super) fn position(
+        &self,
+        statement: &Statement,
+        locked: Option<Box<SignedRecord>>,
+    ) -> Position {
+        let lock = statement.lock.as_ref();
+        let locked = lock.zip(self.governing()).and_then(|(lock, set)| {
+            locked.filter(|signed| {
+                let (number, height) = (signed.record.number, lock.proof.height);
+                lock.carries == Some(number)
+                    && signed.size() < MAX_RECORD_BYTES
+                    && leaves_room(number, self.in_force)
+                    && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
+            })
+        });
+        Position {
+            rank: (statement.head, lock.map(|lock| lock.proof.round)),
+            locked,
+        }
+    }
+
+    /// Returns the sets with that of a planned record, in the place of any other of its number. `None` when the record does not
+    /// succeed the epoch in force.
+    pub(super) fn sets_with(&self, planned: &SignedRecord) -> Option<Sets> {
+        let (record, in_force) = (&planned.record, self.governing()?);
+        (record.succeeds == in_force.record_hash()).then(|| {
+            let mut sets = self.sets.clone();
+            sets.insert(
+                record.number,
+                ValidatorSet::new(&self.chain, record, in_force.rule()),
+            );
+            sets
+        })
+    }
+}

@@ -1,0 +1,31 @@
+use axolotl_common::recovery::{Promises, StartId};
+
+use super::*;
+
+fn start(counter: u64) -> RegistryStart {
+    RegistryStart {
+        counter,
+        id: StartId([1; 16]),
+    }
+}
+
+#[test]
+fn a_validator_that_lies_at_every_take_over_uses_up_no_counters() {
+    for generation in [0, 3] {
+        let mut own = start(counters_before(generation) + 1);
+        for take_over in 0..20 {
+            let is_believed = |counter: &u64| {
+                let answer = RecoveryAnswer {
+                    met: Some(start(*counter)),
+                    ..RecoveryAnswer::default()
+                };
+                is_credible(&answer, &[own], generation)
+            };
+            let highest = (own.counter..).take_while(is_believed).last().unwrap();
+            assert!(highest > own.counter + 800, "{take_over}: {highest}");
+            own = start(highest + 1);
+            let met = Promises::default().meet_appointed(generation, &[own], true);
+            assert!(met.is_ok(), "{take_over}: {met:?}");
+        }
+    }
+}
