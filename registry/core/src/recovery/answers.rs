@@ -104,7 +104,10 @@ impl Answers {
         now: Now,
     ) -> Vec<AnswerFault> {
         let mut faults = Vec::new();
-        let record = answer.record;
+        // Only a validator's report is worth the time that a padded record takes to check.
+        let record = answer
+            .record
+            .filter(|record| !is_padded(record) || is_member(epochs, &key));
         let unverified = record.and_then(|record| self.learn(epochs, *record, &mut faults));
         // A member of a record that the store still lacks counts from the answer that brings the record.
         let is_named = self.unstored(epochs).any(|signed| {
@@ -188,9 +191,6 @@ impl Answers {
         let number = signed.record.number;
         if number <= epochs.in_force || epochs.set_of(signed.record.hash(&epochs.chain)).is_some() {
             return None;
-        }
-        if is_padded(&signed) {
-            return Some(number);
         }
         if epochs.authorities.signer(&epochs.chain, &signed).is_none() {
             faults.push(AnswerFault::Authority { epoch: number });

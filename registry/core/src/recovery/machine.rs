@@ -225,13 +225,11 @@ impl Recovery {
             first_planned: Some(stored.first_planned.unwrap_or(epoch).min(epoch)),
             ..stored
         };
-        match self.advance(
-            &Seen {
-                epochs,
-                ..seen.clone()
-            },
-            now,
-        ) {
+        let seen = Seen {
+            epochs,
+            ..seen.clone()
+        };
+        match self.advance(&seen, now) {
             Step::Write {
                 change: Change::Record { draft, .. },
                 ..

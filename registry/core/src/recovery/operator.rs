@@ -259,7 +259,7 @@ impl Recovery {
             return Ok(self.as_new_start(seen, intent, fresh, accepted));
         }
         // A take-over continues with the draft that an earlier registry staged; where that cannot be
-        // completed, accepting a loss of data is the only way. So it is where too few members of a locked record survive.
+        // completed, accepting a loss of data is the only way. The same holds if too few members of a locked record survive.
         let is_stuck = intent.take_over
             || self.locked(seen).is_some_and(|signed| {
                 let planned = ValidatorSet::new(&seen.epochs.chain, &signed.record, set.rule());

@@ -51,6 +51,7 @@ impl Epochs<'_> {
         };
         // The statements come last: anybody can sign thousands of them, but not the old set's acknowledgements.
         record.number.0.saturating_sub(old.epoch().0) <= MAX_EPOCH_STEP
+            && !is_padded(signed)
             && check_members(record).is_ok()
             && signed.acknowledgements.len() <= 2 * old.len()
             && check_acknowledgements(chain, signed, old).is_ok()

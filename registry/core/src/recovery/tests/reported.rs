@@ -90,9 +90,18 @@ fn a_padded_record_is_not_stored() {
     let (mut record, old) = (recover(&mut lost(4, 2)), World::new(4));
     let junk = Approval::new(&CHAIN, &Decision::DataLoss { epoch: Epoch(0) }, &key(9));
     record.approvals = vec![junk; 50_000];
-    let mut answers = Answers::default();
-    answers.take(&old.epochs(), public(9), report(&record), None, old.now);
-    assert_eq!(answers.learned(&old.epochs()), None);
+    let forged = SignedRecord {
+        signature: junk.signature,
+        ..record.clone()
+    };
+    for (reporter, record, holds_up) in
+        [(9, &record, false), (1, &record, true), (1, &forged, false)]
+    {
+        let (mut answers, reporter) = (Answers::default(), public(reporter));
+        answers.take(&old.epochs(), reporter, report(record), None, old.now);
+        assert_eq!(answers.learned(&old.epochs()), None);
+        assert_eq!(answers.unverified(&reporter, Epoch(0)).is_some(), holds_up);
+    }
 }
 
 #[test]
