@@ -182,14 +182,15 @@ pub async fn withstands(
     span: Duration,
     mut meanwhile: impl AsyncFnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let seats = cluster.validators().await?;
+    // The test calls the registry from the attackers' address, whose connections displace one another: each look is a wait.
+    let seats = wait::until("the validators", CALL, async || cluster.validators().await).await?;
     let victim = seats
         .iter()
         .find(|label| !SURVIVORS.contains(&label.as_str()));
     let victim = victim.context("no fourth validator")?;
     cluster.do_to(&["kill"], victim).await?;
     let killed = Instant::now();
-    cluster
+    let seats = cluster
         .settled("the killed validator to be replaced", |now| {
             now.len() == seats.len() && !now.contains(victim)
         })
@@ -197,17 +198,17 @@ pub async fn withstands(
     let replaced = killed.elapsed();
     ensure!(replaced <= REPLACED, "{name}: replaced after {replaced:?}");
 
-    let seats = cluster.validators().await?;
     let watched: Vec<&str> = seats.iter().map(String::as_str).collect();
     let before = lives(cluster, &watched).await?;
-    let attacked = cluster.rpc(ATTACKED).await?;
+    let attacked = wait::until("the address", CALL, async || cluster.rpc(ATTACKED).await).await?;
     let (started, mut calls) = (Instant::now(), Vec::new());
     while started.elapsed() < span {
         let asked = Instant::now();
         attacked.block_number().await.context(name.to_owned())?;
         calls.push(asked.elapsed());
         if calls.len() % CALLS_PER_LOOK == 0 {
-            for node in cluster.status().await?.nodes.values() {
+            let status = wait::until("the status", CALL, async || cluster.status().await).await?;
+            for node in status.nodes.values() {
                 let is_watched = watched.contains(&node.id.as_str());
                 ensure!(node.is_healthy || !is_watched, "{name}: {node:?}");
             }
