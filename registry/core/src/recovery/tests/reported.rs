@@ -31,13 +31,16 @@ fn a_member_of_a_record_that_the_store_lacks_is_heard() {
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
     let mut answers = Answers::default();
+    let met = world.memory.starts[0];
     for (mut answer, heard) in [(RecoveryAnswer::default(), false), (report(&record), true)] {
+        answer.met = Some(met);
         answer.staged.clone_from(&world.nodes[&7].staged);
         assert_eq!(
             answers.take(&old.epochs(), public(7), answer, None, old.now),
             []
         );
-        assert_eq!(answers.of(&public(7)).unwrap().staged.is_some(), heard);
+        let said = answers.of(&public(7)).unwrap();
+        assert_eq!((said.met, said.staged.is_some()), (Some(met), heard));
     }
     assert_eq!(answers.learned(&old.epochs()), Some(record));
 }

@@ -302,6 +302,11 @@ impl World {
                     node.sealed = node.sealed.max(Some(*epoch));
                 }
                 Directive::Stage { draft, .. } if self.succeeded(seed, draft).is_none() => {
+                    let is_claimed = |other: &u8| self.succeeded(*other, draft).is_some();
+                    assert!(
+                        self.nodes.keys().any(is_claimed),
+                        "nobody knows the predecessor of {draft:?}"
+                    );
                     refusal = Some(Notice::new("void", "another predecessor"));
                 }
                 Directive::Stage { ballot, draft, .. } => {
