@@ -51,6 +51,9 @@ pub enum BlockError {
     /// An item of the list of transactions is too short to be one.
     #[error("block: {0} bytes are no transaction")]
     ShortTransaction(usize),
+    /// A request has no data. The header does not commit to such a one (EIP-7685), so any peer could add it.
+    #[error("block: a request without data")]
+    EmptyRequest,
     /// The block carries too many requests.
     #[error("block: more than {MAX_REQUESTS} requests")]
     TooManyRequests,

@@ -52,9 +52,11 @@ impl<'a> Parts<'a> {
             if requests.len() == MAX_REQUESTS {
                 return Err(BlockError::TooManyRequests);
             }
-            requests.push(Bytes::copy_from_slice(RlpHeader::decode_bytes(
-                &mut list, false,
-            )?));
+            let request = RlpHeader::decode_bytes(&mut list, false)?;
+            if request.len() <= 1 {
+                return Err(BlockError::EmptyRequest);
+            }
+            requests.push(Bytes::copy_from_slice(request));
         }
         if !body.is_empty() {
             return Err(BlockError::TooManyParts);

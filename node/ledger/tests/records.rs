@@ -12,7 +12,11 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{Acknowledgement, Ballot, Handover, RegistryStart, StartId},
 };
-use axolotl_ledger::{Block, BlockAttributes, block::encode_record};
+use axolotl_ledger::{
+    Block, BlockAttributes,
+    block::{BlockError, encode_record},
+    read_header,
+};
 use support::*;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
@@ -224,4 +228,20 @@ fn a_record_takes_no_room_from_transactions() {
         .execute(Block::new(header, built.block.transactions, requests))
         .unwrap_err();
     assert!(error.to_string().contains("at most"), "{error}");
+}
+
+#[test]
+fn a_request_that_the_header_does_not_commit_to_is_refused() {
+    let chain = TestChain::new(&[]);
+    let built = chain.build_with(chain.attributes(), &mut Queue::default());
+    let header = built.unwrap().block.header;
+    let read = |requests| read_header(&Block::new(header.clone(), Vec::new(), requests).encode());
+    assert_eq!(read(Vec::new()).unwrap(), header);
+    for request in [Bytes::new(), Bytes::from_static(&[1])] {
+        let refused = read(vec![request]);
+        assert!(
+            matches!(refused, Err(BlockError::EmptyRequest)),
+            "{refused:?}"
+        );
+    }
 }
