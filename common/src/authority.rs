@@ -8,6 +8,8 @@
 //! authority carries its appointment, so that its signature can be checked with nothing but the genesis. A node obeys
 //! only the highest generation that it has met, in a directive or in a record of its chain.
 
+use std::collections::BTreeSet;
+
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -15,7 +17,7 @@ use utoipa::ToSchema;
 use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     ids::{ChainRef, Epoch, Hash},
-    membership::{SignedRecord, ValidatorSet},
+    membership::{RecordKind, SignedRecord, ValidatorSet},
 };
 
 /// Most offline keys of a chain: more people do not meet to sign one decision.
@@ -168,6 +170,11 @@ impl Appointment {
         appointment.map_or(0, |appointment| appointment.generation)
     }
 
+    /// Returns whether there are more approvals than there can be holders. Anybody can add some, and each costs a signature check.
+    pub fn is_padded(&self) -> bool {
+        self.approvals.len() > MAX_OFFLINE_KEYS
+    }
+
     /// Returns the decision that the approvals are about.
     pub fn decision(&self) -> Decision {
         Decision::Authority {
@@ -230,6 +237,34 @@ impl Authorities {
     /// take its seat without the change delay.
     pub fn may_stop(&self, node: &PublicKey, validators: &ValidatorSet) -> bool {
         self.offline.is_none() || !validators.contains(node)
+    }
+
+    /// Returns whether a record that ends `epoch` has the consent that it needs: where the genesis names offline keys, their
+    /// holders must accept the loss that a forced record causes.
+    pub fn consent_to(&self, chain: &ChainRef, signed: &SignedRecord, epoch: Epoch) -> bool {
+        signed.record.kind != RecordKind::Forced
+            || self.approve(chain, &Decision::DataLoss { epoch }, &signed.approvals) != Some(false)
+    }
+
+    /// Returns the valid approvals among `offered` that a planned record lacks: of its members, of the `validators` in force, and
+    /// of holders of offline keys. Only the first one of each key is checked.
+    pub fn new_approvals(
+        &self,
+        chain: &ChainRef,
+        validators: &ValidatorSet,
+        signed: &SignedRecord,
+        offered: &[Approval],
+    ) -> Vec<Approval> {
+        let members = signed.record.members.iter().chain(validators.members());
+        let holders = self.offline.iter().flat_map(|offline| &offline.keys);
+        let mut missing: BTreeSet<_> = members.map(|m| &m.public_key).chain(holders).collect();
+        for known in &signed.approvals {
+            missing.remove(&known.key);
+        }
+        let hash = signed.record.hash(chain);
+        let first = offered.iter().filter(|new| missing.remove(&new.key));
+        let valid = first.filter(|new| new.verify(chain, &Decision::Record { hash }));
+        valid.copied().collect()
     }
 
     /// Returns whether enough holders of offline keys have approved a decision. `None` where the genesis names none.

@@ -13,7 +13,7 @@ pub use self::{
     moved_seats::MovedSeats,
 };
 use crate::{
-    authority::{Appointment, Approval},
+    authority::{Appointment, Approval, MAX_OFFLINE_KEYS},
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     forks::ForkChange,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
@@ -215,6 +215,24 @@ impl SignedRecord {
     /// Returns whether the signature is that of this authority; see [`Authorities::signer`](crate::Authorities::signer).
     pub fn verify(&self, chain: &ChainRef, authority: &PublicKey) -> bool {
         authority.verify(&self.record.sign_bytes(chain), &self.signature)
+    }
+
+    /// Returns whether the parts that the authority's signature does not cover hold more signatures than there can be signers.
+    ///
+    /// Anybody can pad a genuine record with ten thousand of them, so ask this before verifying one from a peer. It is no rule of
+    /// validity: a padded record that is final stays final.
+    pub fn is_padded(&self) -> bool {
+        let (approving, acknowledging) = match self.record.kind.stands_alone() {
+            // The new set is as large as the old one.
+            true => (0, 2 * self.record.members.len()),
+            false => (2 * MAX_MEMBERS, 0),
+        };
+        self.approvals.len() > approving + MAX_OFFLINE_KEYS
+            || self.acknowledgements.len() > acknowledging
+            || self
+                .appointment
+                .as_deref()
+                .is_some_and(Appointment::is_padded)
     }
 
     /// Returns the length of the borsh encoding, bytes.

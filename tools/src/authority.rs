@@ -276,10 +276,12 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     let approval = Approval::new(&chain, &decision, &key);
     let params = json!([change.record, [approval]]);
     let client = args.rpc.client()?;
-    client
-        .call("axolotl_approveChange", params)
-        .await
-        .map_err(advise)?;
+    let taken = client.call("axolotl_approveChange", params).await;
+    if taken.map_err(advise)? != true {
+        bail!(
+            "approval of epoch {epoch}: the node is busy; try again, or name another one with --rpc"
+        );
+    }
     match args.output.json {
         true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),
         false => output::print(&format!(
@@ -322,12 +324,11 @@ impl Holder {
         })
     }
 
-    /// Adds this holder's approval, unless it is there.
+    /// Adds this holder's approval in the place of an earlier one: nodes expect one of each key at most.
     fn approve(&self, decision: &Decision, approvals: &mut Vec<Approval>) {
         let approval = Approval::new(&self.chain, decision, &self.key);
-        if !approvals.contains(&approval) {
-            approvals.push(approval);
-        }
+        approvals.retain(|earlier| earlier.key != approval.key);
+        approvals.push(approval);
     }
 
     /// Returns how many approvals are still missing.

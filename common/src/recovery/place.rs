@@ -29,7 +29,7 @@ use super::{
     check_restart, old_validator, with_set,
 };
 use crate::{
-    authority::{Authorities, Decision},
+    authority::Authorities,
     ids::{ChainRef, Epoch, Hash, Height},
     membership::{
         EpochRecord, MAX_DRAFT_BYTES, MAX_EPOCH_STEP, MAX_RECORD_BYTES, RecordKind, SignedRecord,
@@ -319,22 +319,12 @@ fn check_founded<L: ExecuteAdopted>(
     let finding = ledger.check_draft(view.chain, record, sets)?;
     if let Some(signed) = signed {
         ledger.check_acknowledgements(view.chain, signed, succeeded)?;
-        check_consent(view, signed, finding.governing)?;
+        let epoch = finding.governing;
+        if !view.authorities.consent_to(view.chain, signed, epoch) {
+            return Err(Void::NotAccepted { epoch });
+        }
     }
     Ok(Some(finding))
-}
-
-/// Checks that the holders of the offline keys accepted the loss that a forced record causes, where the genesis names
-/// such keys.
-fn check_consent(view: &ChainView<'_>, signed: &SignedRecord, epoch: Epoch) -> Result<(), Void> {
-    if signed.record.kind != RecordKind::Forced {
-        return Ok(());
-    }
-    let (decision, approvals) = (Decision::DataLoss { epoch }, &signed.approvals);
-    match view.authorities.approve(view.chain, &decision, approvals) {
-        Some(false) => Err(Void::NotAccepted { epoch }),
-        None | Some(true) => Ok(()),
-    }
 }
 
 /// Checks that a base which is not above the head is the head. If it is not, the rest of the record is checked first.

@@ -11,8 +11,8 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    Appointment, Approval, Authorities, ChainRef, Decision, Epoch, Fork, ForkSchedule, Height,
-    PublicKey, SignedRecord, ValidatorSet,
+    Appointment, Approval, Authorities, ChainRef, Epoch, Fork, ForkSchedule, Height, SignedRecord,
+    ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
 };
 
@@ -237,24 +237,9 @@ impl Standing<'_> {
     /// Adds valid approvals that the record lacks: of members that gain or lose a seat, and of holders of offline keys.
     /// Returns whether there are any.
     fn approve(&self, signed: &mut Arc<SignedRecord>, approvals: &[Approval]) -> bool {
-        let decision = Decision::Record {
-            hash: signed.record.hash(self.chain),
-        };
-        let counts = |key: &PublicKey| {
-            let offline = self.authorities.offline.as_ref();
-            let named = signed.record.members.iter().any(|m| m.public_key == *key);
-            named || self.validators.contains(key) || offline.is_some_and(|o| o.keys.contains(key))
-        };
-        let mut news: Vec<Approval> = Vec::new();
-        for approval in approvals {
-            let mut known = signed.approvals.iter().chain(&news);
-            if !known.any(|known| known.key == approval.key)
-                && counts(&approval.key)
-                && approval.verify(self.chain, &decision)
-            {
-                news.push(*approval);
-            }
-        }
+        let news = self
+            .authorities
+            .new_approvals(self.chain, self.validators, signed, approvals);
         if news.is_empty() {
             return false;
         }

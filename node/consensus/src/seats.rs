@@ -61,6 +61,9 @@ impl From<&GenesisDocument> for SeatRules {
 /// Why a validator does not vote for a change of the validators now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SeatFault {
+    /// See [`SignedRecord::is_padded`].
+    #[error("it carries more signatures than there are signers")]
+    Padded,
     /// The offline keys have appointed another authority since.
     #[error("its authority is of generation {generation}, and generation {obeyed} has replaced it")]
     Replaced {
@@ -95,6 +98,7 @@ impl SeatFault {
     /// Stable name, for metrics and logs.
     pub fn code(&self) -> &'static str {
         match self {
+            Self::Padded => "padded",
             Self::Replaced { .. } => "authority_replaced",
             Self::UnknownFork { .. } => "unknown_fork",
             Self::NotAccepted(_) => "seat_not_accepted",
@@ -119,6 +123,9 @@ pub(crate) struct SeatView<'a> {
 impl SeatView<'_> {
     /// Judges a planned record that has been known here for `known`.
     pub(crate) fn judge(&self, signed: &SignedRecord, known: Duration) -> Result<(), SeatFault> {
+        if signed.is_padded() {
+            return Err(SeatFault::Padded);
+        }
         let authorities = &self.rules.authorities;
         let signer = authorities.signer(self.chain, signed);
         let generation = signer.map_or(0, |authority| authority.generation);

@@ -23,13 +23,17 @@ impl Summaries {
         Self { read, newest: None }
     }
 
+    /// Returns the summary of an encoded block, if that takes no hashing.
+    pub(crate) fn cached(&self, block: &Bytes) -> Option<BlockSummary> {
+        // The bytes are compared, not the hash: a summary also says that the header commits to these transactions.
+        let (known, summary) = self.newest.as_ref()?;
+        (known == block).then_some(*summary)
+    }
+
     /// Returns the summary of an encoded block; `None` when the bytes are no block.
     pub(crate) fn of(&mut self, block: &Bytes) -> Option<BlockSummary> {
-        // The bytes are compared, not the hash: a summary also says that the header commits to these transactions.
-        if let Some((known, summary)) = &self.newest
-            && known == block
-        {
-            return Some(*summary);
+        if let Some(summary) = self.cached(block) {
+            return Some(summary);
         }
         let summary = (self.read)(block)?;
         self.newest = Some((block.clone(), summary));

@@ -33,6 +33,6 @@ impl NodeHandle for RpcNode {
     }
 
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool {
-        self.node.engine.approve(record, approvals)
+        self.node.engine.approve(record, &approvals)
     }
 }

@@ -77,6 +77,9 @@ impl ObeyedAuthority {
     /// Returns the authority that an appointment names, or that of the genesis without one; `None` when this node does
     /// not obey it.
     pub fn appointed(&self, appointment: Option<&Appointment>) -> Option<Authority> {
+        if appointment.is_some_and(Appointment::is_padded) {
+            return None;
+        }
         let authority = self.authorities.appointed(&self.chain, appointment)?;
         (authority.generation >= self.generation()).then_some(authority)
     }

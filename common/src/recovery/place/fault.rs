@@ -233,6 +233,16 @@ impl Void {
         }
     }
 
+    /// Returns whether the fault lies outside the authority's signature, where a peer can cause it in a genuine record.
+    pub fn is_in_unsigned_part(&self) -> bool {
+        matches!(
+            self,
+            Self::Draft(DraftError::Acknowledgements(_))
+                | Self::NotAccepted { .. }
+                | Self::Restart(RestartFault::NotApproved)
+        )
+    }
+
     /// Returns whether no registry signs a record with this fault, whatever the chain on which it is judged: then the
     /// authority's key is in other hands, or its chain was started again elsewhere.
     pub fn accuses_authority(&self) -> bool {

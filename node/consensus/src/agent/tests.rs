@@ -3,11 +3,14 @@ mod planned;
 use std::sync::Arc;
 
 use axolotl_common::{
-    Authorities, Epoch, EpochRecord, Fork, ForkSchedule, Height, QuorumRule, SignedRecord,
-    ValidatorSet, VolumeId,
+    Appointment, Approval, Authorities, Decision, Epoch, EpochRecord, Fork, ForkSchedule, Height,
+    QuorumRule, SignedRecord, ValidatorSet, VolumeId,
     genesis::Timing,
     membership::RecordKind,
-    recovery::{Ballot, DraftError, Misplaced, Obstacle, Promises, RegistryStart, StartId, Void},
+    recovery::{
+        Acknowledgement, AcknowledgementFault, Ballot, DraftError, Misplaced, Obstacle, Promises,
+        RegistryStart, RestartFault, StartId, Void,
+    },
     registry_api::{Directive, StagedDraft},
 };
 
@@ -449,17 +452,51 @@ fn two_records_of_one_number_show_the_authority() {
     assert_eq!(effects, [shown, ignored]);
 }
 
+#[test]
+fn a_padded_record_from_a_peer_is_ignored_unverified() {
+    let genuine = signed(record(&Bench::new(), false));
+    let hash = genuine.record.hash(&chain());
+    let approvals = vec![Approval::new(&chain(), &Decision::Record { hash }, &key(2)); 17];
+    let mut padded = [genuine.clone(), genuine.clone(), genuine];
+    padded[0].acknowledgements = vec![Acknowledgement::new(&chain(), ballot(3), &hash, &key(2)); 9];
+    padded[1].approvals.clone_from(&approvals);
+    padded[2].appointment = Some(Box::new(Appointment {
+        generation: 1,
+        key: key(99).public(),
+        approvals,
+    }));
+    for record in padded.map(Box::new) {
+        let (from, token, judgement) = (key(2).public(), TICKET, Judgement::Ignore);
+        let effects = Bench::new().notice(Notice::Gossip {
+            from,
+            record,
+            token,
+        });
+        assert_eq!(
+            agent_effects(effects),
+            [AgentEffect::Judge { token, judgement }]
+        );
+    }
+}
+
 /// A peer passes on a record that was refused: only where no registry would sign it is the authority accused.
 #[test]
 fn an_unfounded_record_shows_the_authority() {
-    for (why, accused) in [
-        (Void::Expiry, true),
-        (Void::Draft(DraftError::NoHandover), true),
-        (Void::InForce, false),
+    use Judgement::{Ignore, Reject};
+    let unknown = DraftError::Obstacle(Obstacle::UnknownEpoch(EPOCH));
+    for (why, accused, judgement) in [
+        (Void::Expiry, true, Ignore),
+        (Void::Draft(DraftError::NoHandover), true, Ignore),
+        (Void::InForce, false, Ignore),
+        (Void::Draft(unknown), false, Ignore),
+        // The peer may have stripped a genuine record.
         (
-            Void::Draft(DraftError::Obstacle(Obstacle::UnknownEpoch(EPOCH))),
+            Void::Draft(AcknowledgementFault::Ballots.into()),
             false,
+            Reject,
         ),
+        (Void::NotAccepted { epoch: EPOCH }, false, Reject),
+        (RestartFault::NotApproved.into(), false, Reject),
     ] {
         let mut bench = Bench::new();
         let record = Box::new(signed(record(&bench, false)));
@@ -480,6 +517,11 @@ fn an_unfounded_record_shows_the_authority() {
             fault: AuthorityFault::UnfoundedRecord,
         };
         assert_eq!(effects.contains(&shown), accused, "{why}: {effects:?}");
+        let judged = AgentEffect::Judge {
+            token: TICKET,
+            judgement,
+        };
+        assert!(effects.contains(&judged), "{why}: {effects:?}");
     }
 }
 

@@ -43,6 +43,11 @@ impl Turn<'_> {
     pub(super) fn take(&mut self, notice: Notice) {
         match notice {
             Notice::Directive { directive, reply } => self.directive(*directive, reply),
+            // Not the peer's fault for certain: it may hold such a copy from sync.
+            Notice::Gossip { record, token, .. } if record.is_padded() => {
+                let judgement = Judgement::Ignore;
+                self.ask(AgentEffect::Judge { token, judgement });
+            }
             Notice::Gossip {
                 from,
                 record,
@@ -351,6 +356,7 @@ impl Turn<'_> {
         let number = record.record.number;
         if let Err(DirectiveError::Misplaced(Misplaced::Void(why))) = &outcome
             && why.accuses_authority()
+            && !(matches!(source, Source::Gossip(..)) && why.is_in_unsigned_part())
         {
             tracing::error!(epoch = %number, %why, "the authority signed a record that no registry signs: its key is in other hands");
             self.accuse_authority(record, AuthorityFault::UnfoundedRecord);
@@ -372,6 +378,11 @@ impl Turn<'_> {
                         tracing::warn!(%from, %why, epoch = %number, "a gossiped record is not in force here");
                         match why {
                             DirectiveError::Misplaced(Misplaced::Malformed(_)) => Judgement::Reject,
+                            DirectiveError::Misplaced(Misplaced::Void(why))
+                                if why.is_in_unsigned_part() =>
+                            {
+                                Judgement::Reject
+                            }
                             _ => Judgement::Ignore,
                         }
                     }

@@ -13,6 +13,20 @@ use crate::{
     message::{Message, Payload, Proposal, SignedProposal},
 };
 
+/// Bytes of one proposer that are hashed in a round which does not need them, in multiples of the largest block: one more than
+/// the buffer of future heights keeps. A validator can sign any number of such proposals, and votes wait while they are hashed.
+const MAX_HASHED_BLOCKS: usize = 3;
+
+/// Returns whether a message is authenticated before it is used. Those of other epochs cannot be. Of a decided height only votes
+/// are still of use; any peer can replay its certificates and blocks, which are costly to check.
+pub(super) fn is_authenticated(standing: Standing, message: &Message) -> bool {
+    match standing {
+        Standing::LowerEpoch | Standing::NewerEpoch => false,
+        Standing::Past => matches!(message.payload, Payload::Vote(_)),
+        Standing::Current | Standing::Future | Standing::FarFuture => true,
+    }
+}
+
 /// Judgement of a message before it is used, for the gossip layer that forwards messages and scores peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
@@ -55,17 +69,16 @@ impl Driver {
         vote.height == current.start.height && vote.block.is_some_and(is_only)
     }
 
-    /// Returns the standing of a message, and whether it is authentic. Authenticity is only known within the present
-    /// epoch.
+    /// Returns the standing of a message, and whether it is authentic; see [`is_authenticated`].
     pub(super) fn classify(&mut self, message: &Message) -> (Option<Standing>, Admission) {
         let Some(current) = &self.current else {
             return (None, Admission::Ignore("no height in progress"));
         };
         let ours = (current.committee.epoch(), current.start.height);
         let standing = standing(ours, (message.epoch(), message.height()));
-        let admission = match standing {
-            Standing::LowerEpoch | Standing::NewerEpoch => Admission::Accept,
-            _ => self.authenticate(standing, message),
+        let admission = match is_authenticated(standing, message) {
+            true => self.authenticate(standing, message),
+            false => Admission::Accept,
         };
         (Some(standing), admission)
     }
@@ -86,19 +99,17 @@ impl Driver {
                 if standing == Standing::Current
                     && *committee.proposer(proposal.proposal.round) != proposal.proposal.proposer
                 {
-                    return Admission::Reject("not the proposer of the round");
+                    // A peer at an earlier height relays it in good faith: it cannot know the proposer yet.
+                    return Admission::Ignore("not the proposer of the round");
                 }
                 if !self.signer.verify_proposal(proposal) {
                     return Admission::Reject("signature does not hold");
                 }
-                return match self.check_body(proposal, block) {
-                    Admission::Accept => self.check_place(standing, proposal),
-                    refused => {
-                        if standing == Standing::Current {
-                            self.note_other_bytes(&proposal.proposal, block);
-                        }
-                        refused
-                    }
+                return match self.check_place(standing, proposal) {
+                    // Only its height is used.
+                    Admission::Accept if standing == Standing::FarFuture => Admission::Accept,
+                    Admission::Accept => self.admit_body(standing, proposal, block),
+                    refused => refused,
                 };
             }
             Payload::Polka(certificate) => {
@@ -116,6 +127,48 @@ impl Driver {
         } else {
             Admission::Reject("signature does not hold")
         }
+    }
+
+    /// Checks the block of an authentic proposal, within [`MAX_HASHED_BLOCKS`] unless the present round needs it.
+    fn admit_body(
+        &mut self,
+        standing: Standing,
+        signed: &SignedProposal,
+        bytes: &Bytes,
+    ) -> Admission {
+        let Some(current) = &self.current else {
+            return Admission::Ignore("no height in progress");
+        };
+        let (proposal, round) = (&signed.proposal, current.core.round().unwrap_or_default());
+        // A replay is free: any peer could else use up an honest proposer's share.
+        let id = (proposal.round, proposal.block, proposal.valid_round);
+        let held = current.bodies.get(&proposal.block);
+        if standing == Standing::Current
+            && current.fed.contains(&id)
+            && held.is_some_and(|body| body.bytes == bytes)
+        {
+            return Admission::Accept;
+        }
+        let is_needed = standing == Standing::Current
+            && (proposal.round == round || current.core.is_backed(&proposal.block));
+        let mut hashed = match current.hashed.get(&proposal.proposer) {
+            Some((during, hashed)) if *during == round => *hashed,
+            _ => 0,
+        };
+        if !is_needed && self.summaries.cached(bytes).is_none() {
+            if hashed >= MAX_HASHED_BLOCKS * self.config.max_block_bytes {
+                return Admission::Ignore("its proposer sent too many blocks of other rounds");
+            }
+            hashed += bytes.len();
+        }
+        // Bytes that are not the block count against the peer, not the proposer.
+        let admission = self.check_body(signed, bytes);
+        if let (Admission::Accept, Some(current)) = (admission, &mut self.current) {
+            current.hashed.insert(proposal.proposer, (round, hashed));
+        } else if standing == Standing::Current {
+            self.note_other_bytes(proposal, bytes);
+        }
+        admission
     }
 
     /// Records that the signature of a round's proposer came with bytes that are not the block. Who exchanged them is

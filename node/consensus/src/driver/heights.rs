@@ -110,6 +110,7 @@ impl Driver {
         self.current = Some(Current {
             bodies: Bodies::new(self.config.max_block_bytes),
             signed: std::collections::BTreeMap::new(),
+            hashed: std::collections::BTreeMap::new(),
             unmatched: std::collections::BTreeSet::new(),
             banned: std::collections::BTreeSet::new(),
             check: None,

@@ -3,7 +3,7 @@
 use axolotl_common::{Hash, Height, Round};
 use bytes::Bytes;
 
-use super::{Admission, Driver, Phase, checks::MAX_SIGNED_PER_ROUND};
+use super::{Admission, Driver, Phase, admission::is_authenticated, checks::MAX_SIGNED_PER_ROUND};
 use crate::{
     bodies::{BodyState, ProposedIn},
     context::core::CoreInput,
@@ -21,8 +21,7 @@ impl Driver {
         let (Some(standing), Admission::Accept) = (standing, admission) else {
             return Ok(());
         };
-        let authentic = !matches!(standing, Standing::LowerEpoch | Standing::NewerEpoch);
-        if authentic {
+        if is_authenticated(standing, &message) {
             if let Payload::Vote(vote) = &message.payload {
                 self.highest.note(vote);
                 self.attendance.note(now, vote);

@@ -93,6 +93,8 @@ struct Current {
     signed: BTreeMap<Round, Vec<Hash>>,
     /// Rounds whose proposer's signature came with bytes that are not the block.
     unmatched: BTreeSet<Round>,
+    /// For each proposer, a round and the bytes that were hashed during it for its proposals of other rounds and heights.
+    hashed: BTreeMap<PublicKey, (Round, usize)>,
     /// Proposers that signed two blocks of one round: only their blocks that a quorum supports are executed.
     banned: BTreeSet<PublicKey>,
     /// Execution under way.

@@ -1,5 +1,7 @@
 //! Small tables of steps. What needs time, loss and crashes is in `tests/simulation.rs`.
 
+mod floods;
+
 use std::{collections::VecDeque, sync::Arc};
 
 use axolotl_common::{CommitCertificate, ValidatorSet, genesis::Timing};
@@ -288,7 +290,7 @@ fn messages_are_judged_by_epoch_height_and_signature() {
         (proposal(0, 2, 2, 5).0, Accept),
         (
             proposal(0, 3, 3, 5).0,
-            Reject("not the proposer of the round"),
+            Ignore("not the proposer of the round"),
         ),
         (proposal(1, 3, 3, 5).0, Accept),
         (

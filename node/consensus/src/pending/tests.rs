@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     Appointment, Decision, EpochRecord, ForkActivation, ForkChange, Hash, KeyPair, OfflineKeys,
+    PublicKey,
 };
 
 use super::*;
@@ -151,12 +152,15 @@ fn approvals_are_collected_from_those_whom_the_record_concerns() {
     };
     let mut pending = PendingRecords::default();
     // (approvals offered, result, signers known afterwards)
-    let table: [(&[Approval], Kept, &[u8]); 5] = [
+    let table: [(&[Approval], Kept, &[u8]); 7] = [
         (&[by(5), by(9), forged], Kept::New, &[5]),
         (&[by(5)], Kept::Known, &[5]),
         (&[by(4), by(91)], Kept::Approved, &[5, 4, 91]),
         (&[], Kept::Known, &[5, 4, 91]),
         (&[by(9)], Kept::Known, &[5, 4, 91]),
+        // A key costs one check in each message, and a forgery does not bar its owner.
+        (&[forged, by(2)], Kept::Known, &[5, 4, 91]),
+        (&[by(2), forged], Kept::Approved, &[5, 4, 91, 2]),
     ];
     for (approvals, expected, signers) in table {
         let offered = with(&in_force, 10, |at| {

@@ -189,3 +189,13 @@ fn a_replaced_authority_changes_nothing_any_more() {
         assert_eq!(judge(&new, &[4], DELAY, generation), of_new);
     }
 }
+
+#[test]
+fn a_padded_record_gets_no_prevote() {
+    let approved_by = |seeds: &[u8]| change(members(&[1, 2, 3, 5]), seeds);
+    assert_eq!(judge(&approved_by(&[5]), &[4], DELAY, 0), None);
+    assert_eq!(
+        judge(&approved_by(&[5; 300]), &[4], DELAY, 0),
+        Some("padded")
+    );
+}

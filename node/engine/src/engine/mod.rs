@@ -433,7 +433,21 @@ impl Engine {
 
     /// Adds approvals to a planned record that waits for a block; invalid ones are ignored. Returns `false` when the engine
     /// is busy.
-    pub fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool {
+    ///
+    /// Anybody may send some, so the caller's thread verifies them: only new ones reach the inbox, where votes wait.
+    pub fn approve(&self, record: Hash, offered: &[Approval]) -> bool {
+        let (spec, head) = (self.chain.spec(), self.chain.head());
+        let changes = self.status.borrow().changes.clone();
+        let mut waiting = changes.iter().map(|change| &change.signed);
+        let Some(signed) = waiting.find(|signed| signed.record.hash(&spec.chain) == record) else {
+            return true;
+        };
+        let approvals =
+            spec.authorities
+                .new_approvals(&spec.chain, &head.validators, signed, offered);
+        if approvals.is_empty() {
+            return true;
+        }
         let approvals = Inbound::Approvals { record, approvals };
         self.inbox.try_send(approvals).is_ok()
     }
