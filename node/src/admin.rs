@@ -24,7 +24,7 @@ use axum::{
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
-use tokio::sync::watch;
+use tokio::{runtime::Handle, sync::watch};
 
 /// Connections for probes and metrics, each for one request.
 const MAX_CONNECTIONS: usize = 32;
@@ -128,11 +128,13 @@ struct Admin {
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
     metrics: MetricsSource,
+    /// The runtime that carries votes.
+    runtime: Handle,
 }
 
 /// The server of [`router`]: few connections, of which silent ones make room for new ones.
 pub fn server() -> HttpServer {
-    let total = share_of_open_files(4, 4..=MAX_CONNECTIONS);
+    let total = share_of_open_files(8, 4..=MAX_CONNECTIONS);
     HttpServer {
         name: "the node's HTTP",
         connections: Connections::new(ConnectionLimits::total(total)),
@@ -141,7 +143,11 @@ pub fn server() -> HttpServer {
     }
 }
 
-/// The routes. `read_token` is what readers of metrics and status must show; `None`: anybody may read.
+/// The routes. `read_token` is what readers of metrics and status must show; `None`: anybody may read. `/livez` answers
+/// while the caller's runtime runs tasks, wherever the routes are served.
+///
+/// # Panics
+/// Outside a runtime.
 pub fn router(
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
@@ -161,6 +167,7 @@ pub fn router(
             readiness,
             status,
             metrics,
+            runtime: Handle::current(),
         })
 }
 
@@ -220,14 +227,16 @@ pub(crate) fn problem(status: StatusCode, why: Notice) -> Response {
 
 /// The process lives
 #[utoipa::path(get, path = "/livez", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
-async fn livez() -> &'static str {
+async fn livez(State(admin): State<Admin>) -> &'static str {
+    // A node whose runtime hangs does not answer. An error means that the process is exiting.
+    let _ = admin.runtime.spawn(async {}).await;
     "ok\n"
 }
 
 /// The process lives (same as `/livez`)
 #[utoipa::path(get, path = "/healthz", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
-async fn healthz() -> &'static str {
-    "ok\n"
+async fn healthz(admin: State<Admin>) -> &'static str {
+    livez(admin).await
 }
 
 /// A transaction that is sent to this node now would be included in a block

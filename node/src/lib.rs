@@ -6,7 +6,7 @@
 //! | `axolotl_network` | one task | the swarm |
 //! | `axolotl_engine` | threads `engine` and `worker`, and three tasks | consensus, sync, gossip of transactions |
 //! | `axolotl_txpool`, `axolotl_chain` | none: handles with locks | pool; logs and state |
-//! | `axolotl_rpc`, [`admin`] | one task a connection | filters of clients |
+//! | `axolotl_rpc`, [`admin`] | threads `json-rpc` and `http`, one task a connection | filters of clients |
 //! | [`registry_link`] | tasks of `app` | calls to the registry, its directives |
 //! | `prune`, `scrub` | one task each | old blocks that may go, damaged ones that must come back |
 //! | `vote_paths` | one task | whether votes arrive between the validators |

@@ -19,7 +19,7 @@ use crate::{
 const QUIET_LIBRARIES: &str = "info,arc_malachitebft_core_consensus=warn,arc_malachitebft_core_driver=warn,libp2p_gossipsub=error,libp2p_swarm=warn";
 /// Exit code for a wrong configuration.
 const EXIT_CONFIG: u8 = 2;
-/// Most threads of the node's shared runtime; consensus, execution and storage have their own.
+/// Most threads of the node's shared runtime; consensus, execution, storage and the HTTP servers have their own.
 const MAX_THREADS: usize = 2;
 
 /// Runs a node to its end. `faults` are those of the command line, one line each: they are reported together with

@@ -12,9 +12,10 @@ use std::{
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt, copy, sink},
     net::TcpStream,
     task::JoinSet,
+    time::timeout,
 };
 
 use crate::{
@@ -121,6 +122,39 @@ impl Strangers {
         Ok(())
     }
 
+    /// Sends `request` without a pause on `count` connections, and reads all answers. Returns once each connection has had one.
+    ///
+    /// # Errors
+    /// When a connection fails, or its first answer is a refusal.
+    pub async fn flood(
+        &mut self,
+        address: &str,
+        count: usize,
+        request: &str,
+    ) -> anyhow::Result<()> {
+        let mut streams = Vec::new();
+        for _ in 0..count {
+            let mut stream = TcpStream::connect(address).await?;
+            stream.write_all(request.as_bytes()).await?;
+            let mut status = [0; 12];
+            timeout(CALL, stream.read_exact(&mut status)).await??;
+            ensure!(
+                &status == b"HTTP/1.1 200",
+                "{address}: {}",
+                status.escape_ascii()
+            );
+            streams.push(stream);
+        }
+        for stream in streams {
+            let ((mut reader, mut writer), request) = (stream.into_split(), request.to_owned());
+            self.tasks
+                .spawn(async move { while writer.write_all(request.as_bytes()).await.is_ok() {} });
+            self.tasks
+                .spawn(async move { drop(copy(&mut reader, &mut sink()).await) });
+        }
+        Ok(())
+    }
+
     /// Keeps `count` connections open that begin with `text`; opens those again that are ended.
     fn hold(&mut self, address: SocketAddr, count: usize, text: &'static str) {
         for _ in 0..count {
@@ -171,7 +205,7 @@ impl Strangers {
 }
 
 /// Checks that the cluster works under the attack `name`, and prints the figures: a validator that is killed is replaced in time;
-/// then, for `span`, the attacked node serves honest calls, the registry hears all four validators, and none of them restarts.
+/// then, for `span`, the attacked node serves honest calls, heartbeats and votes of all four validators arrive, and none of them restarts.
 /// `meanwhile` runs after each call.
 ///
 /// # Errors
@@ -210,7 +244,8 @@ pub async fn withstands(
             let status = wait::until("the status", CALL, async || cluster.status().await).await?;
             for node in status.nodes.values() {
                 let is_watched = watched.contains(&node.id.as_str());
-                ensure!(node.is_healthy || !is_watched, "{name}: {node:?}");
+                let is_voting = node.is_healthy && node.symptom.is_none();
+                ensure!(is_voting || !is_watched, "{name}: {node:?}");
             }
         }
         meanwhile().await?;
@@ -240,7 +275,7 @@ fn endless() -> Value {
 }
 
 /// A filter for the logs of 450 contracts.
-fn large_filter() -> Value {
+pub fn large_filter() -> Value {
     let addresses: Vec<String> = (0..450).map(|n| format!("0x{n:040x}")).collect();
     let params = json!([{ "address": addresses }]);
     json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_newFilter", "params": params })

@@ -1,5 +1,5 @@
 //! Hostile transactions: whatever one of them does, honest transfers go on being final, and it is included
-//! or set aside.
+//! or set aside. Floods of requests hold up no transfer either.
 
 use std::{
     fmt::Write as _,
@@ -9,18 +9,22 @@ use std::{
 use anyhow::ensure;
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
 use axolotl_tests::{
-    checks,
+    Cluster, checks,
     hostile::{
         Chain, Honest, Hostile, Outcome, Rules,
         rows::{self, Row},
     },
     soak,
+    strangers::{Strangers, large_filter},
+    wait,
 };
 
 /// Deadline for a hostile transaction to be included or set aside, and for an honest one to be final.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Ninety-nine of a hundred honest transfers are final within this.
 const FINAL: Duration = Duration::from_secs(10);
+/// Half of them are final within this during a flood; docs/benchmarks.md has what was measured.
+const FLOODED_P50: Duration = Duration::from_millis(500);
 /// Most memory of a node, bytes.
 const MEMORY: u64 = 300_000_000;
 /// Slots of each of the ten contracts with large storage; four nodes on two cores read a genesis with a
@@ -132,4 +136,44 @@ async fn a_chain_of_an_earlier_release_bears_transactions_of_its_whole_block() -
     }
     checks::same_chain(chain.nodes()).await?;
     chain.finish().await
+}
+
+/// Two of four validators are flooded, so each block needs the vote of one of them.
+#[tokio::test(flavor = "multi_thread")]
+async fn floods_of_requests_hold_up_no_vote() -> anyhow::Result<()> {
+    let cluster = Cluster::start(4).await?;
+    let honest = [cluster.rpc("node1")?, cluster.rpc("node2")?];
+    let flooded = [cluster.node("node3")?, cluster.node("node4")?];
+    let call = large_filter().to_string();
+    let post = format!(
+        "POST / HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{call}",
+        call.len()
+    );
+    let get = "GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n";
+    for (name, urls, connections, request) in [
+        (
+            "eth_newFilter",
+            flooded.map(|node| &node.rpc_url),
+            100,
+            post.as_str(),
+        ),
+        ("/metrics", flooded.map(|node| &node.http_url), 24, get),
+    ] {
+        let mut strangers = Strangers::default();
+        for url in urls {
+            strangers
+                .flood(url.trim_start_matches("http://"), connections, request)
+                .await?;
+        }
+        let transfers = Honest::start(&honest, DEADLINE).await?;
+        wait::span(Duration::from_secs(if soak() { 30 } else { 5 })).await;
+        let latencies = transfers.stop().await?;
+        let (p50, p99) = (latencies.percentile(50), latencies.percentile(99));
+        println!(
+            "MEASURED a flood of {name}: honest transfers final after p50 {p50:.1?}, p99 {p99:.1?}"
+        );
+        ensure!(p50 <= FLOODED_P50, "{name}: {p50:?}");
+    }
+    checks::same_chain(&honest).await?;
+    cluster.finish().await
 }

@@ -259,7 +259,7 @@ async fn answer(
     };
     reply.push(b"[")?;
     for call in calls {
-        // Many calls are answered without a pause, on a thread that sends votes, too.
+        // Many calls are answered without a pause, on a thread that other clients need, too.
         tokio::task::yield_now().await;
         let call = Call::read(call);
         let mut result = match reply.len() > limits.max_response_bytes {

@@ -142,7 +142,7 @@ impl Rpc {
     }
 
     /// The state after a block that must exist and be recent. Unlike [`Self::view`] this reads no block, which would hold
-    /// up the votes that the same thread sends.
+    /// up the other clients of the same thread.
     pub(super) fn state(&self, block: BlockParam) -> Result<Arc<dyn FlatState>, RpcError> {
         let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
         let is_held = height == 0 || height >= self.chain().oldest_block().0;

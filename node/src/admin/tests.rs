@@ -1,3 +1,5 @@
+use futures::FutureExt;
+
 use super::*;
 
 #[test]
@@ -43,4 +45,20 @@ async fn the_reference_has_each_call() {
     }
     let status = &document["components"]["schemas"]["NodeSelfStatus"];
     assert!(status["properties"]["height"].is_object(), "{status}");
+}
+
+#[test]
+fn a_node_whose_runtime_hangs_is_not_live() {
+    // It runs tasks only inside `block_on`.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    let mut probe = Box::pin(livez(State(Admin {
+        readiness: watch::channel(Readiness::Ready).1,
+        status: Arc::new(|| None),
+        metrics: Arc::new(String::new),
+        runtime: runtime.handle().clone(),
+    })));
+    assert_eq!(probe.as_mut().now_or_never(), None);
+    assert_eq!(runtime.block_on(probe), "ok\n");
 }

@@ -17,6 +17,7 @@ mod admission;
 mod events;
 mod genesis;
 mod rpc_node;
+mod server_runtime;
 mod state;
 
 use std::{
@@ -40,6 +41,7 @@ use futures::future::BoxFuture;
 use prometheus_client::registry::Registry as MetricsRegistry;
 use tokio::{
     net::TcpListener,
+    runtime::Handle,
     signal::unix::{SignalKind, signal},
     sync::watch,
     task::JoinSet,
@@ -184,8 +186,9 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         let own = admin::router(ready.clone(), Arc::clone(&source), Arc::clone(&text), None);
         critical.spawn(async move {
             let routes = admin::router(ready, source, text, read_token);
-            admin::server().serve(http, routes, shutdown).await;
-            Ok(())
+            let serve = |listener| Ok(admin::server().serve(listener, routes, shutdown));
+            let server = server_runtime::run("http", 1, http, serve);
+            server.await.context("the node's HTTP failed")
         });
         own
     };
@@ -429,14 +432,15 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             access: config.rpc_access.clone(),
             metrics: rpc_metrics,
         };
-        let shutdown = shutdown.clone();
-        let server = axolotl_rpc::serve(rpc_listener, config.rpc_tls.clone(), context, shutdown);
-        let server = server.context("JSON-RPC failed")?;
+        let (tls, shutdown) = (config.rpc_tls.clone(), shutdown.clone());
+        let serve = |listener| axolotl_rpc::serve(listener, tls, context, shutdown);
+        let threads = Handle::current().metrics().num_workers();
+        let server = server_runtime::run("json-rpc", threads, rpc_listener, serve);
         let serving = answered.clone().drop_guard();
         critical.spawn(async {
-            server.await;
+            let outcome = server.await.context("JSON-RPC failed");
             drop(serving);
-            Ok(())
+            outcome
         });
     }
     critical.spawn(vote_paths::run(Arc::clone(&node)));
