@@ -8,6 +8,7 @@
 
 mod data;
 mod engine;
+mod lanes;
 mod operators;
 mod outside;
 mod signing;
@@ -40,7 +41,10 @@ use axolotl_service::bearer::BearerToken;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::outside::Outside;
+use self::{
+    lanes::{Lane, Lanes},
+    outside::Outside,
+};
 use crate::{
     authority::SecretError,
     metrics::Metrics,
@@ -106,12 +110,13 @@ struct Owned {
 struct Inner {
     owned: Mutex<Owned>,
     outside: Outside,
+    lanes: Lanes,
 }
 
 /// A handle of the registry; clones are cheap and share it. Its calls fail when the core refuses them, when
 /// the store fails, and when the registry is ending.
 #[derive(Clone)]
-pub struct Registry(Arc<Inner>);
+pub struct Registry(Arc<Inner>, Lane);
 
 /// Milliseconds since 1970.
 pub fn wall_ms() -> u64 {
@@ -137,7 +142,12 @@ impl Registry {
         outside.publish_keys(&core);
         outside.publish_join_token(&core)?;
         let owned = Mutex::new(Owned { core, store });
-        Ok(Self(Arc::new(Inner { owned, outside })))
+        let inner = Inner {
+            owned,
+            outside,
+            lanes: Lanes::new(),
+        };
+        Ok(Self(Arc::new(inner), Lane::Trusted))
     }
 
     /// Returns the time since the start.
@@ -179,7 +189,27 @@ impl Registry {
     pub fn knows(&self, key: &PublicKey) -> bool {
         let known = &self.0.outside.known;
         let known = known.read().unwrap_or_else(PoisonError::into_inner);
-        known.contains(key)
+        known.contains_key(key)
+    }
+
+    /// Whether a node with this key has a seat, or may get one.
+    pub fn trusts(&self, key: &PublicKey) -> bool {
+        let known = &self.0.outside.known;
+        let known = known.read().unwrap_or_else(PoisonError::into_inner);
+        known.get(key) == Some(&true)
+    }
+
+    /// Returns a handle whose inputs wait in this lane.
+    fn in_lane(&self, lane: Lane) -> Self {
+        Self(Arc::clone(&self.0), lane)
+    }
+
+    /// Returns the handle for the inputs of a node.
+    fn of_node(&self, key: &PublicKey) -> Self {
+        self.in_lane(match self.trusts(key) {
+            true => Lane::Trusted,
+            false => Lane::Strangers,
+        })
     }
 
     /// Returns a token that is cancelled when the registry ends for any reason.
@@ -236,8 +266,9 @@ impl Registry {
         let registry = self.clone();
         // A decision is logged under the request that led to it.
         let span = tracing::Span::current();
-        let task = tokio::task::spawn_blocking(move || span.in_scope(|| registry.locked(action)));
-        task.await.unwrap_or(Err(ServiceError::Ending))
+        let work = move || span.in_scope(|| registry.locked(action));
+        let done = self.0.lanes.run(self.1, work).await;
+        done.unwrap_or(Err(ServiceError::Ending))
     }
 
     /// Passes the core an input that it always answers.
@@ -284,10 +315,14 @@ impl Registry {
         request: RegisterRequest,
     ) -> Result<RegisterResponse, ServiceError> {
         let (key, process) = (signed.key, request.process);
-        let answer = self
+        let caller = match token {
+            Some(TokenId::Instance(_)) => self.clone(),
+            _ => self.of_node(&key),
+        };
+        let answer = caller
             .call(move |core, at| core.register(at, signed, token.as_ref(), &request))
             .await;
-        self.with_proof(answer, key, process).await
+        caller.with_proof(answer, key, process).await
     }
 
     /// `POST /health`.
@@ -296,7 +331,8 @@ impl Registry {
         signed: Signed,
         beat: Heartbeat,
     ) -> Result<HealthResponse, ServiceError> {
-        self.call(move |core, at| core.heartbeat(at, signed, beat))
+        self.of_node(&signed.key)
+            .call(move |core, at| core.heartbeat(at, signed, beat))
             .await
     }
 
@@ -306,7 +342,9 @@ impl Registry {
         signed: Option<Signed>,
         label: NodeId,
     ) -> Result<HealthResponse, ServiceError> {
-        self.call(move |core, at| core.bare_heartbeat(at, signed, &label))
+        signed
+            .map_or_else(|| self.in_lane(Lane::Readers), |by| self.of_node(&by.key))
+            .call(move |core, at| core.bare_heartbeat(at, signed, &label))
             .await
     }
 
@@ -317,7 +355,9 @@ impl Registry {
         signed: Option<Signed>,
         report: ConsensusFailure,
     ) -> Result<Notice, ServiceError> {
-        self.call(move |core, at| core.consensus_failure(at, signed, &report))
+        signed
+            .map_or_else(|| self.clone(), |by| self.of_node(&by.key))
+            .call(move |core, at| core.consensus_failure(at, signed, &report))
             .await
     }
 
@@ -328,7 +368,8 @@ impl Registry {
         signed: Signed,
         after: u64,
     ) -> Result<ControlStream, ServiceError> {
-        self.call(move |core, at| core.open_control(at, signed, after))
+        self.of_node(&signed.key)
+            .call(move |core, at| core.open_control(at, signed, after))
             .await
     }
 
@@ -340,6 +381,7 @@ impl Registry {
     ) -> Result<Option<(Vec<SignedDirective>, Sent)>, ServiceError> {
         let stream = stream.clone();
         let mut orders = self
+            .of_node(stream.key())
             .input(move |core, at| core.orders(at, &stream, sent))
             .await?;
         if let Some((directives, _)) = &mut orders {
@@ -352,6 +394,7 @@ impl Registry {
     pub async fn close_control(&self, stream: ControlStream) {
         // An error means that the registry is ending: this state is not needed any more.
         let _ = self
+            .of_node(stream.key())
             .input(move |core, at| core.close_control(at, &stream))
             .await;
     }
@@ -362,7 +405,8 @@ impl Registry {
         signed: Signed,
         answer: ControlAnswer,
     ) -> Result<(), ServiceError> {
-        self.call(move |core, at| core.control_answer(at, signed, answer))
+        self.of_node(&signed.key)
+            .call(move |core, at| core.control_answer(at, signed, answer))
             .await
     }
 }
@@ -371,33 +415,38 @@ impl Registry {
 impl Registry {
     /// `GET /status`.
     pub async fn status(&self) -> Result<StatusResponse, ServiceError> {
-        self.run(|owned, outside| {
-            let decisions = owned.store.newest_decisions(DECISIONS_SHOWN)?;
-            let steps = owned.recovery_steps()?;
-            let outcome = owned.core.status(outside.at(), decisions, steps);
-            owned.settle(outside, outcome)
-        })
-        .await
+        self.in_lane(Lane::Readers)
+            .run(|owned, outside| {
+                let decisions = owned.store.newest_decisions(DECISIONS_SHOWN)?;
+                let steps = owned.recovery_steps()?;
+                let outcome = owned.core.status(outside.at(), decisions, steps);
+                owned.settle(outside, outcome)
+            })
+            .await
     }
 
     /// `GET /discover`.
     pub async fn discover(&self) -> Result<DiscoverResponse, ServiceError> {
-        self.run(|owned, outside| Ok(owned.core.discover(outside.at().now)))
+        self.in_lane(Lane::Readers)
+            .run(|owned, outside| Ok(owned.core.discover(outside.at().now)))
             .await
     }
 
     /// `GET /membership`.
     pub async fn membership(&self) -> Result<MembershipResponse, ServiceError> {
-        self.run(|owned, _| {
-            let steps = owned.recovery_steps()?;
-            Ok(owned.core.membership_shown(steps))
-        })
-        .await
+        self.in_lane(Lane::Readers)
+            .run(|owned, _| {
+                let steps = owned.recovery_steps()?;
+                Ok(owned.core.membership_shown(steps))
+            })
+            .await
     }
 
     /// Returns the genesis document, once formed.
     pub async fn genesis(&self) -> Result<Option<serde_json::Value>, ServiceError> {
-        self.run(|owned, _| Ok(owned.core.genesis().cloned())).await
+        self.in_lane(Lane::Readers)
+            .run(|owned, _| Ok(owned.core.genesis().cloned()))
+            .await
     }
 
     /// Returns the obstacles to the registry's work; empty when there are none.
@@ -405,13 +454,15 @@ impl Registry {
         if self.ending().is_cancelled() {
             return Err(ServiceError::Ending);
         }
-        self.run(|owned, outside| Ok(owned.core.obstacles(outside.at().now)))
+        self.in_lane(Lane::Probes)
+            .run(|owned, outside| Ok(owned.core.obstacles(outside.at().now)))
             .await
     }
 
     /// Returns events after `id`, oldest first, a limited number at a time.
     pub async fn events_after(&self, id: u64) -> Result<Vec<Event>, ServiceError> {
-        self.run(move |owned, _| Ok(owned.store.events_after(id, EVENTS_PER_READ)?))
+        self.in_lane(Lane::Readers)
+            .run(move |owned, _| Ok(owned.store.events_after(id, EVENTS_PER_READ)?))
             .await
     }
 }

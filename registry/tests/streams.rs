@@ -8,7 +8,7 @@ use std::time::Duration;
 use axolotl_common::{
     NodeId,
     registry_api::{
-        ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MembershipResponse, NodeState,
+        ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MembershipResponse, NodeState, Notice,
         SignedDirective, control_path,
     },
 };
@@ -285,5 +285,35 @@ async fn silence_is_noticed_at_its_deadline() {
         }
     })
     .await;
+    registry.stop().await;
+}
+
+/// Validators answer each directive, from the same allowance as their heartbeats.
+#[tokio::test(flavor = "multi_thread")]
+async fn other_nodes_cause_few_directives_to_a_validator() {
+    let (_dir, registry, api) = registry().await;
+    api.register_all(4).await;
+    let started = std::time::Instant::now();
+    let mut stream = api.signed_get(&key(1), "/control").send().await.unwrap();
+    for stranger in 21..=60 {
+        assert_eq!(
+            api.register(&key(stranger), &request(stranger))
+                .await
+                .status,
+            200
+        );
+    }
+    let text = read_until(&mut stream, &key(60).public().to_string()).await;
+    let (lists, took) = (directives(&text).len() as u128, started.elapsed());
+    assert!(lists <= 3 + took.as_millis() / 200, "{lists} in {took:?}");
+
+    let report = async |i: u8| {
+        let report = serde_json::json!({ "node_id": NodeId::numbered(i.into()), "reason": "x" });
+        let call = api.signed(&key(i), Method::POST, "/consensus-failure", &report);
+        api.send(call).await.unwrap().json::<Notice>().code
+    };
+    assert_eq!(report(21).await, "ignored");
+    assert_eq!(report(2).await, "probing");
+    read_until(&mut stream, "probe").await;
     registry.stop().await;
 }

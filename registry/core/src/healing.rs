@@ -79,6 +79,10 @@ impl Healing<'_> {
                 Some(Step::Rest) | None => break,
             }
         }
+        let locked = match self.recovery.is_open() {
+            true => self.with_seen(|recovery, seen| recovery.locked_members(seen)),
+            false => None,
+        };
         let shown = self.recovery.shown();
         let is_recorded = shown.is_some_and(|shown| shown.phase == RecoveryPhase::Recorded);
         let is_open = self.recovery.is_open() || is_recorded;
@@ -86,12 +90,14 @@ impl Healing<'_> {
             Some(shown) => Some(Recovering {
                 phase: shown.phase,
                 summary: shown.summary.clone(),
+                locked: locked.unwrap_or_default(),
             }),
-            // A reminder to nodes shows nothing, and the recovery stays open.
+            // Not every step of an open recovery shows something.
             None if self.recovery.is_open() => self.state.recovering.clone(),
             None => None,
         };
-        if recovering.is_some() != self.state.recovering.is_some() {
+        let before = self.state.recovering.as_ref();
+        if recovering.as_ref().map(|new| &new.locked) != before.map(|old| &old.locked) {
             self.out.push(Effect::Replan);
         }
         self.state.recovering = recovering;
@@ -260,7 +266,10 @@ impl Healing<'_> {
             self.state.count(now, &signed.key, signed.counter)?;
             let label = report.node_id.as_ref();
             let label = label.ok_or_else(|| invalid("node_id", FieldFault::Missing))?;
-            self.state.speaks_for(&signed.key, label)?;
+            let node = self.state.speaks_for(&signed.key, label)?;
+            if !self.state.is_trusted(&node.record) {
+                return Ok((&ReportAnswer::Ignored).into());
+            }
         }
         if report.reason.len() > MAX_TEXT_LEN {
             return Err(invalid("reason", FieldFault::TooLong { max: MAX_TEXT_LEN }).into());
@@ -291,7 +300,9 @@ impl Healing<'_> {
         let observed = self.state.observe(now, None);
         // Every node is asked at once: the last reports may be seconds old.
         self.recovery.report(report.height, now);
-        self.membership().probe();
+        if self.recovery.take_probe(now) {
+            self.membership().probe();
+        }
         let down = |seat: &&Seat| !seat.condition.votes();
         let missing = observed.seats.iter().filter(down);
         let answer = ReportAnswer::Probing {
@@ -311,6 +322,8 @@ impl Healing<'_> {
 pub enum ReportAnswer {
     /// None: there is no chain yet.
     NoChain,
+    /// None: the node has no seat, and may not get one.
+    Ignored,
     /// Every node is asked for a heartbeat.
     Probing {
         /// Validators that vote, as last heard.
@@ -328,6 +341,7 @@ impl fmt::Display for ReportAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoChain => f.write_str("noted; there is no chain yet"),
+            Self::Ignored => f.write_str("ignored: only reports of approved nodes count"),
             Self::Probing {
                 voting,
                 validators,

@@ -107,14 +107,16 @@ impl State {
         }
     }
 
-    /// Returns for each key the newest time at which a living node reported that it reaches this key.
+    /// Returns for each key the newest time at which a living, trusted node reported that it reaches this key.
     pub(super) fn reached(&self, now: Now) -> BTreeMap<PublicKey, Now> {
         let mut reached = BTreeMap::new();
         for node in self.nodes.values() {
             let Some((at, beat)) = &node.live.beat else {
                 continue;
             };
-            if now.saturating_sub(*at) >= self.rules.unhealthy_after {
+            if now.saturating_sub(*at) >= self.rules.unhealthy_after
+                || !self.is_trusted(&node.record)
+            {
                 continue;
             }
             let others = beat

@@ -1,7 +1,5 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
-use std::collections::BTreeSet;
-
 use axolotl_common::{
     Appointment, ChainRef, EpochRecord, Member, NodeId, PublicKey, SignedRecord,
     genesis::{GenesisError, GenesisTemplate},
@@ -586,11 +584,6 @@ impl Core {
     /// Returns the state of recoveries.
     pub fn recovery(&self) -> &Recovery {
         &self.recovery
-    }
-
-    /// Returns the keys of all nodes on record.
-    pub fn keys(&self) -> BTreeSet<PublicKey> {
-        self.state.keys.keys().copied().collect()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axolotl_common::{
-    Epoch, ForkChange, Member, NodeId,
+    Epoch, ForkChange, Member, NodeId, PublicKey,
     registry_api::{Notice, RecoveryPhase},
 };
 use serde::Serialize;
@@ -22,6 +22,8 @@ use crate::{
 pub enum Need {
     /// The node is missing for the genesis.
     Genesis,
+    /// A recovery continues from a change of the validators, which leaves more seats to fill.
+    LockedRecord,
     /// The node replaces a validator that failed.
     Failed {
         /// The validator.
@@ -53,6 +55,7 @@ pub enum Need {
 impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::LockedRecord => f.write_str("the quorum was lost during a change of the validators; the recovery has one more seat to fill"),
             Self::Genesis => f.write_str("the genesis waits for it"),
             Self::Failed { node, why } => write!(f, "replaces {node}: {why}"),
             Self::Leaving { node } => write!(f, "replaces {node}, which leaves"),
@@ -356,6 +359,9 @@ pub struct Recovering {
     pub phase: RecoveryPhase,
     /// Current action, or what the recovery waits for.
     pub summary: Notice,
+    /// Members of the planned record on which survivors are locked, if any: the recovery must fill these seats.
+    #[serde(skip)]
+    pub locked: Vec<PublicKey>,
 }
 
 impl Waiting {

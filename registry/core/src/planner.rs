@@ -31,6 +31,7 @@
 
 mod observers;
 mod upgrades;
+mod vacancies;
 
 use std::cmp::Reverse;
 
@@ -234,13 +235,14 @@ fn membership(view: View<'_>, plan: &mut Plan) {
         plan.look_at(until);
         return;
     }
-    let needed = newcomers(desired, observed, victims.len());
+    let needed = vacancies::newcomers(desired, observed, victims.len());
     let needed = if victims.iter().any(|seat| failed(seat)) {
         // The number is never raised while a validator is failed.
         needed.min(victims.len())
     } else {
         needed
     };
+    let needed = needed.max(vacancies::of_locked_record(observed));
     spawn_missing(view, &victims, needed, plan);
     if let Some(recovering) = &observed.recovering {
         plan.waiting.push(Waiting::Recovery(recovering.clone()));
@@ -260,17 +262,6 @@ fn membership(view: View<'_>, plan: &mut Plan) {
     if observed.voting_lately() < observed.voting() {
         plan.look_at(now + NEWS_GRACE);
     }
-}
-
-/// Returns how many seats are to be given to nodes that have none. Leaving seats beyond the desired number
-/// are not filled, unless a lost quorum is being recovered: then the new set is as large as the old one.
-fn newcomers(desired: &Desired, observed: &Observed, victims: usize) -> usize {
-    let n = observed.seats.len();
-    let wanted = match observed.recovering {
-        Some(_) => desired.validators.max(n),
-        None => desired.validators,
-    };
-    (victims + wanted).saturating_sub(n)
 }
 
 /// Whether the failure of a validator is no sign of the registry's own isolation.
@@ -362,6 +353,7 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
                     _ => Need::Leaving { node },
                 }
             }
+            None if there + place < vacancies::of_locked_record(observed) => Need::LockedRecord,
             None => Need::More {
                 have: observed.seats.len(),
                 wanted: desired.validators,
@@ -588,7 +580,8 @@ fn is_called(observed: &Observed, plan: &Plan, candidate: &Candidate) -> bool {
 /// order in which candidates are used. A validator that is being started again may need one yet.
 pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
     let victims = victims(observed).len() + restarting(desired, observed);
-    let needed = newcomers(desired, observed, victims);
+    let needed = vacancies::newcomers(desired, observed, victims);
+    let needed = needed.max(vacancies::of_locked_record(observed));
     let rest = observed.candidates.iter().skip(needed);
     rest.map(|candidate| candidate.label.clone()).collect()
 }

@@ -110,6 +110,11 @@ impl State {
         nodes.map(|node| node.record.label.clone()).collect()
     }
 
+    /// Whether a node has a seat, or may get one. Anybody with the join token can run the others, so their reports decide nothing.
+    pub fn is_trusted(&self, record: &NodeRecord) -> bool {
+        self.has_or_gets_seat(&record.public_key) || self.may_validate(record)
+    }
+
     /// Whether a node may be given a seat among the validators.
     pub fn may_validate(&self, record: &NodeRecord) -> bool {
         if mutant!(StrangerSeated) {

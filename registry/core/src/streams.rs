@@ -1,7 +1,7 @@
 //! Control streams: directives to each node, and the node's answers.
 
 use axolotl_common::{
-    Appointment, Epoch, Fork, NodeId, SignedRecord,
+    Appointment, Epoch, Fork, NodeId, PublicKey, SignedRecord,
     membership::RecordKind,
     recovery::{MAX_COUNTER_STEP, RegistryStart, counters_before},
     registry_api::{
@@ -30,6 +30,7 @@ const MISSED_SHARE: u64 = 4;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlStream {
     label: NodeId,
+    key: PublicKey,
     number: u64,
 }
 
@@ -37,6 +38,11 @@ impl ControlStream {
     /// Returns the label of the node that has the stream.
     pub fn label(&self) -> &NodeId {
         &self.label
+    }
+
+    /// Returns the key of that node.
+    pub fn key(&self) -> &PublicKey {
+        &self.key
     }
 }
 
@@ -101,7 +107,11 @@ impl Streams<'_> {
             self.out.push(Effect::NotifyStreams);
         }
         tracing::debug!(node = %label, "control stream opened");
-        Ok(ControlStream { label, number })
+        Ok(ControlStream {
+            label,
+            key: signed.key,
+            number,
+        })
     }
 
     /// Returns the directives that a node has not received on this stream yet: its peers, a record that waits

@@ -61,7 +61,7 @@ pub(crate) struct Admission {
 /// Kind of a caller, for the choice of a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// A registered key with a valid signature, or an operator.
+    /// A node that has or may get a seat, with a valid signature; or an operator.
     Known,
     /// Any other caller.
     Stranger,

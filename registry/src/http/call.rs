@@ -120,7 +120,7 @@ async fn arrived(request: Request, api: &Api, caller: Option<Caller>) -> Result<
     let token = signer.and_then(|_| proven_token(&parts.headers, api));
     let caller = caller.unwrap_or_else(|| match (signer, &token) {
         (Some(_), Some(TokenId::Instance(_))) => Caller::Known,
-        (Some(signer), _) if api.registry.knows(&signer.key) => Caller::Known,
+        (Some(signer), _) if api.registry.trusts(&signer.key) => Caller::Known,
         _ => Caller::Stranger,
     });
     let place = api.admission.place(caller, connection)?;

@@ -1,8 +1,8 @@
 //! The control stream: directives to a node, on a stream that the node opened.
 
-use std::{collections::VecDeque, convert::Infallible};
+use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
-use axolotl_common::registry_api::{ControlAnswer, Notice, Problem, SignedDirective};
+use axolotl_common::registry_api::{ControlAnswer, Directive, Notice, Problem, SignedDirective};
 use axolotl_registry_core::streams::{ControlStream, Sent};
 use axolotl_service::http_server::Busy;
 use axum::{
@@ -17,7 +17,10 @@ use futures::{
     stream,
 };
 use serde::Deserialize;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
 use utoipa::IntoParams;
 
 use super::{
@@ -26,6 +29,10 @@ use super::{
     error::{ApiError, RequestFault},
 };
 use crate::service::{Registry, ServiceError};
+
+/// Least time between two lists of peers. Anybody with the join token can change the list; the answers to it then use a
+/// quarter of the calls that a validator may make.
+const PEERS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The next directives, and what was sent then; see [`Registry::orders`].
 type Orders = Result<Option<(Vec<SignedDirective>, Sent)>, ServiceError>;
@@ -39,6 +46,8 @@ struct DirectiveStream {
     ready: VecDeque<SignedDirective>,
     /// The next directives, while they are made: what signs them may take its time.
     asked: Option<BoxFuture<'static, Orders>>,
+    /// When the next ones may be made; see [`PEERS_INTERVAL`].
+    paused_until: Option<Instant>,
     _busy: Option<Busy>,
 }
 
@@ -48,6 +57,9 @@ impl DirectiveStream {
     async fn next_line(&mut self) -> Option<Bytes> {
         loop {
             if let Some(directive) = self.ready.pop_front() {
+                if matches!(directive.directive, Directive::Peers { .. }) {
+                    self.paused_until = Some(Instant::now() + PEERS_INTERVAL);
+                }
                 return Some(line(&directive));
             }
             if let Some(asked) = &mut self.asked {
@@ -69,6 +81,9 @@ impl DirectiveStream {
                     changed = self.changed.changed() => changed.ok()?,
                     () = sleep(KEEP_ALIVE) => return Some(Bytes::from_static(b"\n")),
                 }
+            }
+            if let Some(until) = self.paused_until.take() {
+                sleep_until(until).await;
             }
             // Marked as seen before the directives are made: later changes wake this task again.
             self.changed.borrow_and_update();
@@ -138,6 +153,7 @@ pub(super) async fn control(
         sent: Sent::after(after),
         ready: VecDeque::new(),
         asked: None,
+        paused_until: None,
         _busy: call.streaming(),
     };
     let lines = stream::unfold(directives, |mut directives| async move {

@@ -5,7 +5,6 @@ use axum::{extract::State, http::header, response::IntoResponse};
 
 use super::{
     Api,
-    admission::Place,
     error::{ApiError, RequestFault},
     reader::Reader,
 };
@@ -30,10 +29,8 @@ pub(super) async fn healthz() -> &'static str {
         (status = 503, body = Problem, description = "what is in the way"),
     )
 )]
-pub(super) async fn readyz(
-    State(api): State<Api>,
-    _place: Place,
-) -> Result<&'static str, ApiError> {
+pub(super) async fn readyz(State(api): State<Api>) -> Result<&'static str, ApiError> {
+    // Takes no place: readers who fill them all must not get the registry taken out of its service.
     let obstacles = api.registry.unready().await?;
     if obstacles.is_empty() {
         Ok("ok\n")

@@ -4,7 +4,8 @@ use std::future::ready;
 
 use axolotl_service::http_server::Connection;
 use axum::{
-    Json, Router,
+    Router,
+    body::Bytes,
     extract::{Request, State},
     http::{Method, StatusCode, Uri, header},
     middleware::{self, Next},
@@ -78,8 +79,11 @@ pub fn document() -> OpenApi {
 pub fn router(api: Api) -> Router {
     let (router, document) = table().split_for_parts();
     let document = crate::openapi::complete(document);
+    // Written once: anybody may ask for it, as often as they like.
+    let document = Bytes::from(document.to_json().expect("the document has a form in JSON"));
+    let document = ([(header::CONTENT_TYPE, "application/json")], document);
     router
-        .route("/openapi.json", get(async move |_: Place| Json(document)))
+        .route("/openapi.json", get(async move |_: Place| document))
         .route("/docs", get(dashboard::reference))
         .route("/dashboard/settings.json", get(dashboard::settings))
         .route("/dashboard/{*path}", get(dashboard::file))

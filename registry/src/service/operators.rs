@@ -68,7 +68,8 @@ impl Registry {
         signed: Signed,
         label: NodeId,
     ) -> Result<PlanResponse, ServiceError> {
-        self.call(move |core, at| core.leave_itself(at, signed, &label))
+        self.of_node(&signed.key)
+            .call(move |core, at| core.leave_itself(at, signed, &label))
             .await
     }
 

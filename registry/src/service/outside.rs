@@ -1,7 +1,7 @@
 //! State that is used without the lock, and the way in which effects reach it.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     path::PathBuf,
     sync::{OnceLock, PoisonError, RwLock, atomic::AtomicBool},
     time::Instant,
@@ -46,8 +46,8 @@ pub(super) struct Outside {
     pub(super) wake_at: watch::Sender<Option<Now>>,
     pub(super) newest_event: watch::Sender<u64>,
     pub(super) streams: watch::Sender<u64>,
-    /// Keys of the nodes on record.
-    pub(super) known: RwLock<BTreeSet<PublicKey>>,
+    /// Keys of the nodes on record, and whether each is trusted.
+    pub(super) known: RwLock<BTreeMap<PublicKey, bool>>,
     pub(super) ending: CancellationToken,
     pub(super) fatal: OnceLock<String>,
 }
@@ -135,15 +135,15 @@ impl Outside {
         }
     }
 
-    /// Makes new keys visible to [`Registry::knows`].
+    /// Makes new keys visible to [`Registry::knows`] and [`Registry::trusts`].
     pub(super) fn publish_keys(&self, core: &Core) {
-        let keys = core.keys();
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        let is_known = keys.iter().all(|key| known.contains(key));
-        drop(known);
-        if !is_known {
-            let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-            known.extend(keys);
-        }
+        let state = core.state();
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        // A node that is no longer on record stays known.
+        known
+            .values_mut()
+            .for_each(|is_trusted| *is_trusted = false);
+        let records = state.nodes.values().map(|node| &node.record);
+        known.extend(records.map(|record| (record.public_key, state.is_trusted(record))));
     }
 }

@@ -110,6 +110,7 @@ pub(crate) fn waiting() -> Vec<Notice> {
         Waiting::Recovery(Recovering {
             phase: axolotl_common::registry_api::RecoveryPhase::Probing,
             summary: (&Summary::QuorumMissing).into(),
+            locked: Vec::new(),
         }),
         Waiting::GoneFirst {
             node: node(3),
@@ -197,6 +198,7 @@ pub(crate) fn changes() -> Vec<Notice> {
 pub(crate) fn needs() -> Vec<Notice> {
     notices([
         Need::Genesis,
+        Need::LockedRecord,
         Need::Failed {
             node: node(3),
             why: Reason::CrashLoop,

@@ -274,6 +274,7 @@ fn tables() -> Vec<Table> {
             ReportAnswer::VARIANTS,
             notices([
                 ReportAnswer::NoChain,
+                ReportAnswer::Ignored,
                 ReportAnswer::Probing {
                     voting: 2,
                     validators: 4,

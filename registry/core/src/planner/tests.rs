@@ -324,6 +324,7 @@ fn a_recovery_has_its_replacements_although_fewer_validators_are_wanted() {
     let recovering = Some(Recovering {
         phase: RecoveryPhase::Surveying,
         summary: Notice::default(),
+        locked: Vec::new(),
     });
     let spawns = |observed: &Observed| {
         let plan = plan(&world.desired(), observed, world.now);
@@ -408,4 +409,34 @@ fn leaving_is_refused_with_the_numbers() {
         quorum: 3,
     };
     assert_eq!(may_leave(&observed, &NodeId::numbered(2)), Err(lack));
+}
+
+#[test]
+fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
+    let mut world = World::new(4, 10, true);
+    for lost in [3, 4] {
+        happen(&mut world, &Event::Stop(lost)).unwrap();
+    }
+    world.now += 2 * STOP_GRACE;
+    let mut observed = world.observe();
+    let [a, b, c, d] = [0, 1, 2, 3].map(|seat| observed.seats[seat].member.public_key);
+    let new = axolotl_common::PublicKey([77; 32]);
+    for (what, locked, expected) in [
+        ("no record", vec![], 2),
+        ("it replaces a lost validator", vec![a, b, c, new], 2),
+        ("it replaces a survivor", vec![a, new, c, d], 3),
+        ("it adds a seat", vec![a, b, c, d, new], 3),
+    ] {
+        observed.recovering = Some(Recovering {
+            phase: RecoveryPhase::Surveying,
+            summary: Notice::default(),
+            locked,
+        });
+        let plan = plan(&world.desired(), &observed, world.now);
+        let spawns = plan
+            .actions
+            .iter()
+            .filter(|action| matches!(action, Action::Spawn { .. }));
+        assert_eq!(spawns.count(), expected, "{what}: {plan:?}");
+    }
 }

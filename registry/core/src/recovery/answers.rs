@@ -13,7 +13,7 @@ use axolotl_common::{
 
 use super::{
     Epochs, MAX_ANSWERING, Memory,
-    reported::{Position, is_padded},
+    reported::{Position, is_oversized},
 };
 use crate::{Now, mutant};
 
@@ -107,7 +107,7 @@ impl Answers {
         // Only a validator's report is worth the time that a padded record takes to check.
         let record = answer
             .record
-            .filter(|record| !is_padded(record) || is_member(epochs, &key));
+            .filter(|record| !is_oversized(record) || is_member(epochs, &key));
         let unverified = record.and_then(|record| self.learn(epochs, *record, &mut faults));
         // A member of a record that the store still lacks counts from the answer that brings the record.
         let is_named = self.unstored(epochs).any(|signed| {

@@ -13,7 +13,7 @@ use super::{
     AnswerFault, Change, Epochs, Intent, Ledger, MEET_AGAIN, Memory, Milestone, Opening, PROBE_FOR,
     REPORT_SHOWN, Seen, Shown, Step, Summary, answers::Answers, lease::Lease,
 };
-use crate::{Now, mutant, reason::Fence};
+use crate::{Now, mutant, rate::Bucket, reason::Fence};
 
 /// The last directive to a node, so that it is not repeated at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +35,11 @@ pub(super) struct Draft {
     pub(super) progress: Now,
 }
 
+/// Probes that reports may cause in a second. Each costs every node two of the twenty calls that it may make in that time.
+const PROBES_PER_SECOND: f64 = 1.0;
+/// The same at once: validators notice a stall together.
+const PROBE_BURST: f64 = 8.0;
+
 /// A registry's state in recoveries: the stored part, and the part that is lost in a crash.
 #[derive(Clone, Debug)]
 pub struct Recovery {
@@ -53,6 +58,8 @@ pub struct Recovery {
     pub(super) draft: Option<Draft>,
     /// The height that is not decided according to the last report, and the time of that report.
     pub(super) reported: Option<(Height, Now)>,
+    /// Probes that reports may still cause.
+    probes: Bucket,
     pub(super) shown: Option<Shown>,
 }
 
@@ -71,6 +78,7 @@ impl Recovery {
             sealing_since: None,
             draft: None,
             reported: None,
+            probes: Bucket::new(PROBES_PER_SECOND, PROBE_BURST),
             shown: None,
         }
     }
@@ -101,6 +109,11 @@ impl Recovery {
         let recent = |(_, at): &(Height, Now)| now.saturating_sub(*at) < REPORT_SHOWN;
         let known = self.reported.filter(recent).map(|(height, _)| height);
         self.reported = Some((known.unwrap_or_default().max(height), now));
+    }
+
+    /// Returns whether a report may cause a probe of all nodes now, and counts that probe.
+    pub fn take_probe(&mut self, now: Now) -> bool {
+        self.probes.take(now)
     }
 
     /// Handles the answer of `key` to a directive; the signature on the request is valid. Returns the faults
@@ -147,8 +160,10 @@ impl Recovery {
 
     /// Introduces this start again to nodes that were notified when they connected, and whose answer was lost; and to those
     /// whose record could not be verified, since the store may have learned its predecessor meanwhile.
-    fn remind(&mut self, in_force: Epoch, now: Now) -> Option<Step> {
-        let start = self.start()?;
+    fn reminders(&mut self, in_force: Epoch, now: Now) -> Vec<(PublicKey, Directive)> {
+        let Some(start) = self.start() else {
+            return Vec::new();
+        };
         let met = |key: &PublicKey| self.answers.of(key).and_then(|said| said.met);
         // A node that has met the start of an unknown registry refuses this one, and reports that once.
         let owes = |key: &PublicKey| {
@@ -165,11 +180,8 @@ impl Recovery {
             .map(|(key, _)| *key)
             .collect();
         self.reminded.extend(keys.iter().map(|key| (*key, now)));
-        if keys.is_empty() {
-            return None;
-        }
         let orders = keys.into_iter().map(|key| (key, self.introduction()));
-        Some(Step::Send(orders.collect()))
+        orders.collect()
     }
 
     fn take_ledger(&mut self, ledger: Ledger) {
@@ -192,12 +204,21 @@ impl Recovery {
                 milestone: Milestone::RecordAdopted { epoch },
             };
         }
-        if let Some(step) = self.remind(seen.epochs.in_force, now) {
-            return step;
-        }
-        match self.locked(seen).cloned() {
+        let step = match self.locked(seen).cloned() {
             Some(locked) => self.advance_locked(seen, locked, now),
             None => self.advance(seen, now),
+        };
+        let due = match step {
+            Step::Write { .. } => return step,
+            Step::Send(orders) => orders,
+            Step::Rest => Vec::new(),
+        };
+        // Reminders never take the place of a step: nodes without a seat can make one due at every turn.
+        let mut orders = self.reminders(seen.epochs.in_force, now);
+        orders.extend(due);
+        match orders.is_empty() {
+            true => Step::Rest,
+            false => Step::Send(orders),
         }
     }
 
@@ -210,6 +231,15 @@ impl Recovery {
         let keys = members.map(|member| &member.public_key);
         self.answers
             .locked(keys.filter(|key| self.reach.contains_key(key)))
+    }
+
+    /// Returns the members of the planned record on which survivors are locked; none without such a record.
+    pub fn locked_members(&self, seen: &Seen<'_>) -> Vec<PublicKey> {
+        let members = self
+            .locked(seen)
+            .into_iter()
+            .flat_map(|signed| &signed.record.members);
+        members.map(|member| member.public_key).collect()
     }
 
     /// Returns the next step while survivors are locked on a block with a planned record, which a thief or a lost store may have

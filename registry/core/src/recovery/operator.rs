@@ -165,7 +165,18 @@ impl Recovery {
             if approved == Some(false) {
                 return Err(Refused::NotApproved { epoch: in_force });
             }
-            granted.ledger.approvals.clone_from(approvals);
+            // One of each holder: with more, nodes would take the record for a padded one.
+            let holders = epochs
+                .authorities
+                .offline
+                .iter()
+                .flat_map(|offline| &offline.keys);
+            let valid = holders.filter_map(|key| {
+                approvals
+                    .iter()
+                    .find(|a| a.key == *key && a.verify(&epochs.chain, &decision))
+            });
+            granted.ledger.approvals = valid.copied().collect();
         }
         Ok(granted)
     }

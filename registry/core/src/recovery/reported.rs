@@ -4,11 +4,8 @@
 //! A record enters the store only with the signatures of validators that the store knows (decision 28).
 
 use axolotl_common::{
-    Decision, Hash, Height, Round, SignedRecord, ValidatorSet,
-    authority::MAX_OFFLINE_KEYS,
-    membership::{
-        MAX_EPOCH_STEP, MAX_RECORD_BYTES, RecordKind, check_members, check_planned, leaves_room,
-    },
+    Hash, Height, Round, SignedRecord, ValidatorSet,
+    membership::{MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room},
     recovery::{Sets, Statement, check_acknowledgements, check_draft},
 };
 
@@ -23,12 +20,9 @@ pub(super) struct Position {
     pub(super) locked: Option<Box<SignedRecord>>,
 }
 
-/// Returns whether a record is padded where its signature does not reach: checking it would take seconds, and nodes would not
-/// accept it from the registry.
-pub(super) fn is_padded(signed: &SignedRecord) -> bool {
-    let appointment = signed.appointment.as_ref();
-    signed.size() >= MAX_RECORD_BYTES
-        || appointment.is_some_and(|appointment| appointment.approvals.len() > MAX_OFFLINE_KEYS)
+/// Returns whether a record is too large for nodes to accept, or too costly to verify.
+pub(super) fn is_oversized(signed: &SignedRecord) -> bool {
+    signed.size() >= MAX_RECORD_BYTES || signed.is_padded()
 }
 
 impl Epochs<'_> {
@@ -44,18 +38,14 @@ impl Epochs<'_> {
         let Some(old) = old.filter(|old| old.epoch() >= self.in_force) else {
             return false;
         };
-        let is_accepted = |epoch| {
-            let loss = Decision::DataLoss { epoch };
-            record.kind != RecordKind::Forced
-                || self.authorities.approve(chain, &loss, &signed.approvals) != Some(false)
-        };
         // The statements come last: anybody can sign thousands of them, but not the old set's acknowledgements.
         record.number.0.saturating_sub(old.epoch().0) <= MAX_EPOCH_STEP
-            && !is_padded(signed)
+            && !is_oversized(signed)
             && check_members(record).is_ok()
-            && signed.acknowledgements.len() <= 2 * old.len()
+            && record.members.len() == old.len()
             && check_acknowledgements(chain, signed, old).is_ok()
-            && check_draft(chain, record, self.sets).is_ok_and(|found| is_accepted(found.governing))
+            && check_draft(chain, record, self.sets)
+                .is_ok_and(|found| self.authorities.consent_to(chain, signed, found.governing))
     }
 
     /// Returns the position of a statement's author. Whether `locked` is really in the block is checked by the nodes that stage it.

@@ -471,3 +471,17 @@ fn a_validator_that_the_store_lacks_keeps_the_label_of_its_record() {
         assert_eq!((record.label, record.number), (NodeId::numbered(3), 3));
     }
 }
+
+#[test]
+fn a_stranger_cannot_vouch_for_a_silent_validator() {
+    for (standing, expected) in [
+        (Standing::Undecided, NodeState::Failed),
+        (Standing::Approved, NodeState::Unreachable),
+    ] {
+        let mut state = state(4);
+        state.by_key_mut(&key(5).public()).unwrap().record.standing = standing;
+        beat(&mut state, AT, 4, 1);
+        beat_reaching(&mut state, AT * 2, 5, 1, &[4]);
+        assert_eq!(state.verdicts(AT * 2)[&NodeId::numbered(4)].state, expected);
+    }
+}

@@ -111,6 +111,12 @@ fn a_padded_record_is_not_stored() {
 fn a_newcomer_of_a_locked_record_counts_as_its_survivor() {
     let mut world = lost(4, 2);
     world.lock_on_record(1, &[1, 7, 3, 4]);
+    // Two learners are too few; the planner starts a third for these seats.
+    assert!(!world.until(100, |world| world.in_force > Epoch(0)));
+    assert_eq!(
+        world.registry.locked_members(&world.seen()),
+        [1, 7, 3, 4].map(public)
+    );
     world.turn(5, true);
     let record = recover(&mut world).record;
     assert_eq!(record.kind, RecordKind::Recovery);

@@ -439,3 +439,20 @@ fn the_number_of_a_record_is_above_every_sealed_epoch() {
     assert!(world.until(120, |world| world.in_force > Epoch(0)));
     assert_eq!(world.in_force, Epoch(6));
 }
+
+#[test]
+fn observers_that_never_answer_hold_up_no_recovery() {
+    let mut world = World::new(4);
+    // One connects at each turn, so that a reminder is due at every later one.
+    for seed in 20..40 {
+        let observer = world.nodes.entry(seed).or_default();
+        (observer.mute, observer.revoked) = (true, true);
+        world.turn(seed, true);
+        world.tick();
+    }
+    for (seed, up) in [(3, false), (4, false), (7, true), (8, true)] {
+        world.turn(seed, up);
+    }
+    let recovered = world.until(120, |world| world.in_force > Epoch(0));
+    assert!(recovered, "{:?}", world.registry.shown());
+}

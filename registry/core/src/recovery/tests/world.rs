@@ -64,6 +64,8 @@ pub(super) struct Node {
     pub(super) up: bool,
     /// An operator took the right to become a validator away.
     pub(super) revoked: bool,
+    /// The node is connected, and answers no directive.
+    pub(super) mute: bool,
     stream: u64,
     met: Option<RegistryStart>,
     promised: Option<Ballot>,
@@ -256,7 +258,7 @@ impl World {
 
     /// What a node does about an order, durably, and what it answers.
     fn obey(&mut self, seed: u8, order: &Directive) {
-        if !self.nodes[&seed].up {
+        if !self.nodes[&seed].up || self.nodes[&seed].mute {
             return;
         }
         let mut answer = RecoveryAnswer::default();
@@ -424,7 +426,7 @@ impl World {
                 Step::Rest => break,
                 Step::Send(orders) => {
                     for (to, order) in orders {
-                        let seed = (1..=2 * self.n).find(|seed| public(*seed) == to);
+                        let seed = self.nodes.keys().copied().find(|seed| public(*seed) == to);
                         self.obey(seed.expect("orders go to nodes"), &order);
                     }
                     break;

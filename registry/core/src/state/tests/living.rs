@@ -335,6 +335,7 @@ fn data_of_a_removed_node_stays_for_its_time_and_while_it_is_needed() {
     state.recovering = Some(Recovering {
         phase: RecoveryPhase::Sealing,
         summary: Notice::default(),
+        locked: Vec::new(),
     });
     assert_eq!(kept(&mut state, key_left), None);
     assert_eq!(needs(&state).as_deref(), Some("open_recovery"));
