@@ -1,7 +1,11 @@
 //! Who votes, as the registry reports it.
 
-use anyhow::Context;
-use axolotl_common::registry_api::MembershipResponse;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use axolotl_common::registry_api::{MembershipResponse, Role, StatusResponse};
+
+use crate::wait;
 
 /// Labels of the validators of the epoch in force, in list order.
 ///
@@ -14,4 +18,35 @@ pub fn validators(membership: MembershipResponse) -> anyhow::Result<Vec<String>>
     let members = record.context("no record of the epoch")?.record.members;
     let label = |member: &axolotl_common::Member| member.node_id.to_string();
     Ok(members.iter().map(label).collect())
+}
+
+/// Waits until the validators will not change without a new fault or request: there are as many as desired, each votes
+/// according to a heartbeat that arrived during this call, and the registry plans nothing.
+///
+/// A full set of voters is not enough. The registry may not have noticed the last fault yet, a record may be pending, and a
+/// validator in a crash loop is replaced although it votes again.
+///
+/// # Errors
+/// When the first call of `status` fails, or after the deadline.
+pub async fn wait_at_rest(
+    deadline: Duration,
+    status: impl AsyncFn() -> anyhow::Result<StatusResponse>,
+) -> anyhow::Result<()> {
+    let before = status().await?.nodes;
+    wait::until("the validators to be at rest", deadline, async || {
+        let now = status().await?;
+        ensure!(now.plan.is_empty(), "planned: {:?}", now.plan);
+        let nodes = now.nodes.values();
+        let validators: Vec<_> = nodes.filter(|node| node.role == Role::Validator).collect();
+        let (count, target) = (validators.len(), now.target_nodes);
+        ensure!(count == target, "{count} validators, {target} desired");
+        for node in validators {
+            let earlier = before.get(&node.id);
+            let has_reported = earlier.is_none_or(|earlier| earlier.last_seen != node.last_seen);
+            ensure!(has_reported, "no new heartbeat: {node:?}");
+            ensure!(node.voting, "not voting: {node:?}");
+        }
+        Ok(())
+    })
+    .await
 }

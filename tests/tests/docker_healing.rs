@@ -12,7 +12,7 @@ use axolotl_tests::{
     cluster::START,
     docker::{self, DockerCluster},
     engine_proxy::EngineProxy,
-    events, limit,
+    events, limit, membership,
     monitoring::Monitoring,
     rounds, soak,
     times::median,
@@ -382,6 +382,25 @@ async fn an_image_that_cannot_run_makes_no_storm() -> anyhow::Result<()> {
     docker::docker(&["rmi", &image]).await.map(drop)
 }
 
+/// The registry reads the engine's events only after it has started the new containers. Until then it shows the dead
+/// validator as voting.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_killed_during_a_cancelled_scale_up_is_replaced() -> anyhow::Result<()> {
+    let cluster = DockerCluster::start().await?;
+    let traffic = cluster.load(2).await?;
+    traffic.wait_for_more(5, AGAIN).await?;
+    let request = serde_json::json!({ "target_nodes": 7 });
+    let (status, answer) = cluster.post("/scale", &request).await?;
+    ensure!(status == 202, "{status}: {answer}");
+    cluster.do_to(&["kill"], "node4").await?;
+    cluster.scale(4).await?;
+    membership::wait_at_rest(AGAIN, async || cluster.status().await).await?;
+    cluster.nothing_lost(traffic).await?;
+    let labels = cluster.validators().await?;
+    ensure!(!labels.contains(&"node4".to_owned()), "{labels:?}");
+    cluster.finish().await
+}
+
 /// Validators are killed, stopped, crashed and paused, and others wished for, one after the other and without waiting
 /// until the last thing has healed.
 #[tokio::test(flavor = "multi_thread")]
@@ -425,6 +444,7 @@ async fn faults_and_wishes_at_random_lose_nothing_of_containers() -> anyhow::Res
         cluster.follow(&traffic).await?;
     }
     cluster.scale(4).await?;
+    membership::wait_at_rest(AGAIN, async || cluster.status().await).await?;
     println!("MEASURED {faults} faults");
     ensure!(faults > 0, "not one fault took effect");
     cluster.nothing_lost(traffic).await?;

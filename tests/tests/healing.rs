@@ -8,7 +8,7 @@ use axolotl_common::registry_api::{EventKind, PlanResponse, StatusResponse};
 use axolotl_tests::{
     Cluster, Dice, Load, Options, checks,
     cluster::START,
-    events, limit,
+    events, limit, membership,
     processes::{self, Signal},
     rounds,
     times::median,
@@ -368,14 +368,14 @@ async fn faults_and_wishes_at_random_lose_nothing() -> anyhow::Result<()> {
     }
     let wish = serde_json::json!({ "target_nodes": 4 });
     cluster.post::<PlanResponse>("/scale", &wish).await?;
-    let four = |now: &[String]| now.len() == 4;
-    wait_validators(&mut cluster, "four validators again", 2 * AGAIN, four).await?;
+    membership::wait_at_rest(2 * AGAIN, async || cluster.get("/status").await).await?;
     let acknowledged = traffic.stop().await?;
     println!(
         "MEASURED {faults} faults, {} transfers acknowledged",
         acknowledged.len()
     );
     let clients = cluster.voters().await?;
+    ensure!(clients.len() == 4, "{} validators", clients.len());
     checks::all_present(&clients, &acknowledged).await?;
     checks::same_chain(&clients).await?;
     cluster.finish().await

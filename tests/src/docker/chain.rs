@@ -50,8 +50,8 @@ impl DockerCluster {
         Ok(self.http.get(url).send().await?.json().await?)
     }
 
-    /// Waits until the validators are as they should be, all vote, and the registry is about nothing
-    /// more.
+    /// Waits until the validators are as they should be, and all vote. They may be about to change: see
+    /// [`membership::wait_at_rest`].
     ///
     /// # Errors
     /// After a minute.
