@@ -23,9 +23,16 @@ done_all() {
     say "All passed in $SECONDS s."
 }
 
-# Prints each failed test of these outputs of `cargo test` with its error, which lies thousands of lines further up.
+# Prints each failed test of these outputs of `cargo test` with its seed, its last steps and its error, which lie thousands of
+# lines further up. The logs of its nodes, between the steps and the error, are left out.
 list_failures() {
-    awk '/^---- .* stdout ----$/ { print }
+    awk '/^---- .* stdout ----$/ { print; in_steps = 1; count = left = 0; next }
+        in_steps && /AXOLOTL_SEED=/ { print; next }
+        in_steps && /^the test did not end well|^Error: | panicked at / {
+            for (i = (count > 12 ? count - 12 : 0); i < count; i++) print substr(steps[i], 1, 300)
+            in_steps = 0
+        }
+        in_steps { steps[count++] = $0 }
         /^Error: | panicked at / { left = 6 }
         left-- > 0 { print substr($0, 1, 1500) }' "$@"
 }
