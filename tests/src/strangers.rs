@@ -32,7 +32,7 @@ const P2P_PORT: u16 = 50_051;
 const REGISTRY_PORT: u16 = 9_090;
 /// The node that strangers attack.
 pub const ATTACKED: &str = "node2";
-/// Ninety-nine of a hundred honest calls at the attacked node are answered within this: twenty times what two cores took
+/// Ninety-nine of a hundred honest calls at the attacked node are answered within this: over four times what two cores took
 /// under all loads at once (docs/benchmarks.md).
 const HONEST_P99: Duration = Duration::from_secs(1);
 /// A connection that was ended is opened again after this.
@@ -153,6 +153,11 @@ impl Strangers {
                 .spawn(async move { drop(copy(&mut reader, &mut sink()).await) });
         }
         Ok(())
+    }
+
+    /// Whether one of them has stopped, as a flood does when its connection is closed.
+    pub fn has_one_stopped(&mut self) -> bool {
+        self.tasks.try_join_next().is_some()
     }
 
     /// Keeps `count` connections open that begin with `text`; opens those again that are ended.

@@ -172,6 +172,10 @@ async fn floods_of_requests_hold_up_no_vote() -> anyhow::Result<()> {
         println!(
             "MEASURED a flood of {name}: honest transfers final after p50 {p50:.1?}, p99 {p99:.1?}"
         );
+        ensure!(
+            !strangers.has_one_stopped(),
+            "{name}: the flood lost a connection"
+        );
         ensure!(p50 <= FLOODED_P50, "{name}: {p50:?}");
     }
     checks::same_chain(&honest).await?;
