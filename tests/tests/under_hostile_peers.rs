@@ -2,12 +2,13 @@
 
 use std::{
     net::SocketAddr,
+    path::PathBuf,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::TxKind;
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use axolotl_common::{
     ChainRef, Epoch, Height, KeyPair, ProcessId, PublicKey, Versions, VolumeId,
     genesis::DEV_CHAIN_ID,
@@ -50,6 +51,9 @@ const KINDS: [(&str, &str); 6] = [
 const MUTANTS: u8 = 18;
 /// Mutated messages of one peer to one validator.
 const MUTATIONS: u64 = 150;
+/// Connections of one peer to one validator, at most. On a starved machine a connection may end for a late pong before the attack
+/// has arrived, which earns no ban.
+const CONNECTIONS: u64 = 3;
 /// What all of them send, at least: gossip leaves out what was sent before.
 const INPUTS: usize = 10_000;
 /// Blocks that nobody reads, although they were asked for: transactions with so much data, bytes.
@@ -65,12 +69,22 @@ const FINAL: Duration = Duration::from_secs(30);
 /// What no node's memory may pass, bytes: less than the limit of its container.
 const MEMORY: u64 = 400 << 20;
 
-/// A validator: key, libp2p address, HTTP address.
+/// A validator: key, libp2p address, HTTP address, log file.
 #[derive(Clone)]
 struct Target {
     key: PublicKey,
     address: String,
     http: String,
+    log: PathBuf,
+}
+
+impl Target {
+    fn has_banned(&self, peer: &PublicKey) -> anyhow::Result<bool> {
+        let (log, peer) = (std::fs::read_to_string(&self.log)?, peer.to_string());
+        Ok(log
+            .lines()
+            .any(|line| line.contains("cut off for its faults") && line.contains(&peer)))
+    }
 }
 
 /// Has the registry admit a peer that has the join token and nothing else.
@@ -149,6 +163,31 @@ fn mutants(seed: u64, chain: ChainRef) -> anyhow::Result<Assault> {
     Ok(assault)
 }
 
+/// Attacks a validator until it bans this peer. Returns the number of messages that went out on the last connection.
+async fn earn_ban(
+    key: &KeyPair,
+    chain: ChainRef,
+    target: &Target,
+    seed: u64,
+) -> anyhow::Result<usize> {
+    let address = &target.address;
+    for connection in 0..CONNECTIONS {
+        let mut rogue = Rogue::new(key, &chain, &target.key, address, status(chain), false)?;
+        rogue.enter().await?;
+        // Other messages of the same kind: gossip drops what it has seen.
+        let sent = rogue.attack(mutants(seed + connection * 4 * u64::from(MUTANTS), chain)?);
+        ensure!(
+            rogue.is_cut(CUT).await,
+            "{address} keeps the peer of seed {seed}"
+        );
+        if target.has_banned(&key.public())? {
+            return Ok(sent);
+        }
+        println!("{address} disconnected the peer of seed {seed} without a ban");
+    }
+    bail!("{address} does not ban the peer of seed {seed}")
+}
+
 /// Attacks one validator after the other. Returns the number of messages that went out.
 async fn assail(
     key: KeyPair,
@@ -158,21 +197,7 @@ async fn assail(
 ) -> anyhow::Result<usize> {
     let mut sent = 0;
     for (place, target) in (0..).zip(&targets) {
-        let mut rogue = Rogue::new(
-            &key,
-            &chain,
-            &target.key,
-            &target.address,
-            status(chain),
-            false,
-        )?;
-        rogue.enter().await?;
-        sent += rogue.attack(mutants(number + place * u64::from(MUTANTS), chain)?);
-        ensure!(
-            rogue.is_cut(CUT).await,
-            "{} keeps hostile peer {number}",
-            target.address
-        );
+        sent += earn_ban(&key, chain, target, number + place * u64::from(MUTANTS)).await?;
     }
     Ok(sent)
 }
@@ -252,6 +277,9 @@ async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()>
             key: PublicKey::from_peer_id(&node.peer_id)?,
             address: node.addresses.first().context("no address")?.clone(),
             http: node.http_url.clone(),
+            log: cluster
+                .registry_data()
+                .join(format!("nodes/{}/log/node.log", node.id)),
         });
     }
     let keys: Vec<KeyPair> = (1..=MUTANTS + 4)
