@@ -160,7 +160,7 @@ pub struct NodeArgs {
     /// No block for so long although there is work: report it to the registry.
     #[arg(long, env = "CONSENSUS_TIMEOUT", default_value = "10s")]
     consensus_timeout: Given<Span>,
-    /// Time between two checks of all stored blocks; damaged ones are replaced by those of peers.
+    /// Time between two checks of all blocks and the state store; damaged blocks are replaced by those of peers.
     #[arg(long, env = "SCRUB_INTERVAL", default_value = "24h")]
     scrub_interval: Given<Span>,
     /// How a node that is far behind catches up: `full` executes every block, `snapshot` copies the state of a peer and fetches
@@ -296,7 +296,7 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Time without a block after which a failure of consensus is reported.
     pub consensus_timeout: Duration,
-    /// Time between two checks of all stored blocks.
+    /// Time between two checks of all blocks and the state store.
     pub scrub_interval: Duration,
     /// How a node that is far behind catches up.
     pub sync: SyncMode,

@@ -1,5 +1,5 @@
-//! Reads the block log through in the background, and replaces damaged blocks by those of peers. Then it reads the state,
-//! so that damage of the state store is found before a block needs the damaged place.
+//! Reads the block log through in the background, and replaces damaged blocks by those of peers. Then it reads the state
+//! store, so that damage is found before a block or a client needs the damaged place. That ends the node.
 //!
 //! A pass runs once per `SCRUB_INTERVAL`, slowly, and at once and at full speed when a damaged block was met, which a
 //! client or a peer had asked for.
@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use axolotl_chain::{Chain, Replacement, Scrub, Scrubbed, StorageError};
+use axolotl_chain::{Chain, Replacement, Scrub, ScrubCursor, Scrubbed, StorageError};
 use axolotl_common::{Height, PublicKey};
 use axolotl_network::{Fault, Network};
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -17,12 +17,21 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 const FIRST: Duration = Duration::from_secs(600);
 /// Bytes that are read before the next pause.
 const BATCH_BYTES: usize = 1 << 20;
-/// Approximate size of an account or a slot in the state store.
-const ENTRY_BYTES: usize = 100;
 /// Pause between two batches: at most 4 MiB are read in a second, which takes a few per cent of a core.
 const PAUSE: Duration = Duration::from_millis(250);
 /// First and longest pause before the peers are asked again for a block that none of them gave.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// How long a node may run on after a reader has met damage in the state store.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Fails once a reader has met damage in the state store. From then on the store serves only what it has cached, and a
+/// quiet chain may need nothing else for a long time: the node would look healthy while calls fail.
+pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
+    loop {
+        chain.check_store()?;
+        tokio::time::sleep(WATCH_INTERVAL).await;
+    }
+}
 
 /// Runs until the node ends, or its disk fails.
 pub(crate) async fn run(chain: Chain, network: Network, interval: Duration) -> anyhow::Result<()> {
@@ -55,20 +64,21 @@ async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<()> {
             Scrubbed::End => break,
         }
     }
-    read_state(chain).await
+    read_store(chain).await
 }
 
-/// Reads all accounts and slots once, at the pace of the blocks.
-async fn read_state(chain: &Chain) -> anyhow::Result<()> {
-    let mut entries = 0;
-    for beginning in 0..=u8::MAX {
+/// Reads the state store once, at the pace of the blocks. That can take hours, so it gives way to the repair of a block.
+async fn read_store(chain: &Chain) -> anyhow::Result<()> {
+    let (damaged, mut cursor) = (chain.damaged(), ScrubCursor::default());
+    while damaged.borrow().is_empty() {
         let chain = chain.clone();
-        let read = tokio::task::spawn_blocking(move || chain.read_state(beginning));
-        entries += read.await.context("checking the state store panicked")??;
-        if entries * ENTRY_BYTES >= BATCH_BYTES {
-            tokio::time::sleep(PAUSE).await;
-            entries = 0;
-        }
+        let read = tokio::task::spawn_blocking(move || chain.scrub_store(cursor, BATCH_BYTES));
+        let Some(next) = read.await.context("checking the state store panicked")?? else {
+            tracing::info!("scrub finished: the blocks and the state store are intact");
+            break;
+        };
+        cursor = next;
+        tokio::time::sleep(PAUSE).await;
     }
     Ok(())
 }

@@ -89,7 +89,17 @@ impl Hands {
     /// # Errors
     /// When the node's program is missing.
     pub fn run(&mut self, label: &str) -> anyhow::Result<u32> {
-        let node = self.with_token(label)?;
+        self.run_with(label, &[])
+    }
+
+    /// As [`Self::run`], with more settings.
+    ///
+    /// # Errors
+    /// When the node's program is missing.
+    pub fn run_with(&mut self, label: &str, settings: &[(&str, &str)]) -> anyhow::Result<u32> {
+        let mut node = self.with_token(label)?;
+        let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
+        node.env.extend(settings.iter().map(owned));
         self.cluster.start_hand(&node)
     }
 

@@ -4,10 +4,11 @@ use std::{
     fs::{self, OpenOptions},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    slice,
     time::{Duration, Instant},
 };
 
-use alloy_primitives::U256;
+use alloy_primitives::{B256, U256};
 use anyhow::{Context, ensure};
 use axolotl_storage::DataDir;
 use axolotl_tests::{
@@ -26,6 +27,8 @@ const GROW: Duration = Duration::from_secs(1_800);
 const CATCH_UP: Duration = Duration::from_secs(120);
 /// Blocks per second that a node with an empty disk takes in, at least.
 const BLOCKS_PER_SECOND: f64 = 1_000.0;
+/// Settings of a node that checks its files all the time.
+const SCRUBBING: &[(&str, &str)] = &[("SCRUB_INTERVAL", "1s")];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_an_empty_disk_catches_up() -> anyhow::Result<()> {
@@ -222,8 +225,14 @@ async fn refusal(
     let mut last = None;
     for _ in 0..STARTS {
         let logged = fs::read_to_string(&log)?.len();
-        let pid = hands.run(label)?;
-        if serves(pid, damaged, &undamaged).await? {
+        let pid = hands.run_with(label, SCRUBBING)?;
+        // The reads need not meet the damage.
+        let scrubbed = read(pid, "a whole scrub", async || {
+            let text = fs::read_to_string(&log)?;
+            ensure!(text[logged..].contains("scrub finished"), "none is logged");
+            Ok(())
+        });
+        if serves(pid, damaged, &undamaged).await? && scrubbed.await?.is_some() {
             let this = &hands.cluster;
             let own = wait::until("the node to vote, or to refuse to", CATCH_UP, async || {
                 let own = this.own_status(label).await?;
@@ -280,6 +289,7 @@ async fn damaged_files_are_repaired_or_refused() -> anyhow::Result<()> {
         };
         println!("round {round}: {how}");
         let Some(why) = refusal(&mut hands, label, &node).await? else {
+            checks::all_present(slice::from_ref(&node), &acknowledged).await?;
             fs::remove_dir_all(&copy)?;
             continue;
         };
@@ -308,10 +318,8 @@ async fn the_scrub_reports_and_repairs_a_block_that_nobody_reads() -> anyhow::Re
     checks::reach(&rpcs[2], 30).await?;
     let acknowledged = traffic.stop().await?;
     hands.stop("node3").await?;
-    let mut node = hands.node("node3")?;
-    node.env
-        .push(("SCRUB_INTERVAL".to_owned(), "1s".to_owned()));
-    hands.cluster.start_hand(&node)?;
+    hands.run_with("node3", SCRUBBING)?;
+    let node = hands.node("node3")?;
     let client = client_of(&node)?;
     checks::reach(&client, 30).await?;
     // While the node runs: a start reads blocks, too.
@@ -331,5 +339,54 @@ async fn the_scrub_reports_and_repairs_a_block_that_nobody_reads() -> anyhow::Re
     )
     .await?;
     checks::all_present(&[client], &acknowledged).await?;
+    hands.cluster.finish().await
+}
+
+/// Damages the leaves of a state store that hold this hash. A start reads none of them.
+fn damage_index(store: &Path, hash: B256) -> anyhow::Result<()> {
+    // Source: redb's `docs/design.md`, "B-tree pages".
+    const PAGE_BYTES: usize = 4_096;
+    const LEAF: u8 = 1;
+    let (mut bytes, mut damaged) = (fs::read(store)?, 0);
+    for page in bytes.chunks_mut(PAGE_BYTES).filter(|page| page[0] == LEAF) {
+        if let Some(place) = page
+            .windows(hash.len())
+            .position(|key| key == hash.as_slice())
+        {
+            page[place] ^= 1;
+            damaged += 1;
+        }
+    }
+    ensure!(damaged > 0, "{hash} is not in {}", store.display());
+    Ok(fs::write(store, bytes)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_index_is_rebuilt_whoever_finds_it() -> anyhow::Result<()> {
+    let mut hands = Hands::start(4).await?;
+    let traffic = Load::start(&hands.cluster.rpcs()?, 4).await?;
+    // More than one leaf holds.
+    traffic.wait_for_more(200, CATCH_UP).await?;
+    let acknowledged = traffic.stop().await?;
+    let (label, hash) = ("node3", acknowledged[0].hash);
+    let node = client_of(&hands.node(label)?)?;
+    let log = hands.cluster.home().join("node3.log");
+    checks::all_present(slice::from_ref(&node), &acknowledged).await?;
+    for by_client in [true, false] {
+        hands.stop(label).await?;
+        damage_index(&hands.data(label).join("state.redb"), hash)?;
+        let logged = fs::read_to_string(&log)?.len();
+        let pid = hands.run_with(label, if by_client { &[] } else { SCRUBBING })?;
+        if by_client {
+            checks::reach(&node, 1).await?;
+            let receipt = node.receipt(hash).await;
+            ensure!(receipt.is_err(), "served from a damaged index: {receipt:?}");
+        }
+        processes::wait_gone(pid).await?;
+        let text = &fs::read_to_string(&log)?[logged..];
+        ensure!(text.contains("state.redb is damaged"), "{text}");
+        hands.run(label)?;
+        checks::all_present(slice::from_ref(&node), &acknowledged).await?;
+    }
     hands.cluster.finish().await
 }

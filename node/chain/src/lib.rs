@@ -96,7 +96,7 @@ pub use snapshot_file::{
 };
 pub use types::{ChainStats, GenesisState, Head, RawBlock, Replay, StorageOptions, StoredBlock};
 
-pub use axolotl_storage::state_store::{LogTerm, MIN_STATE_BLOCKS, StateHistory};
+pub use axolotl_storage::state_store::{LogTerm, MIN_STATE_BLOCKS, ScrubCursor, StateHistory};
 
 use self::{
     cache::BlockCache,

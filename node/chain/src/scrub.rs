@@ -6,16 +6,11 @@
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{BlockProof, Height, ValidatorSet};
-use axolotl_ledger::{
-    Block, FlatState,
-    block::requests_hash,
-    read_header,
-    state::{FIRST_KEY, LAST_KEY},
-};
+use axolotl_ledger::{Block, block::requests_hash, read_header};
 use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
 use super::{
-    Chain, StorageError,
+    Chain, ScrubCursor, StorageError,
     epochs::{planned, set_of},
     error::RepairFault,
     lock,
@@ -45,22 +40,24 @@ pub enum Scrubbed {
 }
 
 impl Chain {
-    /// Reads the accounts whose keys begin with this byte, and their slots, as the last checkpoint holds them: the store
-    /// checks what it reads. Returns how many there are.
+    /// Reads about `bytes` of the state store, which checks what it reads. Returns where to continue, or `None` at its end.
     ///
     /// # Errors
     /// When the store is damaged or fails: the process must end, and builds it again at its next start.
-    pub fn read_state(&self, beginning: u8) -> Result<usize, StorageError> {
-        let state = self.inner.layers.base();
-        let (mut first, mut last) = (FIRST_KEY, LAST_KEY);
-        (first[0], last[0]) = (beginning, beginning);
-        let mut accounts = Vec::new();
-        state.accounts_from(first, last, &mut |key, _| accounts.push(key))?;
-        let mut entries = accounts.len();
-        for account in accounts {
-            state.storage_from(&account, FIRST_KEY, LAST_KEY, &mut |_, _| entries += 1)?;
-        }
-        Ok(entries)
+    pub fn scrub_store(
+        &self,
+        from: ScrubCursor,
+        bytes: usize,
+    ) -> Result<Option<ScrubCursor>, StorageError> {
+        Ok(self.inner.layers.store().scrub(from, bytes)?)
+    }
+
+    /// Checks that no reader has met damage in the state store. Reads nothing itself.
+    ///
+    /// # Errors
+    /// When one has: the process must end, as for [`Chain::scrub_store`].
+    pub fn check_store(&self) -> Result<(), StorageError> {
+        Ok(self.inner.layers.store().check_damage()?)
     }
 }
 

@@ -21,7 +21,9 @@ use axolotl_ledger::{
 use crate::{
     ConsensusLog, DataDir,
     block_log::{BLOCK_LOG_OPTIONS, BlockLog, NewBlock},
-    state_store::{Past, Pending, Reverse, StateHistory, StateStore, StoreError, tests as state},
+    state_store::{
+        Past, Pending, Reverse, ScrubCursor, StateHistory, StateStore, StoreError, tests as state,
+    },
 };
 
 /// Directories that are damaged, each in one place.
@@ -104,7 +106,10 @@ fn fill_state(path: &Path) -> StateStore {
 
 /// Everything in the state store.
 fn read_state(path: &Path) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    let store = StateStore::open(path, CACHE_BYTES, StateHistory::All)?;
+    read_store(&StateStore::open(path, CACHE_BYTES, StateHistory::All)?)
+}
+
+fn read_store(store: &StateStore) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     let (checkpoint, base) = store.base()?;
     let base = Arc::new(base);
     // An empty file is a new store, which is built from the blocks.
@@ -317,6 +322,33 @@ fn a_state_store_that_was_not_closed_and_lost_its_end_does_not_open() {
         let is_found = opened.as_ref().is_err_and(StoreError::is_damage);
         assert!(is_found, "cut at {length}: {opened:?}");
     }
+}
+
+#[test]
+fn a_scrub_finds_all_damage_that_a_reader_would_meet() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(STATE);
+    drop(fill_state(&path));
+    let whole = fs::read(&path).unwrap();
+    let mut found = 0;
+    for place in (0..whole.len()).step_by(4_096) {
+        let mut damaged = whole.clone();
+        damaged[place] ^= 1;
+        fs::write(&path, damaged).unwrap();
+        let Ok(store) = StateStore::open(&path, CACHE_BYTES, StateHistory::All) else {
+            continue;
+        };
+        match store.scrub(ScrubCursor::default(), usize::MAX) {
+            Ok(_) => {
+                drop(read_store(&store).unwrap_or_else(|error| panic!("byte {place}: {error}")));
+            }
+            Err(error) => {
+                assert!(store.check_damage().is_err(), "byte {place}: {error}");
+                found += 1;
+            }
+        }
+    }
+    assert!(found > 0);
 }
 
 fn damage_copies_of_the_store(template: &Path) {

@@ -12,6 +12,7 @@ mod base;
 mod hashes;
 mod history;
 mod logs;
+mod scrub;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -41,6 +42,7 @@ pub use self::{
     base::Base,
     history::{Changed, MIN_STATE_BLOCKS, Past, Reverse, StateHistory},
     logs::LogTerm,
+    scrub::ScrubCursor,
 };
 
 /// Why the store failed.
@@ -118,17 +120,17 @@ struct StoreFile {
 impl StoreFile {
     /// The error for a failure of redb: after damage was found it reports only that an earlier read failed.
     fn failed(&self, source: impl Into<redb::Error>) -> StoreError {
-        let path = self.path.clone();
-        match self.found.get() {
-            Some(damage) => StoreError::Damaged {
-                path,
-                why: Box::new(*damage),
-            },
-            None => StoreError::Database {
-                path,
-                source: source.into(),
-            },
-        }
+        self.damage().unwrap_or_else(|| StoreError::Database {
+            path: self.path.clone(),
+            source: source.into(),
+        })
+    }
+
+    fn damage(&self) -> Option<StoreError> {
+        self.found.get().map(|damage| StoreError::Damaged {
+            path: self.path.clone(),
+            why: Box::new(*damage),
+        })
     }
 }
 
@@ -318,6 +320,14 @@ impl StateStore {
     /// Returns where the first damage that is found will be noted.
     pub fn found_damage(&self) -> FoundDamage {
         Arc::clone(&self.file.found)
+    }
+
+    /// Checks that no read has met damage so far. Reads nothing itself.
+    ///
+    /// # Errors
+    /// [`StoreError::Damaged`], with the first damage.
+    pub fn check_damage(&self) -> Result<(), StoreError> {
+        self.file.damage().map_or(Ok(()), Err)
     }
 
     /// The last checkpoint, and a view of it.

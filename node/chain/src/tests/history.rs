@@ -62,9 +62,6 @@ fn an_archive_keeps_everything() {
         assert_eq!(nonce_of(&*state, 0), height);
     }
     assert_eq!(chain.stats().oldest_state, 0);
-    let entries = (0..=u8::MAX).map(|beginning| chain.read_state(beginning).unwrap());
-    let state = chain.state(Height(60)).unwrap();
-    assert_eq!(entries.sum::<usize>(), dump(&*state).len());
 }
 
 /// A number that follows from others, as if by chance.
