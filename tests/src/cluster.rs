@@ -5,7 +5,7 @@ mod container;
 mod nodes;
 
 use std::{
-    fs::File,
+    fs::{self, File},
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
@@ -93,6 +93,15 @@ impl Cluster {
     /// Directory of everything that belongs to the cluster.
     pub fn home(&self) -> &Path {
         self.home.path()
+    }
+
+    /// Returns the log of a process that the test started, over all of its starts: `registry`, `gateway`, or a node's label.
+    ///
+    /// # Errors
+    /// When no such process was started.
+    pub fn log(&self, name: &str) -> anyhow::Result<String> {
+        let path = self.home().join(format!("{name}.log"));
+        fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
     }
 
     /// Its ports.
@@ -362,7 +371,7 @@ impl Cluster {
     /// When the registry has not written it yet.
     pub fn admin_token(&self) -> anyhow::Result<String> {
         let path = self.registry_data().join("admin_token");
-        let token = std::fs::read_to_string(&path);
+        let token = fs::read_to_string(&path);
         let token = token.with_context(|| format!("reading {}", path.display()))?;
         Ok(token.trim().to_owned())
     }

@@ -389,9 +389,7 @@ async fn a_validator_killed_during_a_cancelled_scale_up_is_replaced() -> anyhow:
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(2).await?;
     traffic.wait_for_more(5, AGAIN).await?;
-    let request = serde_json::json!({ "target_nodes": 7 });
-    let (status, answer) = cluster.post("/scale", &request).await?;
-    ensure!(status == 202, "{status}: {answer}");
+    cluster.request_scale(7).await?;
     cluster.do_to(&["kill"], "node4").await?;
     cluster.scale(4).await?;
     membership::wait_at_rest(AGAIN, async || cluster.status().await).await?;

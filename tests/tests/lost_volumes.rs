@@ -186,15 +186,9 @@ fn twin_of(hands: &Hands, label: &str) -> anyhow::Result<HandNode> {
     Ok(twin)
 }
 
-/// What the log of a node says, as text.
-fn log_of(hands: &Hands, label: &str) -> String {
-    let path = hands.cluster.home().join(format!("{label}.log"));
-    fs::read_to_string(path).unwrap_or_default()
-}
-
 /// How often the twin waited since the registry refused it, by the twin's log.
 fn refusals(hands: &Hands) -> usize {
-    let log = log_of(hands, "twin");
+    let log = hands.cluster.log("twin").unwrap_or_default();
     let refused = |line: &&str| line.contains("this process waits and does not vote");
     log.lines().filter(refused).count()
 }
@@ -226,7 +220,7 @@ async fn a_second_process_with_one_key_is_refused() -> anyhow::Result<()> {
         .await?;
         traffic.wait_for_more(20, AGAIN).await?;
         let gives_up = || {
-            let log = log_of(this, "twin");
+            let log = this.cluster.log("twin").unwrap_or_default();
             let last = log.lines().last().unwrap_or_default();
             (last.contains("does not take this node"), last.to_owned())
         };

@@ -108,7 +108,7 @@ async fn a_registry_killed_while_the_genesis_forms_makes_one_genesis() -> anyhow
 
 /// Whether the registry's log reports a genesis.
 fn has_formed(cluster: &Cluster) -> bool {
-    let log = std::fs::read_to_string(cluster.home().join("registry.log"));
+    let log = cluster.log("registry");
     log.is_ok_and(|log| log.contains("is formed"))
 }
 

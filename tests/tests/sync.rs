@@ -221,14 +221,13 @@ async fn refusal(
     damaged: &JsonRpc,
 ) -> anyhow::Result<Option<String>> {
     let undamaged = hands.cluster.rpcs()?.swap_remove(0);
-    let log = hands.cluster.home().join(format!("{label}.log"));
     let mut last = None;
     for _ in 0..STARTS {
-        let logged = fs::read_to_string(&log)?.len();
+        let logged = hands.cluster.log(label)?.len();
         let pid = hands.run_with(label, SCRUBBING)?;
         // The reads need not meet the damage.
         let scrubbed = read(pid, "a whole scrub", async || {
-            let text = fs::read_to_string(&log)?;
+            let text = hands.cluster.log(label)?;
             ensure!(text[logged..].contains("scrub finished"), "none is logged");
             Ok(())
         });
@@ -243,7 +242,7 @@ async fn refusal(
             ensure!(own.damaged_blocks == 0, "{own:?}");
             return Ok(own.unfit.map(|why| why.code));
         }
-        let text = fs::read_to_string(&log)?;
+        let text = hands.cluster.log(label)?;
         let mut lines = text[logged..].lines().rev();
         let error = lines.find(|line| line.contains("ERROR"));
         let error = error.context("it ended without a reason")?.to_owned();
@@ -330,7 +329,7 @@ async fn the_scrub_reports_and_repairs_a_block_that_nobody_reads() -> anyhow::Re
         "the damage to be reported and repaired",
         CATCH_UP,
         async || {
-            let log = fs::read_to_string(hands.cluster.home().join("node3.log"))?;
+            let log = hands.cluster.log("node3")?;
             for line in ["a block is damaged", "a damaged block was replaced"] {
                 ensure!(log.contains(line), "not logged: {line}");
             }
@@ -370,12 +369,11 @@ async fn a_damaged_index_is_rebuilt_whoever_finds_it() -> anyhow::Result<()> {
     let acknowledged = traffic.stop().await?;
     let (label, hash) = ("node3", acknowledged[0].hash);
     let node = client_of(&hands.node(label)?)?;
-    let log = hands.cluster.home().join("node3.log");
     checks::all_present(slice::from_ref(&node), &acknowledged).await?;
     for by_client in [true, false] {
         hands.stop(label).await?;
         damage_index(&hands.data(label).join("state.redb"), hash)?;
-        let logged = fs::read_to_string(&log)?.len();
+        let logged = hands.cluster.log(label)?.len();
         let pid = hands.run_with(label, if by_client { &[] } else { SCRUBBING })?;
         if by_client {
             checks::reach(&node, 1).await?;
@@ -383,7 +381,7 @@ async fn a_damaged_index_is_rebuilt_whoever_finds_it() -> anyhow::Result<()> {
             ensure!(receipt.is_err(), "served from a damaged index: {receipt:?}");
         }
         processes::wait_gone(pid).await?;
-        let text = &fs::read_to_string(&log)?[logged..];
+        let text = &hands.cluster.log(label)?[logged..];
         ensure!(text.contains("state.redb is damaged"), "{text}");
         hands.run(label)?;
         checks::all_present(slice::from_ref(&node), &acknowledged).await?;

@@ -101,15 +101,24 @@ impl DockerCluster {
         .map(drop)
     }
 
+    /// Asks for another number of validators, without waiting for them.
+    ///
+    /// # Errors
+    /// When it is refused.
+    pub async fn request_scale(&self, target: usize) -> anyhow::Result<()> {
+        let request = serde_json::json!({ "target_nodes": target });
+        let (status, answer) = self.post("/scale", &request).await?;
+        println!("scale to {target}: {status} {answer}");
+        ensure!(status == 202, "{status}: {answer}");
+        Ok(())
+    }
+
     /// Asks for another number of validators and waits until so many vote.
     ///
     /// # Errors
     /// When it is refused, or after a minute.
     pub async fn scale(&self, target: usize) -> anyhow::Result<()> {
-        let wish = serde_json::json!({ "target_nodes": target });
-        let (status, answer) = self.post("/scale", &wish).await?;
-        println!("scale to {target}: {status} {answer}");
-        ensure!(status == 202, "{status}: {answer}");
+        self.request_scale(target).await?;
         let what = format!("{target} validators");
         self.settled(&what, |now| now.len() == target)
             .await
