@@ -1,6 +1,7 @@
 //! Nodes that come late, were away, or lost parts of their files catch up while the others go on.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, OpenOptions},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
@@ -103,10 +104,28 @@ fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Damages one of a stopped node's files in one place; returns how.
-fn damage(dice: &mut Dice, directory: &Path) -> anyhow::Result<String> {
-    let files = files(directory)?;
-    let path = &files[usize::try_from(dice.below(files.len() as u64))?];
+/// How often each kind of file was damaged. Files whose paths differ only in digits, like the segments of a log, are one kind.
+#[derive(Default)]
+struct Coverage(BTreeMap<String, usize>);
+
+impl Coverage {
+    /// Chooses a file among the kinds that were damaged least: chance alone leaves some out even in a long run.
+    fn choose(&mut self, dice: &mut Dice, directory: &Path) -> anyhow::Result<PathBuf> {
+        let mut candidates = Vec::new();
+        for path in files(directory)? {
+            let name = path.strip_prefix(directory)?.to_string_lossy();
+            let kind = name.replace(char::is_numeric, "");
+            let count = *self.0.entry(kind.clone()).or_default();
+            candidates.push((count, dice.below(u64::MAX), kind, path));
+        }
+        let (count, _, kind, path) = candidates.into_iter().min().context("no files")?;
+        self.0.insert(kind, count + 1);
+        Ok(path)
+    }
+}
+
+/// Damages a file of a stopped node in one place; returns how.
+fn damage(dice: &mut Dice, path: &Path) -> anyhow::Result<String> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let length = file.metadata()?.len();
     let (mut place, mut byte) = (0, [0]);
@@ -278,13 +297,17 @@ async fn damaged_files_are_repaired_or_refused() -> anyhow::Result<()> {
     let (data, copy) = (hands.data(label), hands.cluster.home().join("copy"));
     let node = client_of(&hands.node(label)?)?;
     let (all, mut refused) = (rounds(5, 50), 0);
+    let mut coverage = Coverage::default();
     for round in 1..=all {
         hands.stop(label).await?;
         copy_tree(&data, &copy)?;
         let only_blocks = round % 2 == 0;
         let how = match only_blocks {
             true => damage_blocks(&mut dice, &data)?,
-            false => damage(&mut dice, &data)?,
+            false => {
+                let path = coverage.choose(&mut dice, &data)?;
+                damage(&mut dice, &path)?
+            }
         };
         println!("round {round}: {how}");
         let Some(why) = refusal(&mut hands, label, &node).await? else {
@@ -305,6 +328,9 @@ async fn damaged_files_are_repaired_or_refused() -> anyhow::Result<()> {
     println!(
         "MEASURED {all} damaged nodes: {refused} refused with the reason, the others served nothing wrong"
     );
+    println!("damaged: {:?}", coverage.0);
+    let is_complete = coverage.0.values().all(|count| *count > 0);
+    ensure!(is_complete || !soak(), "a kind of file was never damaged");
     checks::all_present(&hands.cluster.rpcs()?, &acknowledged).await?;
     hands.cluster.finish().await
 }
