@@ -54,6 +54,8 @@ pub struct Bounds {
     /// Every member has precommitted block 2, which carries the planned record, and any subset of the record's
     /// members have appended it: each subset is an initial state.
     pub in_flight: bool,
+    /// Every member has precommitted block 1, which no recovery may lose.
+    pub locked: bool,
     /// Registries need a lease, which names the newest ballot of the one that acted last.
     pub leased: bool,
     /// A second registry.
@@ -101,6 +103,7 @@ const NOTHING: Bounds = Bounds {
     planned: false,
     cuts: false,
     in_flight: false,
+    locked: false,
     leased: false,
     second: Second::None,
     second_ballots: 1,
@@ -208,6 +211,19 @@ pub const TAKE_OVER_TWICE: Bounds = Bounds {
     ballots: 1,
     second_ballots: 2,
     ..TAKE_OVER_OF_4
+};
+
+/// The authority is replaced during a recovery: the successor takes over, and recovers from a second loss.
+///
+/// An appointment puts the successor's ballots above all others ([`lockout`](crate::lockout)), and voids no draft and no
+/// record. That nodes then drop the replaced registry's directives is one of the orders of events.
+pub const APPOINTED: Bounds = Bounds {
+    name: "appointment, take-over, second loss",
+    rounds: 1,
+    locked: true,
+    certificates: false,
+    recoveries: 2,
+    ..TAKE_OVER_TWICE
 };
 
 /// A take-over while a planned record is in flight: some members have its block, others have precommitted it.

@@ -111,7 +111,7 @@ impl Recovery {
         if epoch >= self.bounds.recoveries || !self.may_recover(state, registry) {
             return Vec::new();
         }
-        let takes_over = registry == 1 && self.bounds.second == Second::TakeOver;
+        let takes_over = registry == 1 && epoch == 0 && self.bounds.second == Second::TakeOver;
         let usable = |index: usize| {
             let node = state.nodes[index];
             let member = self.is_member(state, index, epoch) || self.is_planned_member(index);

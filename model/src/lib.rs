@@ -26,7 +26,7 @@
 //!
 //! # Bounds
 //!
-//! One world with everything in it would never end. [`bounds`] splits it into thirteen, each explored exhaustively on
+//! One world with everything in it would never end. [`bounds`] splits it into fourteen, each explored exhaustively on
 //! its own: four members (five where a take-over is about majorities), two rounds, two blocks, two ballots and two
 //! recoveries, each in the worlds where the rule in question can fail. States that differ only in interchangeable
 //! nodes or blocks are merged. `AXOLOTL_MODEL_LARGE=1` widens each world for long runs.
@@ -45,10 +45,11 @@
 //! | [`TAKE_OVER_OF_5`](bounds::TAKE_OVER_OF_5) | none | 1, staged, 1 ballot | the same, n = 5 |
 //! | [`TAKE_OVER_TWICE`](bounds::TAKE_OVER_TWICE) | none | 1, staged, 1 ballot, 2 of the take-over | the registry that takes over starts once more |
 //! | [`TAKE_OVER_PLANNED`](bounds::TAKE_OVER_PLANNED) | all have precommitted the block with the planned record | 1, staged, 1 ballot | a take-over beside the first registry |
+//! | [`APPOINTED`](bounds::APPOINTED) | all have precommitted one block | 2; the first staged | an appointed registry takes over beside the replaced one, then a second loss |
 //! | [`VETO`](bounds::VETO) | none | dry run and seal | nodes are cut off and come back |
 //!
-//! Where a world has two recoveries, the old epoch is silent after its record ([`SEAL`](bounds::SEAL) covers an old
-//! epoch that continues), and the second recovery is signed at once.
+//! Where one registry recovers twice, the old epoch is silent after its record ([`SEAL`](bounds::SEAL) covers an old
+//! epoch that continues). A second recovery is signed at once.
 //!
 //! Not modelled: time (the veto depends on the number of reachable members), more than one planned record (the record
 //! that replaces an attempt when a quorum of unsealed members is alive is in flight like any other), forced records,
@@ -56,8 +57,8 @@
 //! check: the statements that a rolled back volume lost are assumed to be known to the nodes that it asks, otherwise
 //! it counts as byzantine.
 //!
-//! A thief of the authority's key has worlds of his own: see [`theft`]. So have keys that are asked to sign two
-//! decisions of one number: see [`signers`].
+//! A thief of the authority's key has worlds of his own: see [`theft`] and [`lockout`]. So have keys that are asked to
+//! sign two decisions of one number ([`signers`]), and a store that learns the epochs that it lacks ([`rebuild`]).
 //!
 //! # Properties
 //!
@@ -115,7 +116,9 @@
 pub mod bounds;
 mod drafts;
 mod effects;
+pub mod lockout;
 pub mod properties;
+pub mod rebuild;
 pub mod restart;
 pub mod rules;
 pub mod signers;

@@ -52,7 +52,7 @@ pub(crate) fn of(model: &Recovery) -> Vec<Property<Recovery>> {
         }));
     }
     let recovers = bounds.second != Second::Restored && !bounds.cuts;
-    if recovers && !bounds.in_flight {
+    if recovers && !bounds.in_flight && !bounds.locked {
         all.push(Property::sometimes(
             "a recovery completes without a block",
             |model: &Recovery, state: &State| {
@@ -87,7 +87,7 @@ pub(crate) fn of(model: &Recovery) -> Vec<Property<Recovery>> {
             },
         ));
     }
-    if bounds.rounds > 1 && !bounds.silent_after {
+    if bounds.rounds > 1 && !bounds.silent_after && !bounds.locked {
         all.push(Property::sometimes(
             "a lock of round 1 is adopted over one of round 0",
             |model: &Recovery, state: &State| {

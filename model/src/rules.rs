@@ -79,7 +79,7 @@ pub enum Mutant {
     ResizedAtOnce,
     /// Validators vote at once for whatever the authority signed.
     ChangeDelayIgnored,
-    /// A record's number may be as far above the last one as its signer wants.
+    /// A number may be as far above the last one as its signer wants.
     NumbersJump,
     /// A node judges the changes in blocks that a quorum has decided.
     DecidedJudged,
@@ -101,6 +101,20 @@ pub enum Mutant {
     SignerStateless,
     /// A signature leaves its signer before the decision is on disk.
     SignedBeforeStored,
+    /// A valid record that contradicts a chain is only refused, and the node goes on voting.
+    ConflictIgnored,
+    /// A node promises to obey no lower ballot, and refuses to seal only then.
+    PromisedBeforeVeto,
+    /// A registry takes over without an appointment, although there are offline keys.
+    TakeOverUnappointed,
+    /// The counter of a start is bounded by the last one only, although there are offline keys.
+    StartsRatchet,
+    /// An appointed registry takes over with the answers of `n - q + 1` members.
+    TakeOverBySurvivors,
+    /// A store learns records from nodes without a seat.
+    ReportBelieved,
+    /// A store learns a record from as many validators as may lie.
+    LiarsNameSuccessor,
 }
 
 /// Returns the votes that finalise a block, or the acknowledgements that a draft needs, among `n`.
@@ -228,6 +242,7 @@ pub fn may_sign_under(mutant: Mutant, current: u8, ballot: u8) -> bool {
 pub fn may_take_over(mutant: Mutant, s: usize, earlier: usize, n: usize) -> bool {
     match mutant {
         Mutant::TakeOverByMajority => 2 * s > n,
+        Mutant::TakeOverBySurvivors => s >= fewest_survivors(n),
         Mutant::TakeOverOnce => s + earlier >= quorum(n),
         _ => s >= quorum(n),
     }
@@ -309,7 +324,7 @@ pub fn follows(mutant: Mutant, would_vote: bool) -> bool {
 
 /// Returns whether a record that contradicts a node's chain stops the node.
 pub fn conflict_stops(mutant: Mutant, is_founded: bool) -> bool {
-    is_founded || mutant == Mutant::ConflictFirst
+    (is_founded && mutant != Mutant::ConflictIgnored) || mutant == Mutant::ConflictFirst
 }
 
 /// Returns whether a node continues from a forced record: an old member has sealed and staged it, and the holders of
@@ -353,4 +368,34 @@ pub fn signer_accepts(mutant: Mutant, holds_another: bool) -> bool {
 /// Returns whether a signature may leave its signer, given whether the decision is on the signer's disk.
 pub fn signature_may_leave(mutant: Mutant, is_stored: bool) -> bool {
     is_stored || mutant == Mutant::SignedBeforeStored
+}
+
+/// Returns whether a node promises the ballot of a seal, given whether it vetoes the seal.
+pub fn promises(mutant: Mutant, is_vetoed: bool) -> bool {
+    !is_vetoed || mutant == Mutant::PromisedBeforeVeto
+}
+
+/// Returns whether a node accepts a take-over under offline keys, given whether it comes with a newer appointment.
+pub fn take_over_is_accepted(mutant: Mutant, is_appointed: bool) -> bool {
+    is_appointed || mutant == Mutant::TakeOverUnappointed
+}
+
+/// Returns whether a node accepts the counter of a start: the bound is that of its generation, not one step above the last
+/// start.
+pub fn start_is_bounded(mutant: Mutant, counter: u8, of_generation: u8, above_last: u8) -> bool {
+    match mutant {
+        Mutant::NumbersJump => true,
+        Mutant::StartsRatchet => counter <= above_last,
+        _ => counter <= of_generation,
+    }
+}
+
+/// Returns whether a node's report of the next epoch counts, given whether the node has a seat in the store's epoch.
+pub fn report_counts(mutant: Mutant, has_seat: bool) -> bool {
+    has_seat || mutant == Mutant::ReportBelieved
+}
+
+/// Returns whether a store learns the record that `agreeing` validators report, where `liars` may lie.
+pub fn successor_is_learned(mutant: Mutant, agreeing: usize, liars: usize) -> bool {
+    agreeing > liars || (agreeing == liars && mutant == Mutant::LiarsNameSuccessor)
 }

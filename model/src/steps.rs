@@ -142,7 +142,7 @@ impl Model for Recovery {
         // A planned record removes the first member, and the byzantine member is the first: it differs from the
         // others.
         let first = u8::from(self.bounds.planned || self.bounds.liar);
-        let state = State {
+        let mut state = State {
             nodes,
             polka: [[0; 2]; 2],
             drafts: [Draft::default(); 3],
@@ -159,6 +159,9 @@ impl Model for Recovery {
             groups: [first, members, members + u8::from(self.bounds.planned), all],
             values_alike: self.bounds.values == 2 && !self.bounds.planned,
         };
+        if self.bounds.locked {
+            self.precommit_all(&mut state, 1);
+        }
         match self.bounds.in_flight {
             true => self.in_flight(&state),
             false => vec![state],
@@ -190,15 +193,20 @@ impl Model for Recovery {
 }
 
 impl Recovery {
+    /// Lets every member precommit a block in the first round.
+    fn precommit_all(&self, state: &mut State, value: Value) {
+        state.polka[0][0] = value;
+        for node in &mut state.nodes[..self.bounds.members] {
+            node.vote(0, 0, value);
+        }
+    }
+
     /// Returns the states in which a planned record is in flight.
     fn in_flight(&self, from: &State) -> Vec<State> {
         let members = self.bounds.members;
         let states = (0..1u8 << members).map(|appended| {
             let mut state = from.clone();
-            state.polka[0][0] = PLANNED_BLOCK;
-            for node in &mut state.nodes[..members] {
-                node.vote(0, 0, PLANNED_BLOCK);
-            }
+            self.precommit_all(&mut state, PLANNED_BLOCK);
             // The first member is the one that the record removes.
             for (index, node) in state.nodes[1..=members].iter_mut().enumerate() {
                 if appended >> index & 1 == 1 {
@@ -489,7 +497,7 @@ impl Recovery {
             return;
         }
         let may_open = match registry {
-            0 => current < self.bounds.ballots + epoch,
+            0 => current < self.bounds.ballots + epoch && self.owner(current + 1) == 0,
             _ => self.bounds.second != Second::None && usize::from(current) < MAX_BALLOTS,
         };
         if may_open {

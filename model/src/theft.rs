@@ -23,7 +23,8 @@
 //! Each failure gives the thief a seat. Once more seats are his than validators may lie, he can take the others when
 //! one more is silent ([`Ending::Overrun`]). The holders of the offline keys must appoint a successor before that.
 //!
-//! Not modelled: two groups of holders (see [`signers`](crate::signers)), starts of registries, ballots, and promises.
+//! Not modelled: two groups of holders (see [`signers`](crate::signers)), and starts, ballots and promises (see
+//! [`lockout`](crate::lockout)).
 
 mod explore;
 mod moves;
@@ -110,6 +111,14 @@ pub const MAJORITY_OF_THREE: TheftWorld = TheftWorld {
     ..THREE
 };
 
+/// Three validators under the majority rule, of which a quorum is cut off, and returns after its loss was accepted.
+pub const RETURNING_QUORUM: TheftWorld = TheftWorld {
+    name: "stolen authority, a quorum returns",
+    failures: 0,
+    cuts: 2,
+    ..MAJORITY_OF_THREE
+};
+
 /// Four validators under the majority rule.
 pub const MAJORITY_OF_FOUR: TheftWorld = TheftWorld {
     name: "stolen authority, majority of 4",
@@ -152,6 +161,22 @@ pub struct HonestNode {
     pub obeys_successor: bool,
     /// It held a seat before, and lost it.
     pub is_dismissed: bool,
+    /// Whether its chain contradicts a forced record.
+    pub conflict: Conflict,
+}
+
+/// What a node has done about blocks of its own that a forced record gave up.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Conflict {
+    /// It holds no such blocks.
+    #[default]
+    None,
+    /// It has not seen the record yet.
+    Unseen,
+    /// It has seen the record, and votes no more.
+    Stopped,
+    /// It has seen the record, and votes on in its old epoch.
+    Ignored,
 }
 
 impl HonestNode {

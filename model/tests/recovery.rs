@@ -160,6 +160,11 @@ fn a_take_over_asks_the_planned_epoch_too() {
 }
 
 #[test]
+fn an_appointed_registry_takes_over_and_survives_a_second_loss() {
+    holds(bounds::APPOINTED);
+}
+
+#[test]
 fn a_healthy_chain_is_not_sealed_and_nobody_seals_in_vain() {
     holds(bounds::VETO);
 }
@@ -235,6 +240,8 @@ mutants! {
     a_take_over_by_majority_is_caught: TakeOverByMajority, TAKE_OVER_OF_5, ONE_RECORD_PER_NUMBER;
     a_take_over_of_one_epoch_is_caught: TakeOverOfOneEpoch, TAKE_OVER_PLANNED, ONE_RECORD_PER_NUMBER;
     a_take_over_that_asks_once_is_caught: TakeOverOnce, TAKE_OVER_TWICE, ONE_RECORD_PER_NUMBER;
+    an_appointment_that_voids_drafts_is_caught: TakeOverAnew, APPOINTED, ONE_RECORD_PER_NUMBER;
+    an_appointed_take_over_without_a_quorum_is_caught: TakeOverBySurvivors, APPOINTED, ONE_RECORD_PER_NUMBER;
     starts_compared_by_counter_are_caught: CounterCompared, RESTORED, ONE_RECORD_PER_NUMBER;
     a_start_that_too_few_have_met_is_caught: UnmetStart, CLONED, ONE_RECORD_PER_NUMBER;
     a_newer_store_ignored_is_caught: NewerStoreIgnored, LEASED, ONE_RECORD_PER_NUMBER;

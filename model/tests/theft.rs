@@ -81,6 +81,11 @@ fn without_offline_keys_a_forced_record_needs_a_sealed_member() {
     holds(theft::WITHOUT_OFFLINE_KEYS);
 }
 
+#[test]
+fn a_quorum_that_returns_after_a_forced_record_stops() {
+    holds(theft::RETURNING_QUORUM);
+}
+
 /// Makes one move, which must be possible.
 fn advance(theft: &Theft, from: &TheftState, step: Move) -> TheftState {
     let moves = theft.moves(from);
@@ -133,6 +138,7 @@ mutants! {
     a_number_without_a_next_one_is_caught: NumbersJump, FOUR, NoWayBack;
     a_decided_change_that_is_judged_again_is_caught: DecidedJudged, FOUR, LeftBehind;
     a_conflict_found_first_is_caught: ConflictFirst, THREE, NoWayBack;
+    a_conflict_that_is_ignored_is_caught: ConflictIgnored, RETURNING_QUORUM, Forked;
     a_loss_that_the_authority_accepts_is_caught: LossNotApproved, FOUR, Forked;
     a_forced_record_without_a_sealed_member_is_caught: ForcedUnfounded, WITHOUT_OFFLINE_KEYS, Forked;
 }

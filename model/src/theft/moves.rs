@@ -2,7 +2,7 @@
 
 use axolotl_common::membership::MovedSeats;
 
-use super::{Contact, Ending, HonestNode, Theft, TheftState};
+use super::{Conflict, Contact, Ending, HonestNode, Theft, TheftState};
 use crate::rules::{self, ChangeFacts};
 
 /// Seats that the thief adds at once: enough to leave the old validators without a quorum.
@@ -179,7 +179,12 @@ impl Theft {
         if place.contact != Contact::Connected {
             return;
         }
-        if place.is_behind {
+        if place.conflict == Conflict::Unseen {
+            push(Move::Follow { node }, &|after| {
+                self.meet_conflict(after, node)
+            });
+        }
+        if place.is_behind && place.conflict == Conflict::None {
             let mut others = (0..chain.places.len()).filter(|other| *other != node);
             // The node finds those alive that lost their seats meanwhile.
             let would_vote = !others.any(|other| {
@@ -206,6 +211,18 @@ impl Theft {
                 after.places[node].contact = Contact::Down;
                 after.restarts = 0;
             });
+        }
+    }
+
+    /// Shows a node the forced record that gave up its blocks. A quorum that ignores it continues the old chain for good.
+    fn meet_conflict(&self, chain: &mut TheftState, node: usize) {
+        chain.places[node].conflict = match rules::conflict_stops(self.mutant, true) {
+            true => Conflict::Stopped,
+            false => Conflict::Ignored,
+        };
+        let ignores = |place: &&HonestNode| place.conflict == Conflict::Ignored;
+        if chain.places.iter().filter(ignores).count() >= self.quorum(chain) {
+            chain.end = Some(Ending::Forked);
         }
     }
 
@@ -388,6 +405,16 @@ impl Theft {
         if chain.is_appointed {
             let mut after = continued(chain, wanted);
             prove_successor(&mut after);
+            // A quorum that is away may have decided blocks that no survivor knows of.
+            let is_away =
+                |place: &HonestNode| place.is_member && place.contact != Contact::Connected;
+            if chain.places.iter().filter(|place| is_away(place)).count() >= quorum {
+                for (was, is) in chain.places.iter().zip(&mut after.places) {
+                    if is_away(was) {
+                        is.conflict = Conflict::Unseen;
+                    }
+                }
+            }
             moves.push((Move::AcceptLoss, after));
         } else if voting + quorum > size {
             let by = Signer::Registry;
