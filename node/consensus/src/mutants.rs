@@ -55,4 +55,16 @@ axolotl_common::mutants! {
     RenumberedAtOnce,
     /// The node votes for a planned record that leaves no number for a recovery.
     LastNumberUsed,
+    /// The node judges the changes that it proposes, and votes for any that another one proposes.
+    ObjectionIgnored,
+    /// The node judges a change again although a quorum has prevoted for it.
+    BackedChangeJudged,
+    /// The node votes for changes of an authority that the offline keys have replaced.
+    ReplacedObeyed,
+    /// The node proposes changes that it would not vote for.
+    OfferedUnjudged,
+    /// The node proposes a change in later rounds, too.
+    OfferedInEveryRound,
+    /// The node proposes a refused change again at once.
+    OfferedWithoutRest,
 }

@@ -129,7 +129,7 @@ impl SeatView<'_> {
         let authorities = &self.rules.authorities;
         let signer = authorities.signer(self.chain, signed);
         let generation = signer.map_or(0, |authority| authority.generation);
-        if generation < self.generation {
+        if generation < self.generation && !mutant!(ReplacedObeyed) {
             return Err(SeatFault::Replaced {
                 generation,
                 obeyed: self.generation,

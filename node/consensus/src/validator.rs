@@ -13,6 +13,7 @@ use crate::{
     input::{Config, HeightStart, Input, Now, Verdict},
     log_record::LogRecord,
     message::Message,
+    mutant,
     pending::{PendingRecords, Waiting},
     seats::{SeatFault, SeatView},
 };
@@ -74,7 +75,9 @@ impl Validator {
                 round,
                 block,
                 verdict: Verdict::Valid,
-            } if let Some(why) = self.objection(now, &block) => {
+            } if let Some(why) = self.objection(now, &block)
+                && !mutant!(ObjectionIgnored) =>
+            {
                 tracing::warn!(%height, %round, code = why.code(), "not voting for a change of the validators: {why}");
                 let verdict = Verdict::NotYet;
                 let checked = Input::Checked {
@@ -123,10 +126,11 @@ impl Validator {
         for effect in &mut effects {
             if let Effect::BuildBlock {
                 height,
-                round: Round(0),
+                round,
                 record,
                 ..
             } = effect
+                && (*round == Round(0) || mutant!(OfferedInEveryRound))
             {
                 *record = self.offered(now).cloned();
                 self.offers.last = record
@@ -139,12 +143,13 @@ impl Validator {
 
     /// Returns the planned record that this node would put into a block now: the newest for which it would vote.
     pub fn offered(&self, now: Now) -> Option<&Arc<SignedRecord>> {
-        if self.pending.all().is_empty() || self.driver.height() < Some(self.offers.rest_until) {
+        let rests = self.driver.height() < Some(self.offers.rest_until);
+        if self.pending.all().is_empty() || (rests && !mutant!(OfferedWithoutRest)) {
             return None;
         }
         let agrees = |waiting: &&Waiting| {
-            self.judge_change(now, &waiting.signed, waiting.since)
-                .is_ok()
+            let judged = self.judge_change(now, &waiting.signed, waiting.since);
+            judged.is_ok() || mutant!(OfferedUnjudged)
         };
         let found = self.pending.all().iter().rev().find(agrees);
         found.map(|waiting| &waiting.signed)

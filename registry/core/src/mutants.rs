@@ -47,4 +47,6 @@ axolotl_common::mutants! {
     ReportBelieved,
     /// The registry recovers without the planned record that survivors are locked on, unless it signed that record itself.
     LockedRecordIgnored,
+    /// The registry learns a missing epoch from the first validator that answers.
+    LiarsNameSuccessor,
 }

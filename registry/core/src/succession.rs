@@ -18,6 +18,7 @@ use crate::{
     Now,
     effect::Effect,
     membership::Membership,
+    mutant,
     stored::{StoredEpoch, Write},
 };
 
@@ -83,7 +84,8 @@ impl Membership<'_> {
         let agreeing = answers
             .iter()
             .filter(|(key, (other, _))| *other == hash && in_force.contains(key));
-        if agreeing.count() <= in_force.rule().byzantine_faults(in_force.len()) {
+        let liars = in_force.rule().byzantine_faults(in_force.len());
+        if agreeing.count() <= liars && !mutant!(LiarsNameSuccessor) {
             return;
         }
         let Some((_, signed)) = answers.remove(&key) else {

@@ -293,6 +293,47 @@ fn a_seat_is_taken_only_from_the_silent() {
 }
 
 #[test]
+fn a_proposed_change_is_judged_by_each_validator() {
+    finds(Mutant::ObjectionIgnored, "seats", 5, thefts::proposed);
+}
+
+#[test]
+fn a_change_with_a_quorum_of_prevotes_is_not_judged_again() {
+    finds(
+        Mutant::BackedChangeJudged,
+        "progress",
+        20,
+        thefts::back_too_late,
+    );
+}
+
+#[test]
+fn a_replaced_authority_changes_nothing() {
+    finds(Mutant::ReplacedObeyed, "authority", 5, thefts::replaced);
+}
+
+#[test]
+fn a_refused_change_costs_few_rounds() {
+    for mutant in [
+        Mutant::OfferedUnjudged,
+        Mutant::OfferedInEveryRound,
+        Mutant::OfferedWithoutRest,
+    ] {
+        finds(mutant, "offers", 3, schedules::disputed_fork);
+    }
+}
+
+#[test]
+fn a_missing_epoch_is_learned_from_more_than_the_liars() {
+    finds(
+        OfRegistry::LiarsNameSuccessor,
+        "learned",
+        20,
+        thefts::misreported,
+    );
+}
+
+#[test]
 fn a_seat_goes_to_nodes_that_accept_it() {
     finds(Mutant::SeatNotAccepted, "seats", 5, fleets::raided);
 }

@@ -149,7 +149,8 @@ impl Driver {
             .check
             .as_ref()
             .filter(|check| check.block == *block)?;
-        let is_free = check.has_record && !check.backed && !current.core.is_backed(block);
+        let is_backed = || check.backed || current.core.is_backed(block);
+        let is_free = check.has_record && (!is_backed() || mutant!(BackedChangeJudged));
         let body = current.bodies.get(block).filter(|_| is_free)?;
         Some(&body.bytes)
     }

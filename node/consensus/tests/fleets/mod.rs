@@ -73,7 +73,7 @@ fn a_thief_takes_no_seat_and_healing_goes_on() {
             Err((violation, trace)) => panic!("{trace}\nseed {seed}: {violation:?}"),
         }
     }
-    holds(4, fleets::few_raided);
+    holds(6, fleets::few_raided);
     holds(4, crate::sim::thefts::renumbered);
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use axolotl_common::QuorumRule;
 use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -59,9 +60,9 @@ pub(crate) enum Fault {
     CutGroups(Vec<usize>),
     /// The registry signs a record for the next validator set.
     NewEpoch(Change),
-    /// The registry signs a record that activates a fork a few blocks later. The last `old` validators do not know it: they
+    /// The registry signs a record that activates a fork `notice` blocks later. The last `old` validators do not know it: they
     /// stop before it.
-    Fork { old: usize },
+    Fork { old: usize, notice: u64 },
     /// Faults where quorums are lost.
     Loss(LossFault),
     /// Faults of the nodes that a registry runs.
@@ -115,6 +116,8 @@ pub(crate) struct Plan {
     pub(crate) costs: Option<super::world::costs::Costs>,
     /// Whether a registry needs the lease of a cluster to act: see `World::keep_lease`.
     pub(crate) leased: bool,
+    /// The quorum rule. Runs with a registry have the byzantine one.
+    pub(crate) quorum: QuorumRule,
 }
 
 const SECOND: Micros = 1_000_000;
@@ -134,6 +137,7 @@ impl Plan {
             transaction_cost: 0,
             costs: None,
             leased: false,
+            quorum: QuorumRule::Byzantine,
         }
     }
 
@@ -219,6 +223,7 @@ impl Plan {
             transaction_cost: 0,
             costs: None,
             leased: false,
+            quorum: QuorumRule::Byzantine,
         }
     }
 }

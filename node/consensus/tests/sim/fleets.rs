@@ -144,9 +144,9 @@ pub(crate) fn raided(seed: u64) -> Setup {
     with_raids(one_stopped(seed))
 }
 
-/// The same with two or three validators, which all run: each of them is needed for a block.
+/// The same with one to three validators, which all run: each of them is needed for a block.
 pub(crate) fn few_raided(seed: u64) -> Setup {
-    let n = 2 + usize::try_from(seed % 2).unwrap();
+    let n = 1 + usize::try_from(seed % 3).unwrap();
     with_raids(given(seed, n, 10, Vec::new(), 40 * SECOND))
 }
 

@@ -82,6 +82,8 @@ pub(crate) struct Running {
     pub(crate) fetching: Option<(u64, Hash)>,
     /// What the validators have reported, so that their blocks stay.
     pub(crate) heads: KnownHeads,
+    /// Heights at which this process has proposed each record.
+    pub(crate) offers: BTreeMap<Hash, BTreeSet<Height>>,
 }
 
 impl Node {
@@ -137,6 +139,7 @@ impl Node {
             executor: Executor::default(),
             restarted: self.boot > 1,
             fetching: None,
+            offers: BTreeMap::new(),
             heads: KnownHeads::new(Now::ZERO),
         });
         let records = self.disk.open();

@@ -63,7 +63,7 @@ pub(crate) fn one_change(seed: u64) -> Setup {
 pub(crate) fn fork(seed: u64, old: usize) -> Setup {
     let mut plan = Plan::quiet(4);
     plan.heal_at = 8 * SECOND;
-    plan.events = vec![(SECOND, Fault::Fork { old })];
+    plan.events = vec![(SECOND, Fault::Fork { old, notice: 8 })];
     Setup {
         plan,
         learners: 0,
@@ -74,6 +74,19 @@ pub(crate) fn fork(seed: u64, old: usize) -> Setup {
 /// Two of four do not know a fork: without them there is no quorum.
 pub(crate) fn fork_without_quorum(seed: u64) -> Setup {
     fork(seed, 2)
+}
+
+/// The same with a record that waits for the whole run, while the leader changes with each block.
+pub(crate) fn disputed_fork(seed: u64) -> Setup {
+    let mut setup = fork_without_quorum(seed);
+    let (old, notice) = (2, 1_000);
+    setup.plan.events = vec![(SECOND, Fault::Fork { old, notice })];
+    setup.plan.heal_at = 30 * SECOND;
+    setup.turns = Turns {
+        term: 1,
+        ..Turns::default()
+    };
+    setup
 }
 
 /// One of four does not know a fork: the others go on without it.

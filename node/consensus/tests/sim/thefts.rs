@@ -1,15 +1,17 @@
 //! Runs with a thief of the authority's key; `world/thief.rs` has his directives.
 
-use axolotl_common::membership::MAX_EPOCH_STEP;
+use axolotl_common::{QuorumRule, membership::MAX_EPOCH_STEP};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    faults::Fault,
+    byzantine::ActorKind,
+    faults::{Fault, Plan},
     fleets,
     losses::{Expect, LossFault, Trap, plain, setup},
     machine::FleetFault,
     net::Micros,
+    steady_setup,
     world::Setup,
 };
 
@@ -32,6 +34,8 @@ pub(crate) enum Theft {
     Usurp,
     /// Signs a record, so many numbers ahead, that gives the last seat to the first learner.
     Replace(u64),
+    /// Has the last learner gossip such a record: nodes take no directive from a replaced authority.
+    Gossip,
     /// Has the first learner report a record to the registry that names only this learner.
     Forge,
 }
@@ -158,5 +162,83 @@ pub(crate) fn usurped(seed: u64) -> Setup {
     Setup {
         guarded: true,
         ..setup(seed, (4, 3), 65 * SECOND, events, loss)
+    }
+}
+
+/// One of two to four validators puts the thief's changes into its own blocks, under either quorum rule.
+pub(crate) fn proposed(seed: u64) -> Setup {
+    let n = 4 - seed as usize % 3;
+    let mut setup = steady_setup(seed, n);
+    setup.plan.heal_at = 15 * SECOND;
+    setup.plan.actors = [(0, ActorKind::Accomplice)].into();
+    setup.plan.quorum = [QuorumRule::Byzantine, QuorumRule::Majority][seed as usize % 2];
+    setup.turns.term = 3;
+    Setup {
+        guarded: true,
+        ..setup
+    }
+}
+
+/// One of four is down, and the thief replaces it. Node 2 alone decides that block, and is gone for good. The others are
+/// locked on it when the replaced validator returns, and there is no quorum without its vote.
+pub(crate) fn back_too_late(seed: u64) -> Setup {
+    let starve = Fault::Starve {
+        decides: 2,
+        unlocked: Vec::new(),
+    };
+    let events = vec![
+        (2 * SECOND, Fault::Crash(3)),
+        at(16 * SECOND, LossFault::Theft(Theft::Replace(1))),
+        (16 * SECOND, starve),
+        (16 * SECOND + SECOND / 2, Fault::Crash(2)),
+    ];
+    Setup {
+        plan: Plan {
+            events,
+            heal_at: 18 * SECOND,
+            transaction_every: 7 * SECOND,
+            ..Plan::quiet(5)
+        },
+        learners: 1,
+        gone: vec![2],
+        guarded: true,
+        ..steady_setup(seed, 4)
+    }
+}
+
+/// An appointed registry takes over. Then a validator is lost, and the thief tries to fill its seat.
+pub(crate) fn replaced(seed: u64) -> Setup {
+    let (slot, store) = (SUCCESSOR, 1);
+    let events = vec![
+        at(SECOND, LossFault::CopyStore(store)),
+        at(2 * SECOND, LossFault::KillRegistry(0)),
+        at(3 * SECOND, LossFault::StartRegistry { slot, store }),
+        at(8 * SECOND, LossFault::Lose(vec![3])),
+        at(20 * SECOND, LossFault::Theft(Theft::Gossip)),
+    ];
+    let loss = plain(Vec::new(), Expect::Blocks);
+    Setup {
+        guarded: true,
+        ..setup(seed, (4, 2), 30 * SECOND, events, loss)
+    }
+}
+
+/// The thief fills the seat of a lost validator, so the registry's store lacks an epoch. His accomplice reports another one.
+pub(crate) fn misreported(seed: u64) -> Setup {
+    let events = vec![
+        at(2 * SECOND, LossFault::Lose(vec![3])),
+        at(16 * SECOND, LossFault::Theft(Theft::Replace(1))),
+    ];
+    let mut setup = setup(
+        seed,
+        (4, 1),
+        30 * SECOND,
+        events,
+        plain(Vec::new(), Expect::Blocks),
+    );
+    setup.plan.actors = [(seed as usize % 3, ActorKind::Accomplice)].into();
+    Setup {
+        guarded: true,
+        ..setup
     }
 }

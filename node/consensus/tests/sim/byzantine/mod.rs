@@ -1,5 +1,6 @@
 //! Byzantine nodes. Each runs an honest driver with its own key and changes the messages that it sends.
 
+mod accomplice;
 pub(crate) mod censoring;
 mod equivocating_proposer;
 mod equivocating_voter;
@@ -122,10 +123,11 @@ pub(crate) enum ActorKind {
     SwappedBodies,
     WrongHeaders,
     Censoring,
+    Accomplice,
 }
 
 impl ActorKind {
-    /// Draws a behaviour; a censor needs a registry, which it deceives.
+    /// Draws a behaviour; a censor needs a registry, which it deceives, and an accomplice a thief.
     pub(crate) fn random(rng: &mut ChaCha8Rng) -> Self {
         match rng.random_range(0..9) {
             0 => Self::Silent,
@@ -153,6 +155,7 @@ impl ActorKind {
             Self::ManyBodies => Box::new(many_bodies::ManyBodies),
             Self::SwappedBodies => Box::new(swapped_bodies::SwappedBodies::default()),
             Self::WrongHeaders => Box::new(wrong_headers::WrongHeaders),
+            Self::Accomplice => Box::new(accomplice::Accomplice),
             Self::Censoring => Box::new(censoring::Censoring),
         }
     }

@@ -1,9 +1,9 @@
-use axolotl_common::{BlockProof, QuorumRule, ValidatorSet};
+use axolotl_common::{BlockProof, ValidatorSet};
 
 use super::Invariant;
 use crate::sim::ledger::{Chain, Stored, authority, chain_ref};
 
-/// Every stored block has a certificate of its epoch's quorum, by the byzantine rule, or is adopted by a record of
+/// Every stored block has a certificate of its epoch's quorum, by the rule of the genesis, or is adopted by a record of
 /// the authority.
 pub(crate) struct Certificates;
 
@@ -26,7 +26,7 @@ impl Invariant for Certificates {
                 };
             }
         };
-        let set = ValidatorSet::new(&chain_ref(), &below.record, QuorumRule::Byzantine);
+        let set = ValidatorSet::new(&chain_ref(), &below.record, below.rule);
         if (certificate.height, certificate.block) != (height, block.hash) {
             return Err(format!(
                 "node {node}: certificate of another block at {height}"

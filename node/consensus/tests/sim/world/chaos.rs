@@ -106,7 +106,7 @@ impl World {
                 self.net.relays = false;
             }
             Fault::NewEpoch(change) => self.new_epoch(change)?,
-            Fault::Fork { .. } => self.activate_fork()?,
+            Fault::Fork { notice, .. } => self.activate_fork(notice)?,
             Fault::Loss(fault) => self.loss_fault(fault)?,
             Fault::Fleet(fault) => self.fleet_fault(fault)?,
         }

@@ -100,6 +100,10 @@ impl World {
                 successor,
             } => {
                 let place = (height, round);
+                if let Some(signed) = &record {
+                    self.check_offer(node, place, signed)?;
+                }
+                let record = self.planted(node).map(Arc::new).or(record);
                 self.directive_build(node, place, budget, record.as_deref(), successor)?;
             }
             Effect::CancelBuild { height, round } => self.cancel_build(node, height, round),

@@ -11,15 +11,12 @@ use crate::sim::{
     ledger::{authority, chain_ref},
 };
 
-/// Blocks from the head, when the record is signed, to the first one that follows the fork.
-const NOTICE: u64 = 8;
-
 impl World {
     /// Returns the newest fork that the release of a node knows.
     pub(super) fn newest_fork(&self, node: usize) -> Fork {
         let mut faults = self.setup.plan.events.iter().map(|(_, fault)| fault);
         let is_old = faults.any(|fault| match fault {
-            Fault::Fork { old } => (self.setup.n - old..self.setup.n).contains(&node),
+            Fault::Fork { old, .. } => (self.setup.n - old..self.setup.n).contains(&node),
             _ => false,
         });
         if is_old { Fork::PRAGUE } else { Fork::OSAKA }
@@ -32,13 +29,13 @@ impl World {
         next > Fork::PRAGUE && next > self.newest_fork(node)
     }
 
-    /// Signs a record that activates a fork, and sends it to every node.
-    pub(super) fn activate_fork(&mut self) -> Result<(), Violation> {
+    /// Signs a record that activates a fork so many blocks above the head, and sends it to every node.
+    pub(super) fn activate_fork(&mut self, notice: u64) -> Result<(), Violation> {
         let chains = self.nodes.iter().map(|node| &node.disk.chain);
         let Some(chain) = chains.max_by_key(|chain| chain.height()) else {
             return Ok(());
         };
-        let height = Height(chain.height().0 + NOTICE);
+        let height = Height(chain.height().0 + notice);
         let fork = Fork::OSAKA;
         let record = EpochRecord {
             number: Epoch(chain.set.epoch().0 + 1),

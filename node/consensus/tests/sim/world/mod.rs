@@ -15,6 +15,7 @@ mod fleet;
 mod forks;
 mod lives;
 mod loss;
+mod offers;
 mod phases;
 mod reads;
 mod registries;
@@ -32,7 +33,7 @@ use std::{
 };
 
 use axolotl_common::{
-    CommitCertificate, Evidence, Hash, Height, PublicKey, QuorumRule, SignedRecord,
+    CommitCertificate, Evidence, Hash, Height, PublicKey, SignedRecord,
     recovery::{Ballot, RegistryStart, SealNote},
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
@@ -348,7 +349,7 @@ impl World {
         let nodes = (0..nodes)
             .map(|number| {
                 let kind = setup.plan.actors.get(&number).copied();
-                let chain = Chain::new(setup.n, QuorumRule::Byzantine);
+                let chain = Chain::new(setup.n, setup.plan.quorum);
                 Node::new(number, chain, kind, setup.plan.drift[number])
             })
             .collect();

@@ -211,6 +211,7 @@ impl World {
                 self.count("locked record learned");
                 Ok(())
             }
+            Write::Learned { signed, .. } => self.check_learned(&signed.record),
             _ => Ok(()),
         }
     }

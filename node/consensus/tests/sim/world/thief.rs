@@ -4,14 +4,17 @@ use std::time::Duration;
 
 use axolotl_common::{
     Appointment, Authorities, Epoch, EpochRecord, Fork, Hash, Height, Member, OfflineKeys,
+    SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind},
     recovery::{Ballot, Handover, MAX_COUNTER_STEP, RegistryStart, StartId},
     registry_api::{Directive, RecoveryAnswer, StopReason},
 };
 use axolotl_consensus::seats::SeatRules;
+use rand::seq::IndexedRandom;
 
 use super::{Event, World};
 use crate::sim::{
+    byzantine::ActorKind,
     faults::Fault,
     invariants::Violation,
     ledger::{Stored, authorities, authority, chain_ref, key, member, number_of},
@@ -41,6 +44,14 @@ fn own_start(counter: u64) -> RegistryStart {
         counter,
         id: StartId([7; 16]),
     }
+}
+
+/// Returns the directives that hand these records to a node.
+fn directives(records: impl IntoIterator<Item = SignedRecord>) -> Vec<Directive> {
+    let records = records.into_iter();
+    records
+        .map(|record| Directive::EpochRecord { record })
+        .collect()
 }
 
 impl World {
@@ -102,17 +113,22 @@ impl World {
         for node in 0..self.nodes.len() {
             let (pause, orders) = match theft {
                 Theft::Sabotage => (PAUSE, self.stolen(node)),
-                Theft::Raid => (PAUSE / 10, self.raids(node)),
+                Theft::Raid => (PAUSE / 10, directives(self.raids(node))),
                 Theft::Renumber => {
                     let members = self.nodes[node].disk.chain.set.members().to_vec();
-                    (0, vec![self.planned(node, MAX_EPOCH_STEP - 1, members)])
+                    (
+                        0,
+                        directives([self.planned(node, MAX_EPOCH_STEP - 1, members)]),
+                    )
                 }
                 Theft::Intrude => (PAUSE, self.intrusion(node)),
                 Theft::Usurp => (PAUSE, self.usurpation(node)),
-                Theft::Replace(ahead) => {
-                    let n = self.setup.n;
-                    let members = (0..n - 1).chain([n]).map(member).collect();
-                    (0, vec![self.planned(node, ahead, members)])
+                Theft::Replace(ahead) => (0, directives([self.replacement(node, ahead)])),
+                Theft::Gossip => {
+                    let record = Box::new(self.replacement(node, 1));
+                    let (from, to) = (self.nodes.len() - 1, node);
+                    self.after(0, Event::Record { from, to, record });
+                    continue;
                 }
                 Theft::Forge => return self.forge(self.setup.n),
             };
@@ -198,17 +214,33 @@ impl World {
         }
     }
 
-    /// Returns the directive with that record, signed.
-    fn planned(&self, node: usize, step: u64, members: Vec<Member>) -> Directive {
+    /// Returns that record, signed.
+    fn planned(&self, node: usize, step: u64, members: Vec<Member>) -> SignedRecord {
         let record = self.draft(node, step, members);
-        Directive::EpochRecord {
-            record: record.sign(&chain_ref(), &authority()),
-        }
+        record.sign(&chain_ref(), &authority())
+    }
+
+    /// Returns a record that gives the last seat to the first learner.
+    fn replacement(&self, node: usize, step: u64) -> SignedRecord {
+        let n = self.setup.n;
+        self.planned(node, step, (0..n - 1).chain([n]).map(member).collect())
+    }
+
+    fn is_accomplice(&self, node: usize) -> bool {
+        self.setup.plan.actors.get(&node) == Some(&ActorKind::Accomplice)
+    }
+
+    /// Returns the record that a node puts into its next block, if it is the thief's accomplice.
+    pub(super) fn planted(&mut self, node: usize) -> Option<SignedRecord> {
+        // Until then `check_seats` would not notice a lost seat.
+        let acts = self.is_accomplice(node) && self.now > SETTLED;
+        let raids = acts.then(|| self.raids(node))?;
+        raids.choose(&mut self.rng).cloned()
     }
 
     /// Returns records that take the seats of a node's validators: one by one, all at once, by adding a hundred keys and by
     /// removing all but one; for nodes that exist and for keys that do not.
-    fn raids(&self, node: usize) -> Vec<Directive> {
+    fn raids(&self, node: usize) -> Vec<SignedRecord> {
         let chain = &self.nodes[node].disk.chain;
         let members = chain.set.members();
         let learner = (0..self.nodes.len())
@@ -235,7 +267,8 @@ impl World {
             .collect()
     }
 
-    /// Checks that a block takes no seat from a validator that runs, and gives none to a key without a node.
+    /// Checks that a block takes no seat from a validator that runs, gives none to a key without a node, and obeys no
+    /// replaced authority.
     pub(super) fn check_seats(&self, stored: &Stored) -> Result<(), Violation> {
         let Some(signed) = stored.block.record.as_ref().filter(|_| self.setup.guarded) else {
             return Ok(());
@@ -243,6 +276,13 @@ impl World {
         let mut others = self.nodes.iter();
         if others.any(|node| node.disk.chain.height() >= stored.block.height) {
             return Ok(()); // what was decided before is only fetched now
+        }
+        let mut running = self.nodes.iter().filter(|node| node.running.is_some());
+        // No planned record of the simulator carries an appointment: see `admitted`.
+        if signed.record.kind == RecordKind::Planned && running.all(|node| node.disk.generation > 0)
+        {
+            let what = format!("epoch {} is signed by a replaced key", signed.record.number);
+            self.broken("authority", what)?;
         }
         let known = self
             .nodes
@@ -274,7 +314,24 @@ impl World {
         }
     }
 
-    /// Answers a registry whose store lacks an epoch.
+    /// Checks that a record which a store has learned as in force is in force on some node.
+    pub(super) fn check_learned(&mut self, record: &EpochRecord) -> Result<(), Violation> {
+        self.count("epoch learned");
+        let hash = record.hash(&chain_ref());
+        let mut sets = self
+            .nodes
+            .iter()
+            .flat_map(|node| node.disk.chain.sets.values());
+        match sets.any(|set| set.record_hash() == hash) {
+            true => Ok(()),
+            false => self.broken(
+                "learned",
+                format!("no node has the store's epoch {}", record.number),
+            ),
+        }
+    }
+
+    /// Answers a registry whose store lacks an epoch. The thief's accomplice names itself as the only validator.
     pub(super) fn report_successor(&mut self, to: Reply, node: usize, epoch: Epoch) {
         let chain = &self.nodes[node].disk.chain;
         let succeeded = chain.sets.get(&epoch).map(|set| set.record_hash());
@@ -284,8 +341,15 @@ impl World {
         let recovered = chain.held().flat_map(|stored| &stored.ahead);
         let mut records = planned.chain(recovered).chain(&chain.ahead);
         let successor = records.find(|signed| Some(signed.record.succeeds) == succeeded);
-        let successor = successor.cloned().map(Box::new);
+        let mut successor = successor.cloned().map(Box::new);
         drop(records);
+        if let Some(signed) = successor
+            .as_deref_mut()
+            .filter(|_| self.is_accomplice(node))
+        {
+            signed.record.members = vec![member(node)];
+            *signed = signed.record.clone().sign(&chain_ref(), &authority());
+        }
         let answer = RecoveryAnswer {
             successor,
             ..RecoveryAnswer::default()
