@@ -1,6 +1,9 @@
 //! A chain whose genesis names offline keys: it heals alone, and grows when their holders say so or after the delay.
 
-use std::{process::Stdio, time::Duration};
+use std::{
+    process::Stdio,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, ensure};
 use axolotl_common::{
@@ -8,14 +11,15 @@ use axolotl_common::{
     registry_api::{ChangeReport, MembershipResponse, Notice, PlanResponse, StatusResponse},
 };
 use axolotl_tests::{
-    Cluster, Options, binaries, checks,
+    Cluster, Load, Options, binaries, checks,
     cluster::START,
     document,
     loss::{self, Timeline},
     lost_registry,
     processes::{self, Signal},
-    wait,
+    rounds, wait,
 };
+use axolotl_tools::accounts::Account;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -51,11 +55,12 @@ async fn wait_validators(cluster: &Cluster, count: usize, gone: &str) -> anyhow:
     .await
 }
 
-/// A running chain of four whose genesis names three offline keys, of which two decide.
-async fn start() -> anyhow::Result<Cluster> {
+/// A running chain of four whose genesis names three offline keys, of which two decide. `flags` go to `genesis template`.
+async fn start(flags: &[&str]) -> anyhow::Result<Cluster> {
     let mut cluster = Cluster::prepare(Options::default()).await?;
     let mut template = vec!["genesis", "template", "--chain-id", "4242"];
     template.extend(["--out", "chain.json", "--offline-threshold", "2"]);
+    template.extend(flags);
     let mut keys = Vec::new();
     for file in ["offline1.key", "offline2.key", "offline3.key"] {
         keys.push(new_key(&cluster, file).await?);
@@ -88,7 +93,7 @@ async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
-    let mut cluster = start().await?;
+    let mut cluster = start(&[]).await?;
     // One holder has lost the key: the others are enough, as the genesis says.
     std::fs::remove_file(cluster.home().join("offline2.key"))?;
     let genesis = genesis_of(&cluster, "node1");
@@ -123,6 +128,30 @@ async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
         println!("{}", axolotl(&cluster, &approve).await?);
     }
     wait_validators(&cluster, 5, "nobody").await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_approval_a_chain_grows_after_the_delay() -> anyhow::Result<()> {
+    let delay = Duration::from_secs(rounds(20, 120) as u64);
+    let seconds = format!("{}s", delay.as_secs());
+    let funds = format!("{}=1000ether", Account::dev(0).address());
+    let cluster = start(&["--change-delay", &seconds, "--fund", &funds]).await?;
+    // Records expire by height, so blocks must pass meanwhile.
+    let traffic = Load::start(&cluster.rpcs()?, 1).await?;
+    traffic.wait_for_more(1, AGAIN).await?;
+    let (asked, grow) = (Instant::now(), json!({ "target_nodes": 5 }));
+    cluster.post::<PlanResponse>("/scale", &grow).await?;
+    wait::until("a fifth validator", delay + AGAIN, async || {
+        let labels = cluster.validators().await?;
+        ensure!(labels.len() == 5, "{labels:?}");
+        Ok(())
+    })
+    .await?;
+    let took = asked.elapsed();
+    println!("MEASURED a change with a delay of {delay:?}: in force after {took:.1?}");
+    ensure!(took >= delay, "in force after {took:?}");
+    checks::all_present(&cluster.rpcs()?, &traffic.stop().await?).await?;
     cluster.finish().await
 }
 
@@ -162,7 +191,7 @@ async fn appoint_successor(cluster: &mut Cluster, genesis: &str) -> anyhow::Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_successor_of_a_stolen_key_heals_the_chain() -> anyhow::Result<()> {
-    let mut cluster = start().await?;
+    let mut cluster = start(&[]).await?;
     let genesis = genesis_of(&cluster, "node1");
     cluster.kill_registry().await?;
     appoint_successor(&mut cluster, &genesis).await?;
@@ -215,7 +244,7 @@ async fn asks_for_approvals(cluster: &Cluster, request: &Value) -> anyhow::Resul
 /// appoint another authority, and accept that blocks may be lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_successor_of_a_stolen_key_recovers_a_lost_quorum() -> anyhow::Result<()> {
-    let mut cluster = start().await?;
+    let mut cluster = start(&[]).await?;
     cluster.refresh().await?;
     let validators = cluster.validators().await?;
     let (here, gone) = validators.split_at(2);
@@ -264,7 +293,7 @@ async fn the_successor_of_a_stolen_key_recovers_a_lost_quorum() -> anyhow::Resul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_holders_of_the_offline_keys_accept_a_loss_of_data() -> anyhow::Result<()> {
-    let mut cluster = start().await?;
+    let mut cluster = start(&[]).await?;
     let validators = cluster.validators().await?;
     let (here, gone) = (&validators[0], &validators[1..]);
     let membership: MembershipResponse = cluster.get("/membership").await?;
