@@ -181,7 +181,7 @@ impl Theft {
         }
         if place.conflict == Conflict::Unseen {
             push(Move::Follow { node }, &|after| {
-                self.meet_conflict(after, node)
+                self.meet_conflict(after, node);
             });
         }
         if place.is_behind && place.conflict == Conflict::None {
