@@ -1,15 +1,17 @@
 //! Reads the block log through in the background, and replaces damaged blocks by those of peers. Then it reads the state
-//! store, so that damage is found before a block or a client needs the damaged place. That ends the node.
+//! store, so that damage is found before a block or a client needs the damaged place. That ends the node. The genesis
+//! document is checked, too.
 //!
 //! A pass runs once per `SCRUB_INTERVAL`, slowly, and at once and at full speed when a damaged block was met, which a
 //! client or a peer had asked for.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::{Chain, Replacement, Scrub, ScrubCursor, Scrubbed, StorageError};
 use axolotl_common::{Height, PublicKey};
 use axolotl_network::{Fault, Network};
+use axolotl_storage::DataDir;
 use backon::{BackoffBuilder, ExponentialBuilder};
 
 /// The first pass begins this long after the start, if the interval is longer: a node that is restarted every day is
@@ -34,7 +36,12 @@ pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
 }
 
 /// Runs until the node ends, or its disk fails.
-pub(crate) async fn run(chain: Chain, network: Network, interval: Duration) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    chain: Chain,
+    network: Network,
+    data: Arc<DataDir>,
+    interval: Duration,
+) -> anyhow::Result<()> {
     let mut damaged = chain.damaged();
     let mut wait = interval.min(FIRST);
     loop {
@@ -43,12 +50,22 @@ pub(crate) async fn run(chain: Chain, network: Network, interval: Duration) -> a
             noticed.map(|_| ())
         };
         tokio::select! {
-            () = tokio::time::sleep(wait) => {}
+            () = tokio::time::sleep(wait) => read_genesis(Arc::clone(&data)).await?,
             noticed = noticed => noticed.context("the chain is gone")?,
         }
         pass(&chain, &network).await?;
         wait = interval;
     }
+}
+
+/// Reports a damaged genesis document; the next start refuses it. The node runs on: it votes without the file, and an edit of
+/// it on all machines must not stop the chain.
+async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
+    let read = tokio::task::spawn_blocking(move || data.scrub_genesis());
+    if let Err(error) = read.await.context("checking the genesis panicked")? {
+        tracing::error!("{error}");
+    }
+    Ok(())
 }
 
 /// Reads every block once, and repairs what is damaged.

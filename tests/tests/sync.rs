@@ -127,7 +127,8 @@ impl Coverage {
 /// Damages a file of a stopped node in one place; returns how.
 fn damage(dice: &mut Dice, path: &Path) -> anyhow::Result<String> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let length = file.metadata()?.len();
+    let before = file.metadata()?;
+    let length = before.len();
     let (mut place, mut byte) = (0, [0]);
     // Most of a state store is room for more.
     for _ in 0..1_000 {
@@ -152,6 +153,8 @@ fn damage(dice: &mut Dice, path: &Path) -> anyhow::Result<String> {
             "cut"
         }
     };
+    // A fault of the disk changes no time stamp.
+    file.set_modified(before.modified()?)?;
     Ok(format!(
         "{how} at {place} of {length} bytes of {}",
         path.display()
@@ -251,6 +254,11 @@ async fn refusal(
             Ok(())
         });
         if serves(pid, damaged, &undamaged).await? && scrubbed.await?.is_some() {
+            if hands.cluster.log(label)?[logged..].contains("genesis.json is damaged") {
+                // The scrub has found it, and the next start must refuse it.
+                hands.stop(label).await?;
+                continue;
+            }
             let this = &hands.cluster;
             let own = wait::until("the node to vote, or to refuse to", CATCH_UP, async || {
                 let own = this.own_status(label).await?;
@@ -270,7 +278,8 @@ async fn refusal(
         println!("it ended: {error}");
         last = Some(error);
     }
-    Ok(last)
+    last.context("it reports damage, and starts all the same")
+        .map(Some)
 }
 
 /// Puts back a copy of a stopped node's files. It counts as started more often than the damaged ones: the registry
@@ -364,6 +373,25 @@ async fn the_scrub_reports_and_repairs_a_block_that_nobody_reads() -> anyhow::Re
     )
     .await?;
     checks::all_present(&[client], &acknowledged).await?;
+    hands.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_genesis_that_rots_on_disk_is_reported_and_refused() -> anyhow::Result<()> {
+    let (mut hands, label) = (Hands::start(4).await?, "node3");
+    let node = client_of(&hands.node(label)?)?;
+    hands.stop(label).await?;
+    let path = hands.data(label).join("genesis.json");
+    let file = OpenOptions::new().write(true).open(&path)?;
+    let modified = file.metadata()?.modified()?;
+    file.write_all_at(&HOLE, 0)?;
+    file.set_modified(modified)?;
+    let why = refusal(&mut hands, label, &node).await?;
+    let why = why.context("the damage was not found")?;
+    ensure!(why.contains("genesis.json is damaged"), "{why}");
+    fs::copy(hands.data("node1").join("genesis.json"), &path)?;
+    let why = refusal(&mut hands, label, &node).await?;
+    ensure!(why.is_none(), "another node's copy is refused: {why:?}");
     hands.cluster.finish().await
 }
 

@@ -453,7 +453,8 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     if let Some(keep) = config.history_blocks {
         critical.spawn(prune::run(Arc::clone(&node), keep));
     }
-    critical.spawn(scrub::run(chain.clone(), network, config.scrub_interval));
+    let scrub = scrub::run(chain.clone(), network, data.clone(), config.scrub_interval);
+    critical.spawn(scrub);
     critical.spawn(scrub::watch_store(chain.clone()));
     critical.spawn(events::readiness(Arc::clone(&node), readiness.clone()));
     tracing::info!(node = %label, rpc = %rpc_address, height = chain.head().header.number, "node is up");

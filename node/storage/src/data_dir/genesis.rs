@@ -2,17 +2,23 @@
 //!
 //! The document stays as it was received, so that the state of block 0 can be built again. What follows from it lies in a
 //! small record beside it: a document with millions of accounts is read when it is new or has changed, not at each start.
+//! Damage that leaves its size and time stamp alone is found by [`DataDir::scrub_genesis`].
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
 
 use alloy_primitives::B256;
 use axolotl_common::{Hash, genesis::GenesisDocument, text_hash::Beginning};
+use crc32c::Crc32cReader;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{DataDir, DataDirError, MAX_GENESIS_BYTES, line};
 use crate::{
-    files::{copy_atomic, read_if_there, remove_if_there, write_atomic},
+    files::{At, FileError, copy_atomic, read_if_there, remove_if_there, write_atomic},
     genesis_file::{
         Funds, GenesisFileFault, GenesisHead, GenesisSummary, Stamp, SummaryFault, read_genesis,
     },
@@ -42,6 +48,27 @@ struct StoredHead {
     own: Stamp,
     /// The file that it was copied from, or that was found to be the same.
     given: Option<Stamp>,
+    /// Earlier releases did not keep it.
+    #[serde(default)]
+    integrity: Integrity,
+}
+
+/// What is known about the bytes of the document in the directory.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Integrity {
+    #[default]
+    Unknown,
+    /// With this CRC-32C they had the hash of the chain.
+    Intact(u32),
+    Damaged,
+}
+
+/// Returns the CRC-32C of a file.
+fn checksum(path: &Path) -> Result<u32, FileError> {
+    let mut reader = Crc32cReader::new(File::open(path).at("open", path)?);
+    io::copy(&mut reader, &mut io::sink()).at("read", path)?;
+    Ok(reader.crc32c())
 }
 
 impl DataDir {
@@ -118,10 +145,41 @@ impl DataDir {
             return summary.map(|summary| self.head_of(&summary)).transpose();
         }
         let own = Stamp::of(&path)?;
-        if let Some((head, _)) = self.stored_head().filter(|(head, _)| head.stamp == own) {
+        if let Some((head, _, integrity)) = self.stored_head()
+            && head.stamp == own
+            && integrity != Integrity::Damaged
+        {
             self.check_written(path, head.document.hash())?;
             return Ok(Some(head));
         }
+        self.read_document(None).map(Some)
+    }
+
+    /// Reads the genesis document from disk, if there is one, and compares it with its checksum. It is parsed only if the
+    /// checksum differs or is missing.
+    ///
+    /// # Errors
+    /// When the disk fails, or the document is damaged. Then [`Self::genesis_head`] fails too, until the file is replaced.
+    pub fn scrub_genesis(&self) -> Result<(), DataDirError> {
+        let path = self.genesis_path();
+        let Some((head, given, integrity)) = self.stored_head().filter(|_| path.exists()) else {
+            return Ok(());
+        };
+        if integrity == Integrity::Intact(checksum(&path)?) {
+            return Ok(());
+        }
+        let read = self.read_document(given);
+        if let Err(DataDirError::Damaged { .. }) = read {
+            self.store_head(&head, given, Integrity::Damaged)?;
+        }
+        read.map(drop)
+    }
+
+    /// Parses the document in the directory, checks its hash, and stores what follows from it.
+    fn read_document(&self, given: Option<Stamp>) -> Result<GenesisHead, DataDirError> {
+        let path = self.genesis_path();
+        // Taken first, so that later damage does not become part of it.
+        let intact = Integrity::Intact(checksum(&path)?);
         let head = read_genesis(&path, &self.path).map_err(|error| match error.why {
             GenesisFileFault::File(_) | GenesisFileFault::Store(_) => error.into(),
             // The document was good when it was stored: an operator has nothing to correct in it.
@@ -132,8 +190,8 @@ impl DataDir {
             },
         })?;
         self.check_written(path, head.document.hash())?;
-        self.store_head(&head, None)?;
-        Ok(Some(head))
+        self.store_head(&head, given, intact)?;
+        Ok(head)
     }
 
     /// Checks that the hash of the genesis in a file is the one that was written when it was stored.
@@ -209,7 +267,7 @@ impl DataDir {
     pub fn genesis_taken_from(&self, path: &Path) -> Result<Option<GenesisHead>, DataDirError> {
         let given = Stamp::of(path)?;
         match self.stored_head() {
-            Some((_, Some(last))) if last == given => self.genesis_head(),
+            Some((_, Some(last), _)) if last == given => self.genesis_head(),
             _ => Ok(None),
         }
     }
@@ -224,8 +282,12 @@ impl DataDir {
         if let Some(known) = &known {
             self.check_chain(&known.document, &head.document)?;
         }
-        let own = match known.filter(|_| self.genesis_path().exists()) {
-            Some(own) => own,
+        let (own, integrity) = match known.filter(|_| self.genesis_path().exists()) {
+            // The copy was not read: a new checksum could hide damage.
+            Some(own) => {
+                let integrity = self.stored_head().map(|(.., integrity)| integrity);
+                (own, integrity.unwrap_or_default())
+            }
             None => {
                 let (own, hash) = (self.genesis_path(), head.document.hash().to_string());
                 line::write(&self.path.join(GENESIS_HASH), &hash)?;
@@ -238,18 +300,19 @@ impl DataDir {
                         advice: "start the node again when the file is complete",
                     });
                 }
-                GenesisHead {
+                let copied = GenesisHead {
                     stamp: Stamp::of(&own)?,
                     ..head.clone()
-                }
+                };
+                (copied, Integrity::Intact(checksum(&own)?))
             }
         };
-        self.store_head(&own, Some(head.stamp))
+        self.store_head(&own, Some(head.stamp), integrity)
     }
 
-    /// Reads the small record: the genesis, and the stamp of the file that it was taken from. One that is damaged, or of
-    /// another version of the program, counts as none, since it is made of the document.
-    fn stored_head(&self) -> Option<(GenesisHead, Option<Stamp>)> {
+    /// Reads the small record: the genesis, the stamp of the file that it was taken from, and the state of the copy. One that is
+    /// damaged, or of another version of the program, counts as none, since it is made of the document.
+    fn stored_head(&self) -> Option<(GenesisHead, Option<Stamp>, Integrity)> {
         let warn = |_: &DataDirError| {
             tracing::warn!(
                 "records/genesis: it is not readable, and is made again from the document"
@@ -264,10 +327,15 @@ impl DataDir {
             accounts: stored.accounts,
             stamp: stored.own,
         };
-        Some((head, stored.given))
+        Some((head, stored.given, stored.integrity))
     }
 
-    fn store_head(&self, head: &GenesisHead, given: Option<Stamp>) -> Result<(), DataDirError> {
+    fn store_head(
+        &self,
+        head: &GenesisHead,
+        given: Option<Stamp>,
+        integrity: Integrity,
+    ) -> Result<(), DataDirError> {
         let stored = StoredHead {
             document: head.document.value().clone(),
             hash: head.document.hash(),
@@ -276,6 +344,7 @@ impl DataDir {
             accounts: head.accounts.clone(),
             own: head.stamp,
             given,
+            integrity,
         };
         let bytes = serde_json::to_vec(&stored).expect("its fields have text for names");
         self.write_record(HEAD, &bytes)

@@ -237,6 +237,58 @@ fn a_damaged_hash_is_found_although_the_genesis_is_not_read_again() {
     }
 }
 
+/// Replaces the contents of a file and keeps its time stamp, as a fault of the disk does.
+fn overwrite(path: &std::path::Path, bytes: &[u8]) {
+    let modified = fs::metadata(path).unwrap().modified().unwrap();
+    fs::write(path, bytes).unwrap();
+    let file = fs::File::open(path).unwrap();
+    file.set_modified(modified).unwrap();
+}
+
+#[test]
+fn the_scrub_finds_damage_that_keeps_size_and_time_of_the_genesis() {
+    for has_checksum in [true, false] {
+        let [root, files] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (dir, given) = (
+            DataDir::open(root.path()).unwrap(),
+            files.path().join("given"),
+        );
+        dir.scrub_genesis().unwrap();
+        fs::write(&given, genesis(1)).unwrap();
+        let head = read_genesis(&given, files.path()).unwrap();
+        dir.take_genesis(&given, &head).unwrap();
+        dir.scrub_genesis().unwrap();
+        if !has_checksum {
+            // The record as earlier releases wrote it.
+            let record = dir.record("genesis").unwrap().unwrap();
+            let mut record: serde_json::Value = serde_json::from_slice(&record).unwrap();
+            record.as_object_mut().unwrap().remove("integrity").unwrap();
+            dir.write_record("genesis", record.to_string().as_bytes())
+                .unwrap();
+        }
+
+        overwrite(&dir.genesis_path(), &genesis(2));
+        // A start neither sees the damage nor takes a new checksum.
+        dir.take_genesis(&given, &head).unwrap();
+        for found in [
+            dir.scrub_genesis(),
+            dir.genesis_head().map(drop),
+            dir.scrub_genesis(),
+        ] {
+            assert!(
+                matches!(found, Err(DataDirError::Damaged { .. })),
+                "{found:?}"
+            );
+        }
+
+        // Another node's copy may be formatted differently.
+        overwrite(&dir.genesis_path(), &[&genesis(1)[..], b"\n"].concat());
+        dir.scrub_genesis().unwrap();
+        let repaired = dir.genesis_taken_from(&given).unwrap().unwrap();
+        assert_eq!(repaired.document, head.document);
+    }
+}
+
 #[test]
 fn a_summary_stands_for_a_genesis_until_the_document_comes() {
     let [root, next, files] = [(); 3].map(|()| tempfile::tempdir().unwrap());
