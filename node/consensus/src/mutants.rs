@@ -67,4 +67,6 @@ axolotl_common::mutants! {
     OfferedInEveryRound,
     /// The node proposes a refused change again at once.
     OfferedWithoutRest,
+    /// The node casts no vote for a block that is decided before the node has executed it.
+    OvertakenSilent,
 }

@@ -460,6 +460,13 @@ fn one_report_is_no_proof() {
 }
 
 #[test]
+fn an_overtaken_validator_votes() {
+    finds(Mutant::OvertakenSilent, "replaced", 4, |seed| {
+        but(&["replacements"], lost_votes::overtaken(seed))
+    });
+}
+
+#[test]
 fn evidence_is_checked() {
     let setup = lost_votes::censoring_leader;
     finds(OfRegistry::EvidenceUnchecked, "replaced", 8, setup);

@@ -158,6 +158,11 @@ impl Core {
             .collect()
     }
 
+    /// Returns whether this node signs and sends.
+    pub(crate) fn votes(&self) -> bool {
+        self.state.params.enabled
+    }
+
     /// Stops signing and sending.
     pub(crate) fn silence(&mut self) {
         self.state.params.enabled = false;

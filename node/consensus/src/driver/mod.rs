@@ -7,6 +7,7 @@ mod distances;
 #[cfg(test)]
 mod epoch_tests;
 mod heights;
+mod late_vote;
 mod messages;
 #[cfg(test)]
 mod seal_tests;
@@ -510,6 +511,7 @@ impl Driver {
         match body.filter(|body| body.state == BodyState::Valid) {
             Some(body) => {
                 let bytes = body.bytes.clone();
+                self.vote_late(&certificate);
                 self.out.push(Effect::Commit { certificate, bytes });
             }
             // The block was dropped to make room: others have it.

@@ -7,7 +7,7 @@ use crate::{
         lost_votes::{
             censoring_leader, equivocating_leader, far_for_an_hour, lost_and_gone, lost_for_good,
             lost_in_a_zone, lost_quorum_and_kept_data, one_after_the_other, one_copy_left, one_way,
-            replaced_before_the_backfill,
+            overtaken, replaced_before_the_backfill,
         },
         run,
         world::Setup,
@@ -37,6 +37,11 @@ fn a_far_validator_keeps_its_seat_for_an_hour() {
         far_for_an_hour,
         &[("node added", 0), ("mute replaced", 0)],
     );
+}
+
+#[test]
+fn a_validator_that_executes_slowly_keeps_its_seat() {
+    happens(SEEDS, overtaken, &[("node added", 0)]);
 }
 
 #[test]

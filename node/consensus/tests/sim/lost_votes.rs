@@ -42,6 +42,15 @@ pub(crate) fn far_for_an_hour(seed: u64) -> Setup {
     watched(seed, 4, events, 3_600 * SECOND)
 }
 
+/// One validator executes each block for longer than the others need to decide it, on a busy or an idle chain.
+pub(crate) fn overtaken(seed: u64) -> Setup {
+    let mut setup = watched(seed, 4, Vec::new(), 90 * SECOND);
+    setup.plan.block_cost = 5_000;
+    setup.plan.speeds = vec![1, 1, 1, 20];
+    setup.plan.transaction_every = [20 * SECOND, SECOND / 2][seed as usize % 2];
+    setup
+}
+
 /// The votes of one validator are lost for good.
 pub(crate) fn lost_for_good(seed: u64) -> Setup {
     let n = if seed.is_multiple_of(3) { 7 } else { 4 };
