@@ -87,6 +87,8 @@ async fn a_node_with_an_empty_disk_catches_up() -> anyhow::Result<()> {
 const HOLE: [u8; 256] = [0; 256];
 /// Starts of a node on damaged files: one that ends at a damaged place of its state builds it again at the next.
 const STARTS: usize = 3;
+/// How a node reports a damaged genesis document.
+const DAMAGED_GENESIS: &str = "genesis.json is damaged";
 
 /// Files below a directory that hold something.
 fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
@@ -254,7 +256,7 @@ async fn refusal(
             Ok(())
         });
         if serves(pid, damaged, &undamaged).await? && scrubbed.await?.is_some() {
-            if hands.cluster.log(label)?[logged..].contains("genesis.json is damaged") {
+            if hands.cluster.log(label)?[logged..].contains(DAMAGED_GENESIS) {
                 // The scrub has found it, and the next start must refuse it.
                 hands.stop(label).await?;
                 continue;
@@ -330,7 +332,15 @@ async fn damaged_files_are_repaired_or_refused() -> anyhow::Result<()> {
         if hands.cluster.node_processes().contains_key(label) {
             hands.stop(label).await?;
         }
-        restore(&copy, &data)?;
+        if why.contains(DAMAGED_GENESIS) {
+            // The node may have voted until the scrub came: with the whole copy it would have forgotten those votes.
+            for name in ["genesis.json", "genesis.hash"] {
+                fs::copy(copy.join(name), data.join(name))?;
+            }
+            fs::remove_dir_all(&copy)?;
+        } else {
+            restore(&copy, &data)?;
+        }
         let again = refusal(&mut hands, label, &node).await?;
         ensure!(again.is_none(), "the copy is refused: {again:?}");
     }
@@ -388,7 +398,7 @@ async fn a_genesis_that_rots_on_disk_is_reported_and_refused() -> anyhow::Result
     file.set_modified(modified)?;
     let why = refusal(&mut hands, label, &node).await?;
     let why = why.context("the damage was not found")?;
-    ensure!(why.contains("genesis.json is damaged"), "{why}");
+    ensure!(why.contains(DAMAGED_GENESIS), "{why}");
     fs::copy(hands.data("node1").join("genesis.json"), &path)?;
     let why = refusal(&mut hands, label, &node).await?;
     ensure!(why.is_none(), "another node's copy is refused: {why:?}");
