@@ -7,10 +7,14 @@
 services:
   docker-filter:
     image: ${REGISTRY_IMAGE:-axolotl-registry:latest}
+    build: {context: ., dockerfile: docker/Dockerfile, target: registry, args: [RUST_IMAGE]}
+    pull_policy: never
     container_name: ${AXOLOTL_PREFIX:-}docker-filter
     command: ["docker-filter"]
     restart: unless-stopped
-    user: "65532:65532"
+    # As the registry does, it joins the group of the socket and gives up root.
+    user: "0:0"
+    cap_add: [SETGID, SETUID]
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
@@ -20,8 +24,9 @@ services:
     # It has the engine's socket, so nobody reaches it but through its own one. For the same reason it has no label of the chain's
     # network: the registry may change what has one.
     network_mode: none
-    group_add: ["${DOCKER_GID:-999}"]
+    group_add: ["${DOCKER_GID:-65532}"]
     environment:
+      AXOLOTL_IN_COMPOSE: "true"
       DOCKER_NETWORK: ${DOCKER_NETWORK:-axolotl_blockchain}
     volumes:
       - docker-filter:/data
@@ -33,7 +38,8 @@ services:
       options: {max-size: 10m, max-file: "3"}
 
   registry:
-    depends_on: [docker-filter]
+    depends_on:
+      docker-filter: {condition: service_started}
     environment:
       DOCKER_HOST: unix:///docker/docker.sock
     volumes:

@@ -1,13 +1,145 @@
-# A registry, four validators, and the gateway at whose port 8545 clients find them. For docker-compose 1.29 and Compose 2.
+# A registry, four validators, and the gateway on port 8545. For docker-compose 1.29, and Compose 2 or later.
 #
-#   ./scripts/build-images.sh
-#   docker-compose -f docker-compose.registry.yml up -d
+#   docker compose up        # docker-compose.yml is a link to this file; the first run builds the images
 #
-# Needs no .env. The registry starts replacements through the Docker socket, which belongs to a group
-# of the machine: if that is not 999, put DOCKER_GID=<its number> into .env; the registry's log and
-# /status say the number. ./scripts/start-auto-scaling.sh --docker does all of this.
+# Settings (docs/settings.md) come from the shell or from .env, and the files that they name from this machine. The service
+# `settings` checks them first: if the start fails, read `docker compose logs settings`.
 #
-# GENESIS_TEMPLATE_FILE names the genesis of a chain of your own (`axolotl genesis template`), by an absolute path.
+# `docker compose down` does not know the replacements that the registry started. `axolotl down --docker` stops them too.
+
+x-node-settings: &node-settings
+  ADDRESS_INDEX:
+  ALLOW_PEERS:
+  AUTO_DISCOVER:
+  CONSENSUS_TIMEOUT:
+  GENESIS_HASH:
+  HEARTBEAT_INTERVAL:
+  HISTORY_BLOCKS:
+  LOG_FORMAT:
+  MEMPOOL_MAX_PER_SENDER:
+  MEMPOOL_MAX_TRANSACTIONS:
+  NODE_ENV:
+  OTEL_EXPORTER_OTLP_ENDPOINT:
+  OTEL_TRACES_SAMPLER_ARG:
+  READ_TOKEN_FILE:
+  RPC_CORS:
+  RPC_JWT_SECRET_FILE:
+  RPC_MAX_ANSWER_MIB:
+  RPC_MAX_LOGS:
+  RPC_MAX_LOG_BLOCKS:
+  RPC_METHODS:
+  RPC_TIMEOUT:
+  RPC_TOKEN_FILE:
+  RUST_LOG:
+  SCRUB_INTERVAL:
+  STATE_HISTORY:
+  SYNC:
+  TRUSTED_BLOCK:
+
+x-gateway-settings: &gateway-settings
+  CA_FILE:
+  DEV_ACCOUNTS:
+  GATEWAY_JWT_SECRET_FILE:
+  GATEWAY_METHODS:
+  GATEWAY_TOKEN_FILE:
+  LOG_FORMAT:
+  NODE_ENV:
+  READ_TOKEN_FILE:
+  RECEIPT_DELAY:
+  RPC_CORS:
+  RPC_TOKEN_FILE:
+  RUST_LOG:
+  TLS_CERT_FILE:
+  TLS_KEY_FILE:
+
+x-registry-settings: &registry-settings
+  ADMIN_TOKEN_FILE:
+  ALERT_WEBHOOK_CA_FILE:
+  ALERT_WEBHOOK_FORMAT:
+  ALERT_WEBHOOK_SECRET_FILE:
+  ALERT_WEBHOOK_SEVERITY:
+  ALERT_WEBHOOK_URL:
+  APPROVED_KEYS:
+  AUTHORITY_KEY_FILE:
+  DOCKER_IMAGE:
+  DOCKER_NETWORK:
+  DOCKER_NODE_MEMORY:
+  EMPTY_BLOCK_INTERVAL:
+  GATEWAY_PORT:
+  GATEWAY_URL:
+  GENESIS_NODES:
+  GENESIS_TEMPLATE_FILE:
+  GENESIS_TIMEOUT:
+  HEALTH_CHECK_INTERVAL:
+  HTTPS_PROXY:
+  KEEP_REPLACED:
+  KEY_PASSWORD_FILE:
+  MAX_NODES:
+  MAX_OBSERVERS:
+  MIN_BLOCK_INTERVAL:
+  MIN_NODES:
+  MIN_OBSERVERS:
+  NODE_CPUS:
+  NODE_DISK:
+  NO_PROXY:
+  OBSERVER_COOL_DOWN:
+  OBSERVER_TARGET_CPU:
+  OBSERVER_TARGET_RPS:
+  PORT_START:
+  RECOVERY_TRUST:
+  REGISTRATION:
+  REGISTRY_HOSTS:
+  RPC_PORT_START:
+  SCALE_INTERVAL:
+  TARGET_NODES:
+  TEST_TIMER_DIVISOR:
+  UNHEALTHY_AFTER:
+
+# These cannot take effect here. Only `settings` gets them, to say so.
+x-other-settings: &other-settings
+  ADVERTISE_ADDR: ${ADVERTISE_ADDR:-}
+  AUTHORITY_COMMAND: ${AUTHORITY_COMMAND:-}
+  AUTHORITY_PUBLIC_KEY: ${AUTHORITY_PUBLIC_KEY:-}
+  BIND_ADDR: ${BIND_ADDR:-}
+  BOOTSTRAP_PEERS: ${BOOTSTRAP_PEERS:-}
+  DATA_DIR: ${DATA_DIR:-}
+  DISK_FULL_EXIT_CODE: ${DISK_FULL_EXIT_CODE:-}
+  DOCKER_HOSTS: ${DOCKER_HOSTS:-}
+  DOCKER_JOIN_VOLUME: ${DOCKER_JOIN_VOLUME:-}
+  DOCKER_NAME_PREFIX: ${DOCKER_NAME_PREFIX:-}
+  END_MESSAGE_FILE: ${END_MESSAGE_FILE:-}
+  GATEWAY_DATA_DIR: ${GATEWAY_DATA_DIR:-}
+  GATEWAY_NODES: ${GATEWAY_NODES:-}
+  GENESIS_FILE: ${GENESIS_FILE:-}
+  HTTP_PORT: ${HTTP_PORT:-}
+  HTTP_PORT_BASE: ${HTTP_PORT_BASE:-}
+  INSECURE_HTTP: ${INSECURE_HTTP:-}
+  IS_LEADER: ${IS_LEADER:-}
+  JOIN_TOKEN_FILE: ${JOIN_TOKEN_FILE:-}
+  KUBERNETES_ACCESS_MODE: ${KUBERNETES_ACCESS_MODE:-}
+  KUBERNETES_API_URL: ${KUBERNETES_API_URL:-}
+  KUBERNETES_IMAGE: ${KUBERNETES_IMAGE:-}
+  KUBERNETES_NAMESPACE: ${KUBERNETES_NAMESPACE:-}
+  KUBERNETES_NODE_MEMORY: ${KUBERNETES_NODE_MEMORY:-}
+  KUBERNETES_POD_TEMPLATE_FILE: ${KUBERNETES_POD_TEMPLATE_FILE:-}
+  KUBERNETES_PREFIX: ${KUBERNETES_PREFIX:-}
+  KUBERNETES_STORAGE_CLASS: ${KUBERNETES_STORAGE_CLASS:-}
+  KUBERNETES_STORAGE_SIZE: ${KUBERNETES_STORAGE_SIZE:-}
+  NODES_DIR: ${NODES_DIR:-}
+  NODE_BINARY: ${NODE_BINARY:-}
+  NODE_ID: ${NODE_ID:-}
+  NODE_REGISTRY_URL: ${NODE_REGISTRY_URL:-}
+  P2P_PORT_BASE: ${P2P_PORT_BASE:-}
+  PORT: ${PORT:-}
+  PROCESS_NODE_MEMORY: ${PROCESS_NODE_MEMORY:-}
+  REGISTRY_URL: ${REGISTRY_URL:-}
+  ROLE: ${ROLE:-}
+  RPC_PORT: ${RPC_PORT:-}
+  RPC_PORT_BASE: ${RPC_PORT_BASE:-}
+  RUNTIME: ${RUNTIME:-}
+  TLS_BIND_ADDR: ${TLS_BIND_ADDR:-}
+  TLS_PORT: ${TLS_PORT:-}
+  ZONE: ${ZONE:-}
 
 x-hardening: &hardening
   user: "65532:65532"
@@ -15,99 +147,116 @@ x-hardening: &hardening
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   pids_limit: 256
+  # Our image names are a stranger's on Docker Hub.
+  pull_policy: never
   logging:
     driver: json-file
     options: {max-size: 10m, max-file: "3"}
+
+x-after-registry: &after-registry
+  settings: {condition: service_completed_successfully}
+  registry: {condition: service_started}
 
 x-node: &node
   <<: *hardening
   image: ${DOCKER_IMAGE:-axolotl-node:latest}
   # The registry decides who is started again.
   restart: "no"
-  depends_on: [registry]
+  depends_on: *after-registry
   mem_limit: ${DOCKER_NODE_MEMORY:-512m}
   memswap_limit: ${DOCKER_NODE_MEMORY:-512m}
   stop_grace_period: 10s
   healthcheck: &healthcheck
-    test: ["CMD", "/bin/axolotl", "health"]
+    test: ["CMD", "/bin/axolotl", "health", "--ready"]
     interval: 30s
     timeout: 5s
     retries: 3
 
 x-node-environment: &node-environment
+  <<: *node-settings
+  AXOLOTL_IN_COMPOSE: "true"
   REGISTRY_URL: http://${AXOLOTL_PREFIX:-}registry:9090
   # The registry writes it into each container.
   JOIN_TOKEN_FILE: /data/join_token
+  # Lets the registry tell a full disk from a crash.
+  DISK_FULL_EXIT_CODE: "28"
   BIND_ADDR: 0.0.0.0
   DATA_DIR: /data
-  LOG_FORMAT: ${LOG_FORMAT:-text}
-  RUST_LOG: ${RUST_LOG:-info}
 
 services:
+  # Checks the settings, copies each role's files into its volume, and exits.
+  settings:
+    <<: *hardening
+    image: ${DOCKER_IMAGE:-axolotl-node:latest}
+    build: {context: ., dockerfile: docker/Dockerfile, target: node, args: [RUST_IMAGE]}
+    container_name: ${AXOLOTL_PREFIX:-}settings
+    command: ["config", "stage", "/host", "/volumes", "--host-config=${AXOLOTL_CONFIG:-}"]
+    # The files may be readable by their owner only.
+    user: "0:0"
+    cap_add: [CHOWN, DAC_OVERRIDE]
+    network_mode: none
+    healthcheck: {disable: true}
+    labels:
+      org.axolotl.settings-of: ${DOCKER_NETWORK:-axolotl_blockchain}
+    environment:
+      <<: [*node-settings, *gateway-settings, *registry-settings, *other-settings]
+    volumes:
+      - registry-settings:/volumes/registry
+      - gateway-settings:/volumes/gateway
+      - node-settings:/volumes/node
+      # The short form tolerates a path that exists only in the registry's container.
+      - ${ALERT_WEBHOOK_SECRET_FILE:-/dev/null}:/host/alert_webhook_secret_file:ro
+      - {type: bind, source: "${ADMIN_TOKEN_FILE:-/dev/null}", target: /host/admin_token_file, read_only: true}
+      - {type: bind, source: "${ALERT_WEBHOOK_CA_FILE:-/dev/null}", target: /host/alert_webhook_ca_file, read_only: true}
+      - {type: bind, source: "${AUTHORITY_KEY_FILE:-/dev/null}", target: /host/authority_key_file, read_only: true}
+      - {type: bind, source: "${CA_FILE:-/dev/null}", target: /host/ca_file, read_only: true}
+      - {type: bind, source: "${GATEWAY_JWT_SECRET_FILE:-/dev/null}", target: /host/gateway_jwt_secret_file, read_only: true}
+      - {type: bind, source: "${GATEWAY_TOKEN_FILE:-/dev/null}", target: /host/gateway_token_file, read_only: true}
+      - {type: bind, source: "${GENESIS_TEMPLATE_FILE:-/dev/null}", target: /host/genesis_template_file, read_only: true}
+      - {type: bind, source: "${KEY_PASSWORD_FILE:-/dev/null}", target: /host/key_password_file, read_only: true}
+      - {type: bind, source: "${READ_TOKEN_FILE:-/dev/null}", target: /host/read_token_file, read_only: true}
+      - {type: bind, source: "${RPC_JWT_SECRET_FILE:-/dev/null}", target: /host/rpc_jwt_secret_file, read_only: true}
+      - {type: bind, source: "${RPC_TOKEN_FILE:-/dev/null}", target: /host/rpc_token_file, read_only: true}
+      - {type: bind, source: "${TLS_CERT_FILE:-/dev/null}", target: /host/tls_cert_file, read_only: true}
+      - {type: bind, source: "${TLS_KEY_FILE:-/dev/null}", target: /host/tls_key_file, read_only: true}
+
   registry:
     <<: *hardening
     image: ${REGISTRY_IMAGE:-axolotl-registry:latest}
+    build: {context: ., dockerfile: docker/Dockerfile, target: registry, args: [RUST_IMAGE]}
     container_name: ${AXOLOTL_PREFIX:-}registry
+    depends_on:
+      settings: {condition: service_completed_successfully}
     restart: unless-stopped
     mem_limit: 256m
     memswap_limit: 256m
     stop_grace_period: 10s
-    # The group of the Docker socket on this machine.
-    group_add: ["${DOCKER_GID:-999}"]
+    # The program joins the group of the Docker socket, and at once becomes user 65532 without capabilities.
+    user: "0:0"
+    cap_add: [SETGID, SETUID]
+    group_add: ["${DOCKER_GID:-65532}"]
     labels:
       org.axolotl.network: ${DOCKER_NETWORK:-axolotl_blockchain}
     environment:
+      <<: [*node-settings, *registry-settings]
+      AXOLOTL_IN_COMPOSE: "true"
       RUNTIME: docker
       BIND_ADDR: 0.0.0.0
       # The port is published on 127.0.0.1 only (below), and no other machine is in the containers' network.
       INSECURE_HTTP: "true"
       DATA_DIR: /data
-      MIN_NODES: ${MIN_NODES:-2}
-      MAX_NODES: ${MAX_NODES:-10}
-      GENESIS_NODES: ${GENESIS_NODES:-4}
-      TARGET_NODES:
-      # Observers: docs/observers.md
-      MIN_OBSERVERS: ${MIN_OBSERVERS:-0}
-      MAX_OBSERVERS: ${MAX_OBSERVERS:-4}
-      OBSERVER_TARGET_RPS:
-      OBSERVER_TARGET_CPU:
-      OBSERVER_COOL_DOWN: ${OBSERVER_COOL_DOWN:-3m}
-      NODE_CPUS:
-      NODE_DISK:
-      GENESIS_TIMEOUT: ${GENESIS_TIMEOUT:-30s}
-      HEALTH_CHECK_INTERVAL: ${HEALTH_CHECK_INTERVAL:-5s}
-      UNHEALTHY_AFTER: ${UNHEALTHY_AFTER:-15s}
-      SCALE_INTERVAL: ${SCALE_INTERVAL:-10s}
-      # An empty file where none is named: a chain for development.
-      GENESIS_TEMPLATE_FILE: /genesis.json
-      # Where the dashboard finds the gateway.
+      # The dashboard and `axolotl status` look for the gateway there.
       GATEWAY_PORT: ${GATEWAY_PORT:-8545}
-      GATEWAY_URL: ${GATEWAY_URL:-}
-      # Names on the internet at which browsers open the dashboard.
-      REGISTRY_HOSTS: ${REGISTRY_HOSTS:-}
-      EMPTY_BLOCK_INTERVAL: ${EMPTY_BLOCK_INTERVAL:-5s}
-      MIN_BLOCK_INTERVAL: ${MIN_BLOCK_INTERVAL:-0s}
-      DOCKER_NETWORK: ${DOCKER_NETWORK:-axolotl_blockchain}
-      DOCKER_IMAGE: ${DOCKER_IMAGE:-axolotl-node:latest}
       DOCKER_NAME_PREFIX: ${AXOLOTL_PREFIX:-}
-      DOCKER_NODE_MEMORY: ${DOCKER_NODE_MEMORY:-512m}
       NODE_REGISTRY_URL: http://${AXOLOTL_PREFIX:-}registry:9090
-      PORT_START: ${PORT_START:-50054}
-      RPC_PORT_START: ${RPC_PORT_START:-8550}
-      ALERT_WEBHOOK_URL:
-      ALERT_WEBHOOK_FORMAT:
-      ALERT_WEBHOOK_SEVERITY:
-      ALERT_WEBHOOK_SECRET_FILE:
-      LOG_FORMAT: ${LOG_FORMAT:-text}
-      RUST_LOG: ${RUST_LOG:-info}
     volumes:
       - registry-data:/data
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock
-      - ${GENESIS_TEMPLATE_FILE:-/dev/null}:/genesis.json:ro
+      - registry-settings:/etc/axolotl:ro
     ports: ["127.0.0.1:${REGISTRY_PORT:-9090}:9090"]
     healthcheck:
       <<: *healthcheck
-      test: ["CMD", "/bin/axolotl-registry", "health"]
+      test: ["CMD", "/bin/axolotl-registry", "health", "--ready"]
 
   gateway:
     <<: *hardening
@@ -115,24 +264,23 @@ services:
     container_name: ${AXOLOTL_PREFIX:-}gateway
     command: ["gateway"]
     restart: unless-stopped
-    depends_on: [registry]
+    depends_on: *after-registry
     mem_limit: 256m
     memswap_limit: 256m
     stop_grace_period: 10s
     labels:
       org.axolotl.network: ${DOCKER_NETWORK:-axolotl_blockchain}
     environment:
+      <<: *gateway-settings
+      AXOLOTL_IN_COMPOSE: "true"
       REGISTRY_URL: http://${AXOLOTL_PREFIX:-}registry:9090
       BIND_ADDR: 0.0.0.0
-      RPC_CORS: ${RPC_CORS:-local}
-      RECEIPT_DELAY: ${RECEIPT_DELAY:-250ms}
-      DEV_ACCOUNTS: ${DEV_ACCOUNTS:-auto}
-      LOG_FORMAT: ${LOG_FORMAT:-text}
-      RUST_LOG: ${RUST_LOG:-info}
+      GATEWAY_DATA_DIR: /data
+    volumes: ["gateway-data:/data", "gateway-settings:/etc/axolotl:ro"]
     ports: ["127.0.0.1:${GATEWAY_PORT:-8545}:8545"]
     healthcheck:
       <<: *healthcheck
-      test: ["CMD", "/bin/axolotl", "health", "--http-port", "8545"]
+      test: ["CMD", "/bin/axolotl", "health", "--ready", "--http-port", "8545"]
 
   node1:
     <<: *node
@@ -145,7 +293,7 @@ services:
       NODE_ID: node1
       IS_LEADER: "true"
       ADVERTISE_ADDR: ${AXOLOTL_PREFIX:-}node1
-    volumes: ["node1-data:/data"]
+    volumes: ["node1-data:/data", "node-settings:/etc/axolotl:ro"]
     ports: ["127.0.0.1:${NODE1_RPC_PORT:-8546}:8545"]
 
   node2:
@@ -158,7 +306,7 @@ services:
       <<: *node-environment
       NODE_ID: node2
       ADVERTISE_ADDR: ${AXOLOTL_PREFIX:-}node2
-    volumes: ["node2-data:/data"]
+    volumes: ["node2-data:/data", "node-settings:/etc/axolotl:ro"]
     ports: ["127.0.0.1:${NODE2_RPC_PORT:-8547}:8545"]
 
   node3:
@@ -171,7 +319,7 @@ services:
       <<: *node-environment
       NODE_ID: node3
       ADVERTISE_ADDR: ${AXOLOTL_PREFIX:-}node3
-    volumes: ["node3-data:/data"]
+    volumes: ["node3-data:/data", "node-settings:/etc/axolotl:ro"]
     ports: ["127.0.0.1:${NODE3_RPC_PORT:-8548}:8545"]
 
   node4:
@@ -184,7 +332,7 @@ services:
       <<: *node-environment
       NODE_ID: node4
       ADVERTISE_ADDR: ${AXOLOTL_PREFIX:-}node4
-    volumes: ["node4-data:/data"]
+    volumes: ["node4-data:/data", "node-settings:/etc/axolotl:ro"]
     ports: ["127.0.0.1:${NODE4_RPC_PORT:-8549}:8545"]
 
 networks:
@@ -193,7 +341,11 @@ networks:
 
 volumes:
   registry-data: {name: "axolotl_${AXOLOTL_PREFIX:-}registry_data"}
+  gateway-data: {name: "axolotl_${AXOLOTL_PREFIX:-}gateway_data"}
   node1-data: {name: "axolotl_${AXOLOTL_PREFIX:-}node1_data"}
   node2-data: {name: "axolotl_${AXOLOTL_PREFIX:-}node2_data"}
   node3-data: {name: "axolotl_${AXOLOTL_PREFIX:-}node3_data"}
   node4-data: {name: "axolotl_${AXOLOTL_PREFIX:-}node4_data"}
+  registry-settings: {name: "axolotl_${AXOLOTL_PREFIX:-}registry_settings"}
+  gateway-settings: {name: "axolotl_${AXOLOTL_PREFIX:-}gateway_settings"}
+  node-settings: {name: "axolotl_${AXOLOTL_PREFIX:-}node_settings"}

@@ -8,11 +8,12 @@ usage() {
     cat <<'TEXT'
 Usage: ./scripts/build-images.sh [--tag TAG]
 
-Builds axolotl-node:TAG and axolotl-registry:TAG (default: latest): from a program that is built here
-when cargo is there, else from source inside of Docker, which takes 10 to 20 minutes.
+Builds axolotl-node:TAG and axolotl-registry:TAG (default: latest): builds the program, with cargo or
+else inside Docker, and runs `axolotl build-images`.
 
 Environment:
   AXOLOTL_BIN       directory with a program built elsewhere: it is taken as it is
+  AXOLOTL_PROFILE   release (default), or dist: fully optimised, and slower to build
   CARGO_TARGET_DIR  where the program is built (default: ~/.cache/axolotl/target)
 TEXT
 }
@@ -39,28 +40,5 @@ while (($#)); do
 done
 
 need_docker
-
-if [[ -z ${AXOLOTL_BIN:-} ]] && ! find_cargo; then
-    say "cargo is not here; building from source inside of Docker …"
-    for image in node registry; do
-        docker build --target "$image" -t "axolotl-$image:$tag" \
-            -f "$repository/docker/Dockerfile" "$repository"
-    done
-    exit 0
-fi
-
-if [[ -z ${AXOLOTL_BIN:-} ]]; then
-    (cd "$repository" && cargo build --release --workspace --bins --locked)
-fi
-bin=$(binaries)
-context=$(mktemp -d)
-trap 'rm -rf -- "${context:?}"' EXIT
-mkdir "$context/empty"
-[[ -x $bin/axolotl ]] || die "$bin/axolotl is missing; check AXOLOTL_BIN"
-# A hard link where possible: the program is large.
-ln -- "$(realpath "$bin/axolotl")" "$context/axolotl" 2>/dev/null || cp -- "$bin/axolotl" "$context/axolotl"
-for image in node registry; do
-    docker build --quiet --target "$image" -t "axolotl-$image:$tag" \
-        -f "$repository/docker/Dockerfile.prebuilt" "$context" >/dev/null
-    say "built axolotl-$image:$tag"
-done
+need_program
+exec "$program" build-images --tag "$tag"

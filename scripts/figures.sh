@@ -173,18 +173,18 @@ ledger() {
 measured_by() {
     need_cargo
     # Tests start the program, and do not build it.
-    (cd "$repository" && cargo build --release --workspace --bins --locked)
+    AXOLOTL_PROFILE=release build_program
     printf '\n$ %s\n\n%s\n%s\n' "cargo test $*" '| What | Figure |' '|---|---|'
     (cd "$repository" && cargo test --release --workspace --locked "$@" --test-threads=1 --nocapture) |
         sed -nE 's/.*MEASURED ([^:]+): (.*)/| \1 | \2 |/p'
 }
 
 scenarios() {
-    AXOLOTL_SOAK=1 measured_by --test sync --test cluster_failures -- a_node_with_an_empty_disk the_next_block_comes_soon
+    AXOLOTL_SOAK=1 measured_by --test scenarios -- a_node_with_an_empty_disk the_next_block_comes_soon
 }
 
 distance() {
-    AXOLOTL_SOAK=1 measured_by --test partitions -- distant_validators
+    AXOLOTL_SOAK=1 measured_by --test scenarios -- distant_validators
 }
 
 simulated() {
@@ -206,7 +206,7 @@ first_receipt() {
 gateway() {
     need_jq
     local nodes round took times
-    measured_by --test gateway --test own_chain -- the_gateway_costs_little a_program_and_a_wallet a_chain_with_fees
+    measured_by --test scenarios -- the_gateway_costs_little a_program_and_a_wallet a_chain_with_fees
     bin=$(binaries)
     for nodes in 1 4; do
         times=()

@@ -28,6 +28,7 @@ parallel=${FUZZ_JOBS:-$(nproc)}
 
 build() {
     have cargo-fuzz || cargo install --locked cargo-fuzz
+    cp fuzz/manifest.toml fuzz/Cargo.toml
     # The versions that the product is built with.
     cp Cargo.lock fuzz/Cargo.lock
     # No sanitizer: our code has no `unsafe`. The unstable flag compiles only the functions that decoders reach;

@@ -8,7 +8,7 @@ usage() {
     cat <<'TEXT'
 Usage: ./scripts/release.sh [--images] [DIRECTORY]
 
-Builds the program and writes into DIRECTORY (default: dist):
+Builds the program with the dist profile (LTO) and writes into DIRECTORY (default: dist):
   axolotl-VERSION-ARCH-linux.tar.gz   the static program, manual pages, completions, systemd units
   axolotl_VERSION_ARCH.deb            the same as a package for Debian and Ubuntu
   axolotl-VERSION.cdx.json            what is linked into the program (CycloneDX)
@@ -50,7 +50,8 @@ esac
 
 need_cargo
 have dpkg-deb || die "dpkg-deb is missing; on Debian or Ubuntu: apt-get install dpkg"
-[[ -n ${AXOLOTL_BIN:-} ]] || (cd "$repository" && cargo build --release --package axolotl --locked)
+export AXOLOTL_PROFILE=dist
+[[ -n ${AXOLOTL_BIN:-} ]] || build_program
 program=$(binaries)/axolotl
 [[ -x $program ]] || die "$program is missing; check AXOLOTL_BIN"
 ! readelf --program-headers "$program" | grep -q INTERP ||

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The long runs: full counts of every scenario. Takes hours; results belong into docs/reliability.md.
+# The long runs: full counts of every scenario. Takes hours.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
@@ -10,12 +10,13 @@ usage() {
     cat <<'TEXT'
 Usage: ./scripts/soak.sh [FILTER]
 
-Runs the simulator over many seeds and every cluster scenario with its full counts, with output, and compares
-ratios of speed with their bounds. Then fuzzes every decoder (./scripts/fuzz.sh).
+Runs the simulator over its fixed seeds and a random batch, and every cluster scenario with its full counts, with
+output, and compares ratios of speed with their bounds. Then fuzzes every decoder (./scripts/fuzz.sh).
 With FILTER only the tests whose name contains it.
 
 Environment:
   AXOLOTL_SIM_SEEDS seeds of each of the simulator's 20 scenarios (default: 10000, which makes 200,000)
+  AXOLOTL_SIM_FIRST_SEED  replays the random batch that a run printed
   AXOLOTL_CASES     random histories whose state roots, proofs and older states are compared (default: 10000)
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
 TEXT
@@ -33,16 +34,17 @@ case ${1:-} in
     ;;
 esac
 
-run_tests() {
-    step "images"
-    AXOLOTL_BIN=$(binaries) "$repository/scripts/build-images.sh" --tag test
-    step "cargo test"
-    cargo test --release --workspace --locked --no-fail-fast --tests -- --nocapture ${1:+"$1"}
+# --no-capture runs one test at a time, which the measurements need.
+run_all() {
+    step "every test in its long form"
+    run_tests soak --no-capture ${1:+"$1"}
+    local first=${AXOLOTL_SIM_FIRST_SEED:-$((RANDOM << 30 | RANDOM << 15 | RANDOM))}
+    step "simulator, random batch: AXOLOTL_SIM_FIRST_SEED=$first"
+    AXOLOTL_SIM_FIRST_SEED=$first run_tests soak --no-tests=pass --filterset 'binary(simulation)' ${1:+"$1"}
     step "lost quorums of processes, four times more"
+    local lost='binary(scenarios) & test(/(^|::)(quorum_loss|lost_volumes|partitions|recovery_operator)::/)'
     for _ in 2 3 4 5; do
-        env -u AXOLOTL_SOAK cargo test --release --workspace --locked --no-fail-fast --test quorum_loss \
-            --test lost_volumes --test partitions --test recovery_operator -- --nocapture \
-            --skip a_far_validator ${1:+"$1"}
+        AXOLOTL_SOAK=0 run_tests soak --no-capture --no-tests=pass --filterset "$lost - test(a_far_validator)" ${1:+"$1"}
     done
     [[ -z ${1:-} ]] || return 0
     step "ratios of speed, beside their bounds"
@@ -55,16 +57,15 @@ run_tests() {
 
 cd "$repository"
 need_cargo
-install_tools
-need_engine
 own_temporary_directory
+prepare_system
 export AXOLOTL_SOAK=1
 export AXOLOTL_SIM_SEEDS=${AXOLOTL_SIM_SEEDS:-10000}
 export AXOLOTL_CASES=${AXOLOTL_CASES:-10000}
 
 say "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \
     "$(nproc) cores, $(uname -sr)"
-step "cargo build"
-cargo build --release --workspace --all-targets --locked
-run_tests "${1:-}"
+build_tests
+build_test_images
+run_all "${1:-}"
 done_all

@@ -3,18 +3,17 @@
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
-# shellcheck source=scripts/lib/docker.sh
-. "$(dirname "${BASH_SOURCE[0]}")/lib/docker.sh"
 
 usage() {
     cat <<'TEXT'
-Usage: ./scripts/start-auto-scaling.sh [--local|--docker] [--nodes N] [--genesis FILE]
+Usage: ./scripts/start-auto-scaling.sh [--local|--docker] [--nodes N] [--genesis FILE] [--config FILE]
 
   --local         nodes are processes of this machine: `axolotl up --detach`
-  --docker        nodes are containers of the Docker engine on this machine
+  --docker        nodes are containers: `axolotl up --docker`
   --nodes N       validators of a new chain: 1 to 10 (in Docker 1 to 4), default 4
   --genesis FILE  a chain of your own: FILE is geth's genesis JSON without validators, as
                   `axolotl genesis template` writes it
+  --config FILE   a settings file, which later starts remember
 
 Without --local or --docker: Docker when an engine answers, unless AXOLOTL_HOME is set or a chain of
 local processes is kept.
@@ -24,15 +23,15 @@ Environment:
   GATEWAY_PORT      port on which clients find the chain (default 8545)
   REGISTRY_PORT     port of the registry (default 9090)
   AXOLOTL_BIN       directory with a program built elsewhere (default: build it here)
+  AXOLOTL_PROFILE   release (default), or dist: fully optimised, and slower to build
   CARGO_TARGET_DIR  where it is built (default: ~/.cache/axolotl/target)
-Any other variable of the registry (see `axolotl-registry serve --help`) is passed on; in Docker those
-that docker-compose.registry.yml names.
+Every other setting (docs/settings.md) is passed on; with --docker also from .env.
 
 A second start of a running system changes nothing. Stop with ./scripts/stop-auto-scaling.sh.
 TEXT
 }
 
-nodes=
+options=()
 mode=
 while (($#)); do
     case $1 in
@@ -40,13 +39,17 @@ while (($#)); do
     --docker) mode=docker ;;
     --nodes)
         [[ ${2:-} =~ ^([1-9]|10)$ ]] || die "--nodes: expected a number from 1 to 10, got '${2:-}'"
-        nodes=$2
+        options+=(--nodes "$2")
         shift
         ;;
     --genesis)
         [[ -r ${2:-} ]] || die "--genesis: cannot read '${2:-}'; axolotl genesis template --out FILE writes one"
-        GENESIS_TEMPLATE_FILE=$(realpath -- "$2")
-        export GENESIS_TEMPLATE_FILE
+        options+=("--genesis=$2")
+        shift
+        ;;
+    --config)
+        [[ -r ${2:-} ]] || die "--config: cannot read '${2:-}'"
+        options+=("--config=$2")
         shift
         ;;
     -h | --help)
@@ -63,7 +66,7 @@ while (($#)); do
 done
 
 if [[ -z $mode ]]; then
-    if [[ -e $home/home.json || -n ${AXOLOTL_HOME:-} ]]; then
+    if [[ -e $home/home.json || -e $home/axolotl-home || -n ${AXOLOTL_HOME:-} ]]; then
         mode=local
     elif docker_answers; then
         mode=docker
@@ -72,24 +75,16 @@ if [[ -z $mode ]]; then
         mode=local
     fi
 fi
+[[ $mode == local ]] || need_docker
+need_program
 if [[ $mode == docker ]]; then
-    docker_start "$nodes"
-    exit 0
+    exec "$program" up --docker --home "$home" --compose-file "$repository/docker-compose.registry.yml" "${options[@]}"
 fi
-
-if [[ -z ${AXOLOTL_BIN:-} ]]; then
-    need_cargo
-    [[ -x $(binaries)/axolotl ]] ||
-        say "Building (the first time takes 10 to 20 minutes on two cores) …"
-    (cd "$repository" && cargo build --release --workspace --bins --locked)
-fi
-bin=$(binaries)
-[[ -x $bin/axolotl ]] || die "$bin/axolotl is missing; check AXOLOTL_BIN"
-"$bin/axolotl" up --detach --home "$home" ${nodes:+--nodes "$nodes"}
+"$program" up --detach --home "$home" "${options[@]}"
 say ""
 say "Try next:"
-say "  $bin/axolotl status"
-say "  $bin/axolotl bench --rate 100 --duration 10s"
+say "  $program status"
+say "  $program bench --rate 100 --duration 10s"
 say "  curl -s http://localhost:${REGISTRY_PORT:-9090}/status | jq .healthy_nodes"
 say "  tail -f $home/registry.log"
 say "  ${AXOLOTL_HOME:+AXOLOTL_HOME=$(printf %q "$home") }./scripts/stop-auto-scaling.sh"

@@ -3,8 +3,6 @@
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
-# shellcheck source=scripts/lib/docker.sh
-. "$(dirname "${BASH_SOURCE[0]}")/lib/docker.sh"
 
 usage() {
     cat <<'TEXT'
@@ -20,13 +18,13 @@ Environment: AXOLOTL_HOME, REGISTRY_PORT as for ./scripts/start-auto-scaling.sh
 TEXT
 }
 
-wipe=no
+options=()
 mode=
 while (($#)); do
     case $1 in
     --local) mode=local ;;
     --docker) mode=docker ;;
-    --wipe) wipe=yes ;;
+    --wipe) options+=(--wipe) ;;
     -h | --help)
         usage
         exit 0
@@ -41,25 +39,34 @@ while (($#)); do
 done
 [[ -n $mode || -z ${AXOLOTL_HOME:-} ]] || mode=local
 
+program=$(binaries)/axolotl
+
+stop_containers() {
+    need_docker
+    if [[ ! -x $program ]]; then
+        local left
+        left=$(docker ps -aq --filter label=org.axolotl.network; docker volume ls -q --filter name=axolotl_)
+        [[ -n $left ]] || return 0
+        need_program
+    fi
+    "$program" down --docker --home "$home" --compose-file "$repository/docker-compose.registry.yml" "${options[@]}"
+}
+
 if [[ $mode == docker ]]; then
-    docker_down "$wipe"
+    stop_containers
     exit 0
 fi
 if [[ -z $mode ]] && have docker; then
     if docker_answers; then
-        docker_down "$wipe"
+        stop_containers
     else
-        warn "Containers were not looked at: $(docker_fault)"
+        warn "Containers were not checked: $(docker_fault)"
     fi
 fi
-bin=
-if [[ -n ${AXOLOTL_BIN:-} ]] || find_cargo; then bin=$(binaries); fi
-if [[ -x $bin/axolotl ]]; then
-    options=()
-    [[ $wipe == no ]] || options+=(--wipe)
-    "$bin/axolotl" down --home "$home" "${options[@]}"
+if [[ -x $program ]]; then
+    "$program" down --home "$home" "${options[@]}"
 elif [[ -e $home ]]; then
-    die "$bin/axolotl is missing, and $home holds a chain: name the program's directory with AXOLOTL_BIN"
+    die "$program is missing, and $home holds a chain: name the program's directory with AXOLOTL_BIN"
 else
     say "No local chain was ever started in $home."
 fi

@@ -1,68 +1,85 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds once, and runs everything.
+# Builds and runs one tier of the tests.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
 # shellcheck source=scripts/lib/tests.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/tests.sh"
 
-case ${1:-} in
-'') ;;
--h | --help)
+usage() {
     cat <<'TEXT'
-Usage: ./scripts/test.sh
+Usage: ./scripts/test.sh [--system] [FILTER...]
 
-Formatting, lints, a build, and every test: of single packages, of whole clusters of processes and of
-containers, and of Python clients. Needs a Docker engine: starts one when it is root and none answers. Some tests make
-network namespaces or read all traffic, which only root may. About an hour after the build. Longer runs: ./scripts/soak.sh
+The quick tier: unit, property and simulator tests, mutants, and clusters of real processes.
+It needs neither root nor Docker.
+
+  --system  the system tier instead: lints, containers, Kubernetes, network namespaces, browser, Python clients,
+            packages, and all simulator seeds. Needs root and micromamba, and installs everything else.
+  FILTER    only the tier's tests whose name contains it; no lints
+
+./scripts/soak.sh runs the long forms. See docs/testing.md.
 
 Environment:
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
 TEXT
-    exit 0
-    ;;
-*) die "unknown argument: $1" ;;
-esac
+}
+
+tier=quick
+filters=()
+for argument; do
+    case $argument in
+    --system) tier=system ;;
+    -h | --help)
+        usage
+        exit 0
+        ;;
+    -*)
+        warn "unknown argument: $argument"
+        usage >&2
+        exit 2
+        ;;
+    *) filters+=("$argument") ;;
+    esac
+done
+
+# Runs the quick tier with `cargo test`, and adds up the counts of its binaries.
+run_without_nextest() {
+    say "cargo-nextest is not installed; using cargo test, which is slower."
+    cargo test "${workspace[@]}" --tests --no-fail-fast -- --test-threads=4 --skip system:: "${filters[@]}" |
+        awk '{ print; fflush() }
+            /^test result:/ { passed += $4; failed += $6 }
+            END { printf "%d passed, %d failed\n", passed, failed; exit passed == 0 }'
+}
+
+quick_tier() {
+    build_tests
+    step "quick tier"
+    export AXOLOTL_SIM_MAX_SEEDS=${AXOLOTL_SIM_MAX_SEEDS:-50}
+    if cargo nextest --version >/dev/null 2>&1; then
+        run_tests default "${filters[@]}"
+    else
+        run_without_nextest
+    fi
+    done_all
+    say "./scripts/test.sh --system adds lints, containers, Kubernetes, network partitions, browser, Python clients and packages."
+}
+
+system_tier() {
+    prepare_system
+    if ((${#filters[@]} == 0)); then
+        step "lints"
+        "$repository/scripts/lint.sh"
+    fi
+    build_tests
+    check_tiers
+    build_test_images
+    step "system tier"
+    run_tests system "${filters[@]}"
+    done_all
+    say "./scripts/soak.sh adds the long forms, random simulator seeds and the fuzzers."
+}
 
 cd "$repository"
 need_cargo
-install_tools
-need_engine
 own_temporary_directory
-# Takes what the build below leaves over. The test that needs it waits for it, and says what went wrong.
-"$repository/tests/kubernetes/build.sh" >"$TMPDIR/kubernetes.log" 2>&1 &
-
-step "cargo fmt --check"
-cargo fmt --all --check
-step "cargo clippy"
-cargo clippy --release --workspace --all-targets --locked -- -D warnings
-if have shellcheck; then
-    step "shellcheck"
-    shellcheck --external-sources scripts/*.sh scripts/lib/*.sh tests/*/*.sh .ci/run
-fi
-step "promtool test rules"
-promtool test rules docker/monitoring/rules.test.yml
-step "cargo build"
-cargo build --release --workspace --all-targets --locked
-step "images"
-AXOLOTL_BIN=$(binaries) "$repository/scripts/build-images.sh" --tag test
-step "cargo test"
-# Tests with containers, of Docker or systemd, mostly wait: they run beside the others, and their output is shown after
-# them. Their programs begin with "d", and no others do. Those that begin with "under" keep both cores busy: they run alone.
-tests=(cargo test --release --workspace --locked --no-fail-fast)
-"${tests[@]}" --test 'd*' >"$TMPDIR/containers.log" 2>&1 &
-containers=$!
-code=0
-# The mutants are the sources of three packages once more: their unit tests run there.
-"${tests[@]}" --lib --bins --exclude 'axolotl-*-mutants' | tee -a "$TMPDIR/tests.log" || code=$?
-"${tests[@]}" --test '[!du]*' | tee -a "$TMPDIR/tests.log" || code=$?
-wait "$containers" || code=$?
-cat "$TMPDIR/containers.log"
-step "under attack"
-"${tests[@]}" --test 'under*' | tee -a "$TMPDIR/tests.log" || code=$?
-if ((code != 0)); then
-    step "failures"
-    list_failures "$TMPDIR/tests.log" "$TMPDIR/containers.log"
-    exit "$code"
-fi
-done_all
+"${tier}_tier"

@@ -8,6 +8,7 @@ use axolotl_tools::{
     balance::BalanceArgs,
     bench::BenchArgs,
     block::BlockArgs,
+    config::ConfigCommand,
     conflict::ConflictArgs,
     contract::ContractArgs,
     doctor::DoctorArgs,
@@ -20,12 +21,12 @@ use axolotl_tools::{
     snapshot::SnapshotArgs,
     status::StatusArgs,
     tx::TxArgs,
-    up::{DownArgs, PruneArgs, UpArgs},
+    up::{BuildImagesArgs, DownArgs, PruneArgs, SiteArgs, SuperviseArgs, UpArgs},
     wallet::WalletCommandArgs,
 };
 use clap::{CommandFactory, Parser, Subcommand};
 
-use crate::{completions::CompletionsArgs, manual::ManualArgs};
+use crate::{completions::CompletionsArgs, manual::ManualArgs, settings::config_flag};
 
 /// A permissioned Ethereum-compatible chain that regrows its nodes.
 #[derive(Parser, Debug)]
@@ -36,12 +37,12 @@ use crate::{completions::CompletionsArgs, manual::ManualArgs};
     arg_required_else_help = true,
     after_help = "First steps:
   axolotl up                                a chain of four nodes on this machine
-  axolotl status                            who is there, and who leads
-  axolotl wallet create alice               an account of your own
-  axolotl send --dev 0 alice 5ether         fund it, on a chain for development
+  axolotl status                            nodes, health and current leader
+  axolotl wallet create alice               create an account
+  axolotl send --dev 0 alice 5ether         fund it, on a development chain
   axolotl balance alice
 
-Exit codes: 0 done, 1 the command failed or found a fault, 2 the command line is wrong."
+Exit codes: 0 success, 1 the command failed or found a problem, 2 usage error."
 )]
 pub(crate) struct Cli {
     /// What to do.
@@ -52,51 +53,65 @@ pub(crate) struct Cli {
 /// Everything that the program does.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Run a whole chain on this machine: registry, nodes, and one address for clients.
+    /// Run a local chain: registry, nodes and JSON-RPC gateway.
     #[command(after_help = "Examples:
-  axolotl up                                # shows the chain until Ctrl-C, which ends it
+  axolotl up                                # in the foreground, until Ctrl-C
   axolotl up --detach                       # in the background, until `axolotl down`
-  axolotl up --genesis chain.json           # a chain of your own: see `axolotl genesis template`
-  axolotl up --nodes 1 --json               # for tests: one document on standard output when it is ready")]
+  axolotl up --genesis chain.json           # a custom chain: see `axolotl genesis template`
+  axolotl up --docker                       # containers instead of processes
+  axolotl up --config chain.toml            # with these settings, saved for later starts
+  axolotl up --nodes 1 --json               # for tests: prints one JSON document when ready
+  axolotl up --from-snapshot chain.snapshot --genesis genesis.json \\
+    --authority-key authority_key --accept-data-loss    # after the loss of all validators")]
     Up(Box<UpArgs>),
-    /// Stop the chain of `up`, with all its nodes.
+    /// Restart the registry and the gateway of a home when they exit or hang. Started by `up`.
+    #[command(hide = true)]
+    Supervise(SuperviseArgs),
+    /// Stop the chain that `up` started, including all its nodes.
     #[command(after_help = "Examples:
   axolotl down
-  axolotl down --wipe                       # removes the chain, too")]
+  axolotl down --wipe                       # also deletes the chain's data")]
     Down(DownArgs),
-    /// Remove what a chain on this machine does not need any more: older logs, and what is left of removed nodes.
+    /// Remove a local chain's old logs and the leftovers of removed nodes.
     #[command(after_help = "Examples:
-  axolotl prune --dry-run                   # lists it
+  axolotl prune --dry-run                   # lists what would be removed
   axolotl prune
-The data of removed nodes is removed by the registry in its time; earlier: axolotl registry nodes prune.")]
+The registry deletes removed nodes' data after the retention period. To do so now: axolotl registry nodes prune.")]
     Prune(PruneArgs),
+    /// Show or check the settings.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Build the Docker images axolotl-node and axolotl-registry from this binary.
+    #[command(after_help = "Example:
+  axolotl build-images --tag 0.1.0")]
+    BuildImages(BuildImagesArgs),
     /// Run a node.
     #[command(after_help = "Examples:
   axolotl node --registry-url http://127.0.0.1:9090 --join-token-file join_token
   axolotl node --node-id node1 --genesis-file genesis.json \\
     --bootstrap-peers /dns4/node2/tcp/50051/p2p/12D3KooW…    # without a registry")]
     Node(Box<NodeArgs>),
-    /// Give clients one address that stays while nodes are replaced.
+    /// Run the JSON-RPC gateway (load balancing and failover).
     #[command(after_help = "Examples:
   axolotl gateway                           # nodes of the registry on this machine
   axolotl gateway --nodes http://10.0.0.1:8545,http://10.0.0.2:8545    # without a registry")]
     Gateway(Box<GatewayArgs>),
-    /// Run the registry of a network, or ask it.
+    /// Run or administer the registry of a network.
     #[command(subcommand)]
     Registry(axolotl_registry::config::Command),
-    /// Show the network as its registry sees it.
+    /// Show the network's status as reported by the registry, and check the gateway.
     #[command(after_help = "Examples:
   axolotl status
   axolotl status --json | jq .healthy_nodes")]
     Status(StatusArgs),
-    /// List the nodes: from the registry, or else as one node sees them.
+    /// List the nodes, as reported by the registry or, failing that, by one node.
     #[command(after_help = "Examples:
   axolotl nodes
   axolotl nodes --json | jq -r '.nodes[].rpc_url'")]
     Nodes(NodesArgs),
-    /// Make, list, import and export accounts.
+    /// Create, list, import and export accounts.
     Wallet(WalletCommandArgs),
-    /// Show what accounts hold.
+    /// Show account balances.
     #[command(after_help = "Examples:
   axolotl balance                           # every account of the wallet
   axolotl balance alice 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
@@ -118,62 +133,80 @@ The data of removed nodes is removed by the registry in its time; earlier: axolo
     Block(BlockArgs),
     /// Show a transaction and its receipt.
     #[command(after_help = "Example:
-  axolotl tx 0x50f2…                        # the whole hash, as `send` printed it")]
+  axolotl tx 0x50f2…                        # the full hash, as printed by `send`")]
     Tx(TxArgs),
-    /// Find out what is wrong with this machine's node.
+    /// Diagnose problems with the local node.
     #[command(after_help = "Examples:
   axolotl doctor
   docker exec node1 axolotl doctor          # reads the container's environment")]
     Doctor(DoctorArgs),
-    /// Ask a node of this machine whether it is alive; the exit code answers.
+    /// Liveness check of the local node; exits 0 if it is alive.
     #[command(after_help = "Examples:
-  axolotl health                            # does it live?
-  axolotl health --ready                    # can it do its job?")]
+  axolotl health                            # liveness
+  axolotl health --ready                    # readiness")]
     Health(HealthArgs),
-    /// Change what a running node or registry logs, until its next start.
+    /// Change the log level of a running node or registry until it restarts.
     #[command(after_help = "Examples:
   axolotl log-level debug --data-dir .axolotl/registry
   axolotl log-level info,axolotl_engine=debug --data-dir /var/lib/axolotl
-  docker exec node1 axolotl log-level info  # back to the usual")]
+  docker exec node1 axolotl log-level info  # back to the default")]
     LogLevel(LogLevelArgs),
     /// Measure throughput and latency of a running network.
     #[command(after_help = "Examples:
   axolotl bench --rate 100 --duration 10s
   axolotl bench --workload swap --in-flight 50 --plot swap.svg
-  axolotl bench --find-max                  # some minutes
+  axolotl bench --find-max                  # takes several minutes
   axolotl bench --rate 0 --duration 60s     # the idle system")]
     Bench(BenchArgs),
-    /// Make and show the key of a node's data directory.
+    /// Create and manage node keys.
     Keys(KeysArgs),
-    /// Make, show and check genesis documents.
+    /// Create, show and validate genesis documents.
     Genesis(GenesisArgs),
-    /// Keep the state of a chain in a file, check such a file, or make a new node from it.
+    /// Export, verify and import state snapshots.
     Snapshot(SnapshotArgs),
-    /// Decide with a chain's offline keys: appoint another authority, approve changes, accept losses.
+    /// Use a chain's offline keys: appoint a new authority, approve changes, accept data loss.
     #[command(after_help = "Examples:
-  axolotl authority new-key offline1.key    # on a machine that is not online
-  axolotl authority changes                 # what waits, and for what")]
+  axolotl authority new-key offline1.key    # on an offline machine
+  axolotl authority changes                 # pending validator set changes")]
     Authority(AuthorityArgs),
-    /// Show why a node votes no more after its chain contradicted a record of the authority, and let it vote again.
+    /// Show or clear a conflict between a node's chain and an authority record, which stops the node from voting.
     #[command(after_help = "Examples:
   axolotl conflict show --data-dir /var/lib/axolotl
   axolotl conflict clear --data-dir /var/lib/axolotl    # with the node stopped")]
     Conflict(ConflictArgs),
-    /// Print the completion script of a shell.
+    /// Print a shell completion script.
     #[command(after_help = "Examples:
   axolotl completions bash > ~/.local/share/bash-completion/completions/axolotl
   axolotl completions zsh  > ~/.zfunc/_axolotl
   axolotl completions fish > ~/.config/fish/completions/axolotl.fish")]
     Completions(CompletionsArgs),
-    /// Write the manual pages of all commands into a directory.
+    /// Write man pages for all commands to a directory.
     #[command(after_help = "Example:
   axolotl manual ~/.local/share/man/man1    # then: man axolotl-send")]
     Manual(ManualArgs),
 }
 
+impl Command {
+    /// Returns the chain that the command is about, if that chain keeps settings.
+    pub(crate) fn site(&self) -> Option<&SiteArgs> {
+        match self {
+            Self::Up(args) => Some(&args.site),
+            // A stop must work whatever has become of the settings file, unless that names the containers.
+            Self::Down(args) => Some(&args.site).filter(|site| site.is_docker()),
+            Self::Config(command) => command.site(),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the command line as it is declared.
+pub(crate) fn declared() -> clap::Command {
+    Cli::command().arg(config_flag())
+}
+
 /// Returns the command line, with the rules of all programs for variables.
 pub(crate) fn command() -> clap::Command {
-    with_environment(Cli::command())
+    with_environment(declared())
 }
 
 #[cfg(test)]

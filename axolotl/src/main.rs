@@ -6,17 +6,23 @@
 mod command;
 mod completions;
 mod manual;
+mod privileges;
+mod settings;
 
 use std::{ffi::OsStr, path::Path, process::ExitCode};
 
+use anyhow::Context;
 use axolotl_common::error_chain;
 use axolotl_node::config::Line;
-use axolotl_tools::{Closed, Usage, output};
+use axolotl_registry::config::{Cli as RegistryCli, Command as RegistryCommand};
+use axolotl_settings::Role;
+use axolotl_tools::{Closed, Usage, config::Settings, output};
+use clap::{CommandFactory, FromArgMatches};
 
 use crate::command::{Cli, Command};
 
 /// Returns freed memory to the system, which glibc's allocator does not: see
-/// docs/decisions/0011-allocator.md. Set up in .cargo/config.toml.
+/// docs/decisions/0011-allocator.md. Set up in libc.c.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -26,18 +32,55 @@ const REGISTRY_LINK: &str = "axolotl-registry";
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
+    end(run())
+}
+
+fn run() -> anyhow::Result<ExitCode> {
+    if settings::is_in_compose() {
+        privileges::drop_root().context("giving up root")?;
+    }
+    let mut settings = settings::load()?;
     let name = std::env::args_os().next().unwrap_or_default();
     if Path::new(&name).file_name() == Some(OsStr::new(REGISTRY_LINK)) {
-        return axolotl_registry::process::main();
+        let command = RegistryCli::command().arg(settings::config_flag());
+        let matches = settings::resolved(command, Role::Registry, &settings).get_matches();
+        let cli = RegistryCli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        return registry(cli.command, &settings);
     }
-    let line = Line::<Cli>::read(&command::command());
-    match line.command.command {
-        Command::Node(args) => axolotl_node::process::run(*args, line.unknown_flags),
-        Command::Gateway(args) => axolotl_gateway::run(*args),
-        Command::Up(args) => ask(axolotl_tools::up::run(*args)),
-        Command::Down(args) => ask(axolotl_tools::up::down(args)),
+    let read = |settings: &Settings| {
+        Line::<Cli>::read(&settings::resolved(
+            command::declared(),
+            settings::role(),
+            settings,
+        ))
+    };
+    let mut line = read(&settings);
+    // The command line names the chain, whose own files may set flags too.
+    if let Some(site) = line.command.command.site() {
+        site.recall(&mut settings.sources)
+            .map_err(|error| Usage(format!("{error:#}")))?;
+        line = read(&settings);
+    }
+    Ok(match line.command.command {
+        Command::Node(args) => {
+            settings::check_service(Role::Node, false, &settings)?;
+            axolotl_node::process::run(*args, line.unknown_flags)
+        }
+        Command::Gateway(args) => {
+            settings::check_service(Role::Gateway, false, &settings)?;
+            axolotl_gateway::run(*args)
+        }
+        Command::Up(args) => ask(axolotl_tools::up::run(
+            *args,
+            settings,
+            std::env::vars_os().collect(),
+        )),
+        Command::Config(command) => end(axolotl_tools::config::run(&command, &settings)),
+        Command::BuildImages(args) => end(axolotl_tools::up::build_images(&args)),
+        Command::Supervise(args) => ask(axolotl_tools::up::supervise(args)),
+        Command::Down(args) => ask(axolotl_tools::up::down(args, settings)),
         Command::Prune(args) => end(axolotl_tools::up::prune(&args)),
-        Command::Registry(command) => axolotl_registry::process::run(command),
+        Command::Registry(command) => registry(command, &settings)?,
         Command::Status(args) => ask(axolotl_tools::status::run(args)),
         Command::Nodes(args) => ask(axolotl_tools::nodes::run(args)),
         Command::Wallet(args) => end(axolotl_tools::wallet::run(args)),
@@ -57,7 +100,14 @@ fn main() -> ExitCode {
         Command::Conflict(args) => end(axolotl_tools::conflict::run(args)),
         Command::Completions(args) => end(completions::run(args)),
         Command::Manual(args) => end(manual::run(&args)),
+    })
+}
+
+fn registry(mut command: RegistryCommand, settings: &Settings) -> anyhow::Result<ExitCode> {
+    if let RegistryCommand::Serve(args) = &mut command {
+        settings::prepare_registry(args, settings)?;
     }
+    Ok(axolotl_registry::process::run(command))
 }
 
 /// Runs a command that queries a system: it waits for one answer at a time.

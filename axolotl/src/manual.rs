@@ -10,7 +10,7 @@ use crate::command::command;
 /// Arguments of `axolotl manual`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ManualArgs {
-    /// Directory for the pages; made when it is not there.
+    /// Output directory; created if missing.
     #[arg(value_name = "DIR")]
     pub(crate) directory: PathBuf,
 }

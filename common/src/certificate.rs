@@ -92,13 +92,13 @@ pub enum CertificateError {
     #[error("signer {0} is not a validator of the epoch")]
     UnknownSigner(PublicKey),
     /// A signer is listed twice.
-    #[error("signer {0} stands in the certificate twice")]
+    #[error("signer {0} appears twice in the certificate")]
     DuplicateSigner(PublicKey),
     /// A signature is invalid.
-    #[error("the signature of {0} does not hold")]
+    #[error("invalid signature from {0}")]
     BadSignature(PublicKey),
     /// The certificate has fewer signers than a quorum.
-    #[error("{found} signatures, a quorum is {quorum}")]
+    #[error("{found} signatures, the quorum is {quorum}")]
     NoQuorum {
         /// Signatures present.
         found: usize,

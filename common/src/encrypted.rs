@@ -58,7 +58,7 @@ pub enum DecryptError {
     #[error("it was not encrypted by this program")]
     Foreign,
     /// A newer program wrote the data.
-    #[error("it has version {0}, this program reads {VERSION}; use a newer program")]
+    #[error("it has version {0}, this binary supports {VERSION}; use a newer release")]
     Newer(u8),
     /// The checksum does not match.
     #[error("it is damaged; take another copy")]
@@ -70,7 +70,7 @@ pub enum DecryptError {
 
 fn cipher(password: &str, salt: &[u8; SALT_BYTES]) -> XChaCha20Poly1305 {
     let mut key = Zeroizing::new([0u8; 32]);
-    let params = scrypt::Params::new(SCRYPT_LOG_N, SCRYPT_R, SCRYPT_P, key.len())
+    let params = scrypt::Params::new(SCRYPT_LOG_N, SCRYPT_R, SCRYPT_P)
         .expect("the costs are constants within scrypt's bounds");
     scrypt::scrypt(password.as_bytes(), salt, &params, &mut key[..])
         .expect("32 bytes are a length that scrypt gives");
@@ -129,11 +129,19 @@ pub fn decrypt(
     };
     let (salt, nonce, data, tag) = parts().ok_or(DecryptError::Damaged)?;
     let (nonce, tag): (&XNonce, &Tag) = (nonce.into(), tag.into());
-    let mut data = Zeroizing::new(data.to_vec());
-    cipher(password, salt)
-        .decrypt_in_place_detached(nonce, purpose.domain(), &mut data[..], tag)
-        .map_err(|_| DecryptError::Password)?;
-    Ok(data)
+    let open = |password: &str| {
+        let mut data = Zeroizing::new(data.to_vec());
+        let cipher = cipher(password, salt);
+        let opened = cipher.decrypt_in_place_detached(nonce, purpose.domain(), &mut data[..], tag);
+        opened.ok().map(|()| data)
+    };
+    let opened = open(password).or_else(|| open(&with_byte_order_mark(password)));
+    opened.ok_or(DecryptError::Password)
+}
+
+/// Returns a password as releases up to c010081 read it from a file with a byte order mark. What they encrypted must still open.
+pub fn with_byte_order_mark(password: &str) -> Zeroizing<String> {
+    Zeroizing::new(["\u{feff}", password].concat())
 }
 
 #[cfg(test)]

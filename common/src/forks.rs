@@ -62,7 +62,7 @@ impl fmt::Display for Fork {
 
 /// The text names no fork.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no fork that this release knows; it knows {}", NAMES.join(", "))]
+#[error("unknown fork {text:?}; this release supports {}", NAMES.join(", "))]
 pub struct NoSuchFork {
     text: String,
 }
@@ -175,7 +175,7 @@ impl fmt::Display for ForkChange {
 pub enum ForkChangeFault {
     /// The chain follows the fork, or a later one.
     #[error(
-        "the chain follows {in_force} by its genesis or a record, and {fork} does not come after it"
+        "{in_force} is already active by the genesis or a record, and {fork} is not a later fork"
     )]
     InForce {
         /// The fork.
@@ -184,13 +184,13 @@ pub enum ForkChangeFault {
         in_force: Fork,
     },
     /// Another activation is still to come.
-    #[error("the activation of {0} is still to come; cancel it first")]
+    #[error("the activation of {0} is still pending; cancel it first")]
     Scheduled(ForkActivation),
     /// The height is not above that of the block that carries the record.
     #[error("height {0} has passed")]
     Passed(Height),
     /// No activation is still to come.
-    #[error("no activation is still to come")]
+    #[error("no activation is pending")]
     NothingScheduled,
 }
 

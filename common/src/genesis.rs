@@ -36,7 +36,9 @@ pub enum GenesisError {
         detail: String,
     },
     /// A number that readers may round differently, so that the hash would depend on how the document was passed on.
-    #[error("the genesis holds the number {number}, which has no one form: write it as text")]
+    #[error(
+        "the genesis contains the number {number}, which has no canonical form: write it as a string"
+    )]
     Number {
         /// The number.
         number: String,
@@ -304,7 +306,7 @@ impl GenesisDocument {
         let object = value
             .get("axolotl")
             .ok_or(field("axolotl", FieldFault::Missing))?;
-        let axolotl = AxolotlGenesis::deserialize(object).map_err(|e| {
+        let axolotl = AxolotlGenesis::deserialize(&without_legacy_fields(object)).map_err(|e| {
             let detail = e.to_string();
             field("axolotl", FieldFault::Unreadable { detail })
         })?;
@@ -353,6 +355,19 @@ impl GenesisDocument {
 
 /// Largest chain id: what a JavaScript wallet can represent.
 pub const MAX_CHAIN_ID: u64 = (1 << 53) - 1;
+
+/// Drops `offlineKey`, which release 6eadb4c accepted and never used. Beside the newer `maxLogBytes` it stays an error, since it
+/// is then a misspelling of `offlineKeys`.
+fn without_legacy_fields(axolotl: &Value) -> Value {
+    let mut axolotl = axolotl.clone();
+    if let Some(fields) = axolotl.as_object_mut()
+        && !fields.contains_key("maxLogBytes")
+        && !fields.get("offlineKey").is_some_and(Value::is_object)
+    {
+        fields.remove("offlineKey");
+    }
+    axolotl
+}
 
 impl AxolotlGenesis {
     /// Returns the keys that may change the validators.

@@ -66,6 +66,11 @@ impl HeadMark {
         (self.chain, self.epoch) == (earlier.chain, earlier.epoch) && self.height >= earlier.height
     }
 
+    /// Whether this is a head of the chain with this genesis.
+    pub fn is_of(&self, genesis: &Hash) -> bool {
+        genesis.0.starts_with(&self.chain.to_be_bytes())
+    }
+
     /// Returns the height.
     pub fn height(&self) -> u64 {
         self.height

@@ -7,7 +7,12 @@
 //! So is a text with one of `serde_json`'s own keys. A [`Value`] parses the string under such a key as JSON again, with a
 //! fresh limit on depth, which would hide any number of values from the estimate and overflow the stack.
 
-use serde::{Deserialize, Deserializer, de::Error as _};
+use std::{collections::BTreeSet, fmt};
+
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error as _, MapAccess, SeqAccess, Visitor},
+};
 use serde_json::{Value, value::RawValue};
 
 /// Most memory for each byte of text, bytes. An account of a genesis takes up to fourteen; messages take two to six.
@@ -42,6 +47,72 @@ pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, serde_jso
 pub fn dense_value(text: &[u8]) -> Result<Value, serde_json::Error> {
     estimate(text)?;
     serde_json::from_slice(text)
+}
+
+/// Returns the path of the first key that an object has twice. A [`Value`] would silently keep the last.
+///
+/// # Errors
+/// When the text is no JSON.
+pub fn repeated_key(text: &str) -> Result<Option<String>, serde_json::Error> {
+    serde_json::from_str(text).map(|RepeatedKey(path)| path)
+}
+
+/// Reads any value, and keeps only the result of [`repeated_key`]. It is its own visitor.
+#[derive(Default)]
+struct RepeatedKey(Option<String>);
+
+impl<'de> Deserialize<'de> for RepeatedKey {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        d.deserialize_any(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for RepeatedKey {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        let mut seen = BTreeSet::new();
+        while let Some((key, Self(inner))) = map.next_entry::<String, Self>()? {
+            let inner = inner.map(|path| format!("{key}.{path}"));
+            self.0 = self.0.or(seen.replace(key)).or(inner);
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<Self, A::Error> {
+        while let Some(Self(inner)) = items.next_element()? {
+            self.0 = self.0.or(inner);
+        }
+        Ok(self)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
+    }
 }
 
 /// Reads free-form data, whose memory no type bounds, if it is at most [`MAX_DATA_BYTES`] long.

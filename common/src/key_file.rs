@@ -18,7 +18,7 @@ pub enum KeyFileFault {
     NoKey,
     /// The key is encrypted, and no password was given.
     #[error(
-        "the key is encrypted; name the file with its password in KEY_PASSWORD_FILE, or decrypt the key with \
+        "the key is encrypted; set KEY_PASSWORD_FILE to its password file, or decrypt the key with \
          `axolotl keys decrypt`"
     )]
     NeedsPassword,

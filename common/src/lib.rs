@@ -16,6 +16,7 @@ pub mod head_mark;
 pub mod ids;
 pub mod json;
 pub mod key_file;
+pub mod legacy;
 pub mod limits;
 pub mod membership;
 pub mod mutants;

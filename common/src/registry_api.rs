@@ -266,6 +266,15 @@ pub struct Heartbeat {
     /// Validators that contradicted themselves, each once; at most as many as a record may name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evidence: Vec<Evidence>,
+    /// Pooled transactions that wait behind a nonce gap; included in `tx_pool_size`.
+    #[serde(default)]
+    pub tx_pool_queued: usize,
+    /// Whether the data directory was deleted or replaced while the node runs.
+    #[serde(default)]
+    pub data_lost: bool,
+    /// Whether the node keeps the state of every block since the genesis.
+    #[serde(default)]
+    pub archive: bool,
 }
 
 /// Answer to a heartbeat.
@@ -378,6 +387,9 @@ pub struct NodeStatus {
     pub managed: bool,
     /// Process or container of the node; `null` for a node started by hand.
     pub runtime: Option<RuntimeInfo>,
+    /// Pooled transactions that wait behind a nonce gap; included in `tx_pool_size`.
+    #[serde(default)]
+    pub tx_pool_queued: usize,
 }
 
 /// `GET /status`.

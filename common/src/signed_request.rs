@@ -42,7 +42,7 @@ pub enum RequestSignatureError {
     Header(&'static str),
     /// The clocks differ too much.
     #[error(
-        "time stamp {timestamp_ms} is more than 30 s from the server's time {now_ms}; set the clock"
+        "timestamp {timestamp_ms} is more than 30 s from the server's time {now_ms}; synchronise the clock"
     )]
     Clock {
         /// Time stamp of the request.
@@ -51,7 +51,7 @@ pub enum RequestSignatureError {
         now_ms: u64,
     },
     /// The signature is invalid.
-    #[error("the signature does not hold for this method, path and body")]
+    #[error("invalid signature for this method, path and body")]
     Signature,
 }
 

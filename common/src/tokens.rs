@@ -3,9 +3,10 @@
 //! A token is a line `<id>.<secret>` or `<id>.<secret>.<hash>` in a file that the node reads. The hash names the CA by which
 //! the node recognises its registry over TLS. The secret never leaves the machine: a registration
 //! carries a [`TokenProof`], an HMAC-SHA256 (RFC 2104) of the request's signature under the secret, which fits no other
-//! request. The registry stores no secret either. It derives each from its authority key and the token's id.
+//! request. The registry derives each secret from its authority key and the token's id; it stores only one that it imported
+//! ([`Token::from_shared_secret`]).
 
-use std::{fmt, str::FromStr};
+use std::{fmt, ops::RangeInclusive, str::FromStr};
 
 use hmac::{Hmac, Mac};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -20,6 +21,9 @@ use crate::{
 
 /// Header with a [`TokenProof`], required for keys that the registry does not know.
 pub const HEADER_TOKEN: &str = "x-axolotl-token";
+
+/// Lengths of a shared secret.
+pub const SHARED_SECRET_LENGTHS: RangeInclusive<usize> = 16..=512;
 
 const INSTANCE: &str = "instance-";
 const ISSUED: &str = "token-";
@@ -139,6 +143,36 @@ pub struct Token {
 }
 
 impl Token {
+    /// Returns the token that stands for a shared secret: free text, which release 6eadb4c used as its join token. Text in the
+    /// form of a token is none, so that a damaged token is reported as such.
+    pub fn from_shared_secret(text: &str) -> Option<Self> {
+        let has_id = text
+            .split_once('.')
+            .is_some_and(|(id, _)| id.parse::<TokenId>().is_ok());
+        let fits = SHARED_SECRET_LENGTHS.contains(&text.len())
+            && text.bytes().all(|byte| byte.is_ascii_graphic());
+        if has_id || !fits {
+            return None;
+        }
+        let derive = |part: &[u8]| -> [u8; 32] {
+            hmac(text.as_bytes(), part).finalize().into_bytes().into()
+        };
+        Some(Self {
+            id: TokenId::Issued(*derive(b"id").first_chunk()?),
+            secret: Zeroizing::new(derive(b"secret")),
+            ca: None,
+        })
+    }
+
+    /// Reads a token or a shared secret.
+    ///
+    /// # Errors
+    /// When the text is neither.
+    pub fn from_file_content(text: &str) -> Result<Self, ParseTokenError> {
+        let text = text.trim();
+        Self::from_shared_secret(text).map_or_else(|| text.parse(), Ok)
+    }
+
     /// Returns the id.
     pub fn id(&self) -> &TokenId {
         &self.id
@@ -220,6 +254,8 @@ pub struct TokenKey {
     key: Zeroizing<[u8; 32]>,
     /// What every token names.
     ca: Option<CaHash>,
+    /// The one token whose secret is not derived.
+    imported: Option<Token>,
 }
 
 impl TokenKey {
@@ -236,6 +272,7 @@ impl TokenKey {
         Self {
             key: Zeroizing::new(Sha256::digest(signature).into()),
             ca: None,
+            imported: None,
         }
     }
 
@@ -246,8 +283,20 @@ impl TokenKey {
         Self { ca, ..self }
     }
 
+    /// Returns the key that also knows a token made from a shared secret.
+    #[must_use]
+    pub fn with_imported(self, imported: Option<Token>) -> Self {
+        Self { imported, ..self }
+    }
+
     /// Returns the token with this id.
     pub fn token(&self, id: TokenId) -> Token {
+        if let Some(imported) = self.imported.as_ref().filter(|token| token.id == id) {
+            return Token {
+                ca: self.ca,
+                ..imported.clone()
+            };
+        }
         let secret = hmac(self.key.as_slice(), id.to_string().as_bytes());
         Token {
             secret: Zeroizing::new(secret.finalize().into_bytes().into()),

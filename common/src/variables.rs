@@ -4,20 +4,27 @@
 /// Prefix of every variable of Axolotl's own scripts and tools. No setting of a node or a registry has this prefix.
 const PREFIX: &str = "AXOLOTL_";
 /// Variables with that prefix that the tool, the scripts and the tests of this repository read.
-const OF_SCRIPTS: [&str; 20] = [
+const OF_SCRIPTS: [&str; 27] = [
     "AXOLOTL_ADMIN_TOKEN_FILE",
     "AXOLOTL_BIN",
     "AXOLOTL_CASES",
     "AXOLOTL_CHAIN_ID",
+    "AXOLOTL_COMPOSE_V1",
+    "AXOLOTL_CONFIG",
+    "AXOLOTL_ENV_FILE",
     "AXOLOTL_HOME",
     "AXOLOTL_INSTANCE",
+    "AXOLOTL_IN_COMPOSE",
     "AXOLOTL_MODEL_LARGE",
     "AXOLOTL_PREFIX",
+    "AXOLOTL_PROFILE",
     "AXOLOTL_REGISTRY",
     "AXOLOTL_REGISTRY_URL",
     "AXOLOTL_RPC",
     "AXOLOTL_RPC_URLS",
     "AXOLOTL_SEED",
+    "AXOLOTL_SETTINGS_DIGEST",
+    "AXOLOTL_SIM_MAX_SEEDS",
     "AXOLOTL_SIM_SEED",
     "AXOLOTL_SIM_SEEDS",
     "AXOLOTL_SOAK",

@@ -22,8 +22,8 @@ tests:
               job: axolotl-registry
               severity: warning
             exp_annotations:
-              summary: One more failure stops the chain
-              description: '3 validators vote, and as many make a quorum'
+              summary: One more failure halts the chain
+              description: '3 validators are voting, exactly the quorum'
               runbook: docs/runbooks.md#axolotlnofailuretolerated
   - interval: 15s
     input_series:
@@ -45,8 +45,8 @@ tests:
               job: axolotl-registry
               severity: critical
             exp_annotations:
-              summary: No block can be decided
-              description: '2 validators vote, too few for a quorum'
+              summary: Quorum lost, no block can be finalised
+              description: '2 validators are voting, too few for a quorum'
               runbook: docs/runbooks.md#axolotlquorumlost
   - interval: 15s
     input_series:
@@ -64,7 +64,7 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: Transactions wait and no block comes
+              summary: Transactions are pending but no blocks are produced
               description: 'Transactions have waited for 2m 45s'
               runbook: docs/runbooks.md#axolotlchainhalted
   - interval: 15s
@@ -103,7 +103,7 @@ tests:
               job: axolotl-registry
               severity: warning
             exp_annotations:
-              summary: Nodes crash again and again
+              summary: Nodes are crash looping
               description: '4 restarts within 10 minutes'
               runbook: docs/runbooks.md#axolotlcrashloop
   - interval: 15s
@@ -125,8 +125,8 @@ tests:
               job: axolotl-registry
               severity: critical
             exp_annotations:
-              summary: The registry is cut off or refused, and does nothing
-              description: 'cut_off: GET /status says more'
+              summary: The registry is fenced and takes no action
+              description: 'cut_off: see GET /status for details'
               runbook: docs/runbooks.md#axolotlregistryfenced
   - interval: 15s
     input_series:
@@ -144,8 +144,8 @@ tests:
               job: axolotl-registry
               severity: critical
             exp_annotations:
-              summary: The registry does not answer
-              description: 'registry:9090 does not answer'
+              summary: The registry is down
+              description: 'registry:9090 is not responding'
               runbook: docs/runbooks.md#axolotlregistrydown
   - interval: 15s
     input_series:
@@ -164,7 +164,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: The registry cannot start or replace nodes
-              description: 'The runtime (processes or the Docker engine) does not answer'
+              description: 'The runtime (processes or the Docker engine) is not responding'
               runbook: docs/runbooks.md#axolotlruntimeunreachable
   - interval: 1m
     input_series:
@@ -183,8 +183,8 @@ tests:
               node: node1
               severity: warning
             exp_annotations:
-              summary: A disk is full within a day, by its trend
-              description: 'node1 runs out of space'
+              summary: A disk is predicted to fill up within a day
+              description: 'node1 is running out of disk space'
               runbook: docs/runbooks.md#axolotldiskfullwithinaday
   - interval: 15s
     input_series:
@@ -204,7 +204,7 @@ tests:
               severity: warning
             exp_annotations:
               summary: Clocks of validators differ by more than 15 s
-              description: 'node1 received proposals from its future'
+              description: 'node1 received proposals with timestamps in the future'
               runbook: docs/runbooks.md#axolotlclockskew
   - interval: 15s
     input_series:
@@ -223,7 +223,7 @@ tests:
               severity: warning
               state: syncing
             exp_annotations:
-              summary: A node does not catch up
+              summary: A node is not catching up
               description: 'Nodes that are syncing: 1'
               runbook: docs/runbooks.md#axolotljoinstuck
   - interval: 15s
@@ -240,8 +240,8 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: A validator signed two things in one place
-              description: 'Keys that have contradicted themselves: 1'
+              summary: A validator signed conflicting messages
+              description: 'Equivocating validators: 1'
               runbook: docs/runbooks.md#axolotlmisbehavingvalidator
   - interval: 15s
     input_series:
@@ -263,8 +263,8 @@ tests:
               reason: full
               severity: warning
             exp_annotations:
-              summary: Transactions are refused because the pool is full
-              description: 'node1 refuses 1 transactions a second'
+              summary: Transactions are rejected because the pool is full
+              description: 'node1 rejects 1 transactions per second'
               runbook: docs/runbooks.md#axolotlpoolfull
   - interval: 15s
     input_series:
@@ -285,7 +285,7 @@ tests:
               severity: warning
             exp_annotations:
               summary: A certificate expires within a week
-              description: 'node1:8080: 6d 23h 58m 20s are left'
+              description: 'node1:8080: 6d 23h 58m 20s left'
               runbook: docs/runbooks.md#axolotlcertificateexpiressoon
   - interval: 15s
     input_series:
@@ -304,8 +304,8 @@ tests:
               phase: halted
               severity: warning
             exp_annotations:
-              summary: An upgrade can neither go on nor back
-              description: 'registry:9090: axolotl-registry upgrade status names the node'
+              summary: An upgrade can neither continue nor roll back
+              description: 'registry:9090: axolotl registry upgrade status names the node'
               runbook: docs/runbooks.md#axolotlupgradehalted
   - interval: 15s
     input_series:
@@ -325,6 +325,66 @@ tests:
               job: axolotl-registry
               severity: warning
             exp_annotations:
-              summary: Fewer observers answer reads than the load takes
-              description: '1 observers report in time'
+              summary: Fewer observers are running than desired
+              description: '1 observers are healthy'
               runbook: docs/runbooks.md#axolotlobserversmissing
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="cannot_heal"}'
+        values: '_x12 1x20'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: AxolotlCannotHeal
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: AxolotlCannotHeal
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: cannot_heal
+              severity: critical
+            exp_annotations:
+              summary: The registry cannot start a node
+              description: 'registry:9090: GET /status shows the runtime error'
+              runbook: docs/runbooks.md#axolotlcannotheal
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="data_lost"}'
+        values: '_x12 1x20'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: AxolotlDataLost
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: AxolotlDataLost
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: data_lost
+              severity: critical
+            exp_annotations:
+              summary: The data directory of a running node is gone
+              description: 'registry:9090: do not restart that node; GET /status names it'
+              runbook: docs/runbooks.md#axolotldatalost
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="orphaned_data"}'
+        values: '_x12 1x20'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: AxolotlOrphanedData
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: AxolotlOrphanedData
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: orphaned_data
+              severity: critical
+            exp_annotations:
+              summary: The registry has no record of its nodes' chain
+              description: 'registry:9090: restore the registry, adopt the chain, or wipe it'
+              runbook: docs/runbooks.md#axolotlorphaneddata

@@ -10,8 +10,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: One more failure stops the chain
-          description: "{{ $value }} validators vote, and as many make a quorum"
+          summary: One more failure halts the chain
+          description: "{{ $value }} validators are voting, exactly the quorum"
           runbook: docs/runbooks.md#axolotlnofailuretolerated
       - alert: AxolotlQuorumLost
         expr: >-
@@ -20,8 +20,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No block can be decided
-          description: "{{ $value }} validators vote, too few for a quorum"
+          summary: Quorum lost, no block can be finalised
+          description: "{{ $value }} validators are voting, too few for a quorum"
           runbook: docs/runbooks.md#axolotlquorumlost
       - alert: AxolotlChainHalted
         expr: >-
@@ -30,7 +30,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Transactions wait and no block comes
+          summary: Transactions are pending but no blocks are produced
           description: "Transactions have waited for {{ $value | humanizeDuration }}"
           runbook: docs/runbooks.md#axolotlchainhalted
       - alert: AxolotlNodeNotReplaced
@@ -49,7 +49,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Nodes crash again and again
+          summary: Nodes are crash looping
           description: "{{ $value | humanize }} restarts within 10 minutes"
           runbook: docs/runbooks.md#axolotlcrashloop
       - alert: AxolotlRegistryFenced
@@ -59,8 +59,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The registry is cut off or refused, and does nothing
-          description: "{{ $labels.code }}: GET /status says more"
+          summary: The registry is fenced and takes no action
+          description: "{{ $labels.code }}: see GET /status for details"
           runbook: docs/runbooks.md#axolotlregistryfenced
       - alert: AxolotlRegistryDown
         expr: >-
@@ -69,8 +69,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The registry does not answer
-          description: "{{ $labels.instance }} does not answer"
+          summary: The registry is down
+          description: "{{ $labels.instance }} is not responding"
           runbook: docs/runbooks.md#axolotlregistrydown
       - alert: AxolotlRuntimeUnreachable
         expr: >-
@@ -80,8 +80,37 @@ groups:
           severity: critical
         annotations:
           summary: The registry cannot start or replace nodes
-          description: "The runtime (processes or the Docker engine) does not answer"
+          description: "The runtime (processes or the Docker engine) is not responding"
           runbook: docs/runbooks.md#axolotlruntimeunreachable
+      - alert: AxolotlCannotHeal
+        expr: >-
+          axolotl_registry_warnings{code="cannot_heal"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The registry cannot start a node
+          description: "{{ $labels.instance }}: GET /status shows the runtime error"
+          runbook: docs/runbooks.md#axolotlcannotheal
+      - alert: AxolotlDataLost
+        expr: >-
+          axolotl_registry_warnings{code="data_lost"} == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: The data directory of a running node is gone
+          description: "{{ $labels.instance }}: do not restart that node; GET /status names it"
+          runbook: docs/runbooks.md#axolotldatalost
+      - alert: AxolotlOrphanedData
+        expr: >-
+          axolotl_registry_warnings{code="orphaned_data"} == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: The registry has no record of its nodes' chain
+          description: "{{ $labels.instance }}: restore the registry, adopt the chain, or wipe it"
+          runbook: docs/runbooks.md#axolotlorphaneddata
       - alert: AxolotlDiskFullWithinADay
         expr: >-
           predict_linear(axolotl_data_free_bytes[2h], 86400) < 0
@@ -89,8 +118,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A disk is full within a day, by its trend
-          description: "{{ $labels.node }} runs out of space"
+          summary: A disk is predicted to fill up within a day
+          description: "{{ $labels.node }} is running out of disk space"
           runbook: docs/runbooks.md#axolotldiskfullwithinaday
       - alert: AxolotlClockSkew
         expr: >-
@@ -99,7 +128,7 @@ groups:
           severity: warning
         annotations:
           summary: Clocks of validators differ by more than 15 s
-          description: "{{ $labels.node }} received proposals from its future"
+          description: "{{ $labels.node }} received proposals with timestamps in the future"
           runbook: docs/runbooks.md#axolotlclockskew
       - alert: AxolotlJoinStuck
         expr: >-
@@ -108,7 +137,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A node does not catch up
+          summary: A node is not catching up
           description: "Nodes that are {{ $labels.state }}: {{ $value }}"
           runbook: docs/runbooks.md#axolotljoinstuck
       - alert: AxolotlMisbehavingValidator
@@ -117,8 +146,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: A validator signed two things in one place
-          description: "Keys that have contradicted themselves: {{ $value }}"
+          summary: A validator signed conflicting messages
+          description: "Equivocating validators: {{ $value }}"
           runbook: docs/runbooks.md#axolotlmisbehavingvalidator
       - alert: AxolotlUpgradeHalted
         expr: >-
@@ -126,8 +155,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: An upgrade can neither go on nor back
-          description: "{{ $labels.instance }}: axolotl-registry upgrade status names the node"
+          summary: An upgrade can neither continue nor roll back
+          description: "{{ $labels.instance }}: axolotl registry upgrade status names the node"
           runbook: docs/runbooks.md#axolotlupgradehalted
       - alert: AxolotlObserversMissing
         expr: >-
@@ -136,8 +165,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Fewer observers answer reads than the load takes
-          description: "{{ $value }} observers report in time"
+          summary: Fewer observers are running than desired
+          description: "{{ $value }} observers are healthy"
           runbook: docs/runbooks.md#axolotlobserversmissing
       - alert: AxolotlCertificateExpiresSoon
         expr: >-
@@ -146,7 +175,7 @@ groups:
           severity: warning
         annotations:
           summary: A certificate expires within a week
-          description: "{{ $labels.instance }}: {{ $value | humanizeDuration }} are left"
+          description: "{{ $labels.instance }}: {{ $value | humanizeDuration }} left"
           runbook: docs/runbooks.md#axolotlcertificateexpiressoon
       - alert: AxolotlPoolFull
         expr: >-
@@ -155,6 +184,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Transactions are refused because the pool is full
-          description: "{{ $labels.node }} refuses {{ $value | humanize }} transactions a second"
+          summary: Transactions are rejected because the pool is full
+          description: "{{ $labels.node }} rejects {{ $value | humanize }} transactions per second"
           runbook: docs/runbooks.md#axolotlpoolfull

@@ -2,39 +2,24 @@
 //!
 //! A body that cannot be read here is passed on as well: the node says what is wrong with it, as geth does.
 
-use std::{borrow::Cow, fmt};
-
 use alloy_consensus::{Transaction as _, TxEnvelope, transaction::SignerRecoverable};
 use alloy_eips::eip2718::Decodable2718;
 use alloy_primitives::{Address, B256, Bytes as Data};
 use axolotl_common::json;
-use bytes::Bytes;
-use serde::{
-    Deserialize, Deserializer,
-    de::{DeserializeOwned, Error, SeqAccess, Visitor},
+use axolotl_jsonrpc::{
+    envelope::{self, Body},
+    error::RpcError,
+    methods::{FilterCall, Routing, routing},
+    params::Params,
 };
-use serde_json::value::RawValue;
+use bytes::Bytes;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, value::RawValue};
 
 /// Most calls in a batch that is looked into, as at a node, which refuses larger ones.
 const MAX_BATCH: usize = 1_000;
-/// Longest `id`, bytes of JSON, as at a node, which refuses longer ones. Answers repeat it.
-const MAX_ID_BYTES: usize = 1_024;
-
-/// The parts of a call.
-#[derive(Deserialize)]
-struct Parts<'a> {
-    #[serde(borrow, default, deserialize_with = "present")]
-    id: Option<&'a RawValue>,
-    #[serde(borrow)]
-    method: Cow<'a, str>,
-    #[serde(borrow, default)]
-    params: Option<&'a RawValue>,
-}
-
-/// Reads a member that is present, even if it is `null`.
-fn present<'de: 'a, 'a, D: Deserializer<'de>>(d: D) -> Result<Option<&'a RawValue>, D::Error> {
-    <&'a RawValue>::deserialize(d).map(Some)
-}
+/// No method has more parameters.
+const MAX_PARAMS: usize = 8;
 
 /// A signed transaction that a client sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,17 +27,6 @@ pub(crate) struct Sent {
     pub(crate) hash: B256,
     pub(crate) sender: Address,
     pub(crate) nonce: u64,
-}
-
-/// A call about a filter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FilterCall {
-    NewLogs,
-    NewBlocks,
-    NewTransactions,
-    Changes,
-    AllLogs,
-    Uninstall,
 }
 
 /// What has to be done with a call.
@@ -64,10 +38,20 @@ pub(crate) enum Kind {
     ByAddress,
     /// `eth_sendRawTransaction`, readable.
     Send(Sent),
-    /// A call that hands something in, and that is not understood here: one node is asked, once.
+    /// `eth_sendRawTransactionSync`, readable.
+    SendAndWait(Sent),
+    /// An unknown call that submits something, and so is not repeated.
     Once,
-    /// `eth_getTransactionCount` with the block `pending`.
-    PendingNonce(Address),
+    /// A read of old state, which only some nodes may have.
+    History,
+    /// A read that depends on the pooled transactions of this account.
+    OfAccount(Address),
+    /// A read of the whole pool.
+    Pool,
+    /// A lookup of a transaction that may be in one pool only.
+    Transaction(B256),
+    /// No valid call.
+    Invalid(RpcError),
     /// `eth_getTransactionReceipt`.
     Receipt(B256),
     /// A call about a filter.
@@ -94,21 +78,35 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// Reads a call; `None` when only a node can say what is wrong with it.
-    pub(crate) fn read(text: Bytes) -> Option<Self> {
-        let parts: Parts<'_> = serde_json::from_slice(&text).ok()?;
-        if parts.id.is_some_and(|id| id.get().len() > MAX_ID_BYTES) {
-            return None;
-        }
-        let params = parts.params.map_or("[]", RawValue::get);
-        let kind = Kind::of(&parts.method, params);
-        Some(Self {
-            id: parts.id.map(|id| id.get().into()),
-            method: parts.method.as_ref().into(),
+    /// Reads a call, which is a slice of `body`.
+    fn read(body: &Bytes, raw: &RawValue) -> Self {
+        let envelope::Call { id, content } = envelope::Call::read(raw);
+        let (kind, method, params) = match content {
+            Ok((method, params)) => {
+                let params = params.map(RawValue::get).filter(|text| *text != "null");
+                let params = params.unwrap_or("[]");
+                (
+                    Kind::of(&method, params).unwrap_or(Kind::Read),
+                    method.into(),
+                    params,
+                )
+            }
+            Err(error) => (Kind::Invalid(error), Box::default(), "[]"),
+        };
+        Self {
+            text: body.slice_ref(raw.get().as_bytes()),
+            id: id.map(Into::into),
+            method,
             params: params.into(),
             kind,
-            text,
-        })
+        }
+    }
+
+    /// Splits the parameters as a node does.
+    pub(crate) fn positional(&self) -> Result<Params<'_>, RpcError> {
+        let params = Params::parse(serde_json::from_str(&self.params).ok())?;
+        params.decoded_bytes()?;
+        Ok(params)
     }
 
     /// Reads the parameters.
@@ -117,40 +115,50 @@ impl Call {
     }
 }
 
+/// Decodes one parameter. The others are only skipped, so that no tree of a client's values is built.
+fn param<'a, T: Deserialize<'a>>(params: &'a str, index: usize) -> Option<T> {
+    let Body::Batch(list) = envelope::parse(params.as_bytes(), MAX_PARAMS).ok()? else {
+        return None;
+    };
+    serde_json::from_str(list.get(index)?.get()).ok()
+}
+
 impl Kind {
-    fn of(method: &str, params: &str) -> Self {
-        match method {
-            "eth_sendRawTransaction" => match serde_json::from_str::<(Data,)>(params) {
-                Ok((raw,)) => Sent::read(&raw).map_or(Self::Read, Self::Send),
-                // Nothing that a node would take.
-                Err(_) => Self::Read,
-            },
-            "eth_getTransactionCount" => match serde_json::from_str::<(Address, &str)>(params) {
-                Ok((account, "pending")) => Self::PendingNonce(account),
-                _ => Self::Read,
-            },
-            "eth_getTransactionReceipt" => serde_json::from_str::<(B256,)>(params)
-                .map_or(Self::Read, |(hash,)| Self::Receipt(hash)),
-            "axolotl_getTransactionsByAddress" => Self::ByAddress,
-            "eth_newFilter" => Self::Filter(FilterCall::NewLogs),
-            "eth_newBlockFilter" => Self::Filter(FilterCall::NewBlocks),
-            "eth_newPendingTransactionFilter" => Self::Filter(FilterCall::NewTransactions),
-            "eth_getFilterChanges" => Self::Filter(FilterCall::Changes),
-            "eth_getFilterLogs" => Self::Filter(FilterCall::AllLogs),
-            "eth_uninstallFilter" => Self::Filter(FilterCall::Uninstall),
-            "eth_accounts"
-            | "eth_requestAccounts"
-            | "eth_sendTransaction"
-            | "eth_signTransaction"
-            | "eth_sign"
-            | "personal_sign"
-            | "eth_signTypedData"
-            | "eth_signTypedData_v4" => Self::Accounts,
-            "eth_subscribe" => Self::Subscribe,
-            "eth_unsubscribe" => Self::Unsubscribe,
-            other if other.starts_with("eth_send") => Self::Once,
-            _ => Self::Read,
+    /// Classifies a call; `None` when the parameters are wrong, which any node can explain.
+    fn of(method: &str, params: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Unsigned {
+            from: Address,
         }
+        let Some(routing) = routing(method) else {
+            // A node of a later release may have it.
+            return method.starts_with("eth_send").then_some(Self::Once);
+        };
+        let sent = || Sent::read(&param::<Data>(params, 0)?);
+        let state = |block| match param::<&RawValue>(params, block).map(RawValue::get) {
+            None | Some("null" | "\"latest\"" | "\"pending\"" | "\"safe\"" | "\"finalized\"") => {
+                Self::Read
+            }
+            Some(_) => Self::History,
+        };
+        Some(match routing {
+            Routing::Any => Self::Read,
+            Routing::State { block } => state(block),
+            Routing::Replay => Self::History,
+            Routing::AddressIndex => Self::ByAddress,
+            Routing::Send => Self::Send(sent()?),
+            Routing::SendAndWait => Self::SendAndWait(sent()?),
+            Routing::Nonce if param(params, 1) != Some("pending") => state(1),
+            Routing::Nonce | Routing::PoolOfAccount => Self::OfAccount(param(params, 0)?),
+            Routing::Fill => Self::OfAccount(param::<Unsigned>(params, 0)?.from),
+            Routing::Pool => Self::Pool,
+            Routing::Transaction => Self::Transaction(param(params, 0)?),
+            Routing::Receipt => Self::Receipt(param(params, 0)?),
+            Routing::Filter(call) => Self::Filter(call),
+            Routing::Subscribe => Self::Subscribe,
+            Routing::Unsubscribe => Self::Unsubscribe,
+            Routing::Signer => Self::Accounts,
+        })
     }
 
     /// Whether the call can be passed on together with others of its batch. `is_notified`: the client can subscribe.
@@ -162,7 +170,7 @@ impl Kind {
     ) -> bool {
         match self {
             Self::Read => true,
-            Self::Receipt(hash) => !is_recent(hash),
+            Self::Receipt(hash) | Self::Transaction(hash) => !is_recent(hash),
             Self::Accounts => !has_accounts,
             Self::Subscribe | Self::Unsubscribe => !is_notified,
             _ => false,
@@ -182,6 +190,12 @@ impl Sent {
     }
 }
 
+/// Returns the text of a call.
+pub(crate) fn request(id: &str, method: &str, params: &Value) -> Bytes {
+    format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"method\":\"{method}\",\"params\":{params}}}")
+        .into()
+}
+
 /// The calls of a body.
 pub(crate) enum Calls {
     One(Box<Call>),
@@ -193,48 +207,12 @@ pub(crate) enum Calls {
 impl Calls {
     /// Reads a body.
     pub(crate) fn read(body: &Bytes) -> Self {
-        let first = body.iter().find(|byte| !byte.is_ascii_whitespace());
-        if first != Some(&b'[') {
-            return Call::read(body.clone())
-                .map_or(Self::Unreadable, |call| Self::One(call.into()));
+        let read = |raw| Call::read(body, raw);
+        match envelope::parse(body, MAX_BATCH) {
+            Ok(Body::Single(call)) => Self::One(read(call).into()),
+            Ok(Body::Batch(calls)) => Self::Batch(calls.into_iter().map(read).collect()),
+            Err(_) => Self::Unreadable,
         }
-        let Ok(Batch(texts)) = serde_json::from_slice(body) else {
-            return Self::Unreadable;
-        };
-        let read = |text: &&RawValue| Call::read(body.slice_ref(text.get().as_bytes()));
-        let calls: Option<Vec<Call>> = texts.iter().map(read).collect();
-        match calls {
-            Some(calls) if !calls.is_empty() => Self::Batch(calls),
-            _ => Self::Unreadable,
-        }
-    }
-}
-
-/// The calls of a batch, at most [`MAX_BATCH`].
-struct Batch<'a>(Vec<&'a RawValue>);
-
-impl<'de> Deserialize<'de> for Batch<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Bounded;
-        impl<'de> Visitor<'de> for Bounded {
-            type Value = Batch<'de>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "at most {MAX_BATCH} calls")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
-                let mut calls = Vec::new();
-                while let Some(call) = list.next_element()? {
-                    if calls.len() == MAX_BATCH {
-                        return Err(A::Error::custom("too many calls"));
-                    }
-                    calls.push(call);
-                }
-                Ok(Batch(calls))
-            }
-        }
-        deserializer.deserialize_seq(Bounded)
     }
 }
 
@@ -243,8 +221,7 @@ mod tests {
     use super::*;
 
     fn kind(method: &str, params: &str) -> Kind {
-        let text = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"{method}","params":{params}}}"#);
-        Call::read(text.into()).unwrap().kind
+        Kind::of(method, params).unwrap_or(Kind::Read)
     }
 
     #[test]
@@ -264,15 +241,19 @@ mod tests {
 
         let account = "\"0x70997970C51812dc3A010C7d01b50e0d17dc79C8\"";
         let nonce = |block: &str| kind("eth_getTransactionCount", &format!("[{account}{block}]"));
-        assert!(matches!(nonce(",\"pending\""), Kind::PendingNonce(_)));
-        for other in ["", ",\"latest\"", ",\"pending\",1", ",{}"] {
+        assert!(matches!(nonce(",\"pending\""), Kind::OfAccount(_)));
+        for other in ["", ",\"latest\"", ",null"] {
             assert_eq!(nonce(other), Kind::Read, "{other}");
         }
         for (method, params, expected) in [
             ("eth_blockNumber", "[]", Kind::Read),
             ("eth_sendRawTransaction", "[\"0x12\"]", Kind::Read),
             ("eth_sendRawTransaction", "{}", Kind::Read),
-            ("eth_sendRawTransactionSync", "[]", Kind::Once),
+            ("eth_sendRawTransactionSync", "[]", Kind::Read),
+            ("eth_sendBundle", "[]", Kind::Once),
+            ("eth_call", r#"[{},"latest"]"#, Kind::Read),
+            ("eth_call", r#"[{},"0x1"]"#, Kind::History),
+            ("eth_getStorageAt", r#"["0x","0x1",{}]"#, Kind::History),
             ("eth_getTransactionReceipt", "[\"0x12\"]", Kind::Read),
             (
                 "eth_getFilterChanges",
@@ -297,19 +278,12 @@ mod tests {
             count(r#"{"id":null,"method":"a"}"#),
             (1, Some("null".into()))
         );
-        assert_eq!(count(r#" {"method":"a"}"#), (1, None));
+        assert_eq!(count(r#" {"jsonrpc":"2.0","method":"a"}"#), (1, None));
         assert_eq!(count(r#" [{"method":"a"}, {"method":"b"}]"#).0, 102);
+        assert_eq!(count(r#"[1, {"method":1}]"#).0, 102);
         let many = |n: usize| format!("[{}]", vec![r#"{"method":"a"}"#; n].join(","));
         assert_eq!(count(&many(MAX_BATCH)).0, 100 + MAX_BATCH);
-        for body in [
-            "",
-            "{",
-            "[]",
-            "[1]",
-            "[{\"method\":1}]",
-            &many(MAX_BATCH + 1),
-            "\"a\"",
-        ] {
+        for body in ["", "{", "[]", &many(MAX_BATCH + 1)] {
             assert_eq!(count(body).0, 0, "{body:.40}");
         }
     }

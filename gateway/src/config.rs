@@ -1,12 +1,14 @@
 //! Settings of the gateway.
 
-use std::{error::Error, ffi::OsString, fs, net::IpAddr, str::FromStr, time::Duration};
+use std::{error::Error, ffi::OsString, net::IpAddr, path::Path, str::FromStr, time::Duration};
 
 use axolotl_service::{
     bearer::BearerToken,
     origins::Origins,
     rpc_access::{AllowedMethods, JwtSecret, RpcAccess},
     telemetry::{LogFormat, check_filter},
+    tls::{CertificateFault, ServerTls},
+    user_file,
 };
 use clap::{Args, ValueEnum};
 
@@ -16,7 +18,7 @@ const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
 /// Arguments of `axolotl gateway`.
 #[derive(Args, Clone, Debug)]
 pub struct GatewayArgs {
-    /// Port on which clients find the chain.
+    /// JSON-RPC port for clients.
     #[arg(
         long,
         env = "GATEWAY_PORT",
@@ -32,10 +34,10 @@ pub struct GatewayArgs {
         value_name = "ADDR"
     )]
     pub bind_addr: IpAddr,
-    /// Registry that knows the nodes [default: http://127.0.0.1:9090, unless nodes are named].
+    /// Registry URL for node discovery [default: http://127.0.0.1:9090, unless --nodes is set].
     #[arg(long, env = "REGISTRY_URL", value_name = "URL")]
     pub registry_url: Option<String>,
-    /// JSON-RPC addresses of nodes, separated by commas, where there is no registry.
+    /// Comma-separated JSON-RPC URLs of nodes, for use without a registry.
     #[arg(
         long,
         env = "GATEWAY_NODES",
@@ -43,8 +45,11 @@ pub struct GatewayArgs {
         value_name = "URLS"
     )]
     pub nodes: Vec<String>,
-    /// Web pages that may call, by origin, separated by commas: `local` (of this machine), others such as
-    /// https://app.example, `*` (all) or `none`. Wallets in browsers always may.
+    /// Directory in which the gateway keeps its chain's genesis hash and node list across restarts; unset: in memory only.
+    #[arg(long, env = "GATEWAY_DATA_DIR", value_name = "DIR")]
+    pub data_dir: Option<OsString>,
+    /// Allowed CORS origins, comma-separated: `local` (this machine), origins such as https://app.example, `*` (all) or
+    /// `none`. Browser wallets are always allowed.
     #[arg(
         long,
         env = "RPC_CORS",
@@ -52,7 +57,7 @@ pub struct GatewayArgs {
         value_name = "ORIGINS"
     )]
     pub rpc_cors: Origins,
-    /// File with the token that clients must show, as `Authorization: Bearer …`; unset: anybody who reaches the port may call.
+    /// File with the token that clients must send as `Authorization: Bearer …`; if unset, no token is required.
     #[arg(
         long = "token-file",
         env = "GATEWAY_TOKEN_FILE",
@@ -60,7 +65,7 @@ pub struct GatewayArgs {
         value_name = "FILE"
     )]
     pub token: Option<BearerToken>,
-    /// File with the secret of JSON Web Tokens (HS256, 32 bytes in hexadecimal) that open the gateway, too.
+    /// File with the secret for JSON Web Tokens (HS256, 32 bytes in hex), which the gateway then also accepts.
     #[arg(
         long = "jwt-secret-file",
         env = "GATEWAY_JWT_SECRET_FILE",
@@ -68,7 +73,7 @@ pub struct GatewayArgs {
         value_name = "FILE"
     )]
     pub jwt_secret: Option<JwtSecret>,
-    /// Methods that clients may call, separated by commas: whole names, prefixes such as `eth_`, or `*` for all.
+    /// Allowed methods, comma-separated: full names, prefixes such as `eth_`, or `*` for all.
     #[arg(
         long,
         env = "GATEWAY_METHODS",
@@ -76,7 +81,7 @@ pub struct GatewayArgs {
         value_name = "METHODS"
     )]
     pub methods: AllowedMethods,
-    /// File with the token that the nodes ask for.
+    /// File with the nodes' JSON-RPC token.
     #[arg(
         long = "node-token-file",
         env = "RPC_TOKEN_FILE",
@@ -84,11 +89,11 @@ pub struct GatewayArgs {
         value_name = "FILE"
     )]
     pub node_token: Option<BearerToken>,
-    /// File with the token that the registry asks its readers for.
+    /// File with the registry's read token.
     #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE")]
     pub read_token_file: Option<OsString>,
-    /// A receipt is shown no sooner than this after its transaction was sent here. Clients that cache an account's nonce,
-    /// as ethers does for 250ms, would sign the next one with a nonce that is used. `0s` shows it at once.
+    /// Minimum delay between submitting a transaction here and seeing its receipt. Without it, clients that cache
+    /// nonces (ethers does for 250ms) would reuse one. `0s` disables the delay.
     #[arg(
         long,
         env = "RECEIPT_DELAY",
@@ -97,7 +102,7 @@ pub struct GatewayArgs {
         value_name = "TIME"
     )]
     pub receipt_delay: Duration,
-    /// Sign for the ten development accounts, whose keys everybody knows (eth_accounts, eth_sendTransaction, the faucet):
+    /// Sign for the ten development accounts, whose keys are public (eth_accounts, eth_sendTransaction, the faucet):
     /// `auto` on chain 7777, `always` or `never`.
     #[arg(
         long,
@@ -106,20 +111,19 @@ pub struct GatewayArgs {
         value_name = "WHEN"
     )]
     pub dev_accounts: DevAccounts,
-    /// File with a certificate (PEM, intermediate ones after it): clients then call by https. A new one is taken without a
-    /// restart.
+    /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS. Reloaded without a restart.
     #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE")]
     pub tls_cert_file: Option<OsString>,
-    /// File with the key of that certificate (PEM).
+    /// TLS private key file (PEM).
     #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE")]
     pub tls_key_file: Option<OsString>,
-    /// File with the CAs of a registry and of nodes that are called by https (PEM) [default: those of the system].
+    /// CA bundle (PEM) for HTTPS connections to the registry and nodes [default: the system's CAs].
     #[arg(long, env = "CA_FILE", value_name = "FILE")]
     pub ca: Option<OsString>,
-    /// Form of log lines: `text` or `json`.
+    /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text", value_name = "FORM")]
     pub log_format: LogFormat,
-    /// What is logged, such as `info` or `axolotl_gateway=debug`.
+    /// Log filter, such as `info` or `axolotl_gateway=debug`.
     #[arg(long, env = "RUST_LOG", default_value = "info", value_parser = filter, value_name = "FILTER")]
     pub log: String,
 }
@@ -136,6 +140,14 @@ pub enum DevAccounts {
 }
 
 impl GatewayArgs {
+    /// Reads the certificate, if one is named.
+    ///
+    /// # Errors
+    /// When the files are no certificate with its key.
+    pub fn tls(&self) -> Result<Option<ServerTls>, CertificateFault> {
+        ServerTls::from_settings(self.tls_cert_file.as_deref(), self.tls_key_file.as_deref())
+    }
+
     /// Returns who may call, and what.
     pub(crate) fn access(&self) -> RpcAccess {
         RpcAccess {
@@ -143,6 +155,14 @@ impl GatewayArgs {
             jwt: self.jwt_secret.clone(),
             methods: self.methods.clone(),
         }
+    }
+
+    /// Returns the data directory, if one is set.
+    pub(crate) fn data_dir(&self) -> Option<&Path> {
+        self.data_dir
+            .as_ref()
+            .filter(|name| !name.is_empty())
+            .map(Path::new)
     }
 
     /// Returns the address of the registry, if one is to be asked.
@@ -163,7 +183,7 @@ impl GatewayArgs {
 
 /// Parses the delay of receipts: requests wait as long.
 fn short_time(text: &str) -> Result<Duration, &'static str> {
-    let time = humantime::parse_duration(text).ok();
+    let time = user_file::value::duration(text).ok();
     time.filter(|time| *time <= Duration::from_secs(5))
         .ok_or("expected a time up to 5s, such as 250ms")
 }
@@ -174,7 +194,7 @@ where
     T: FromStr,
     T::Err: Error + Send + Sync + 'static,
 {
-    Ok(fs::read_to_string(file)?.parse()?)
+    Ok(user_file::read(file.as_ref())?.parse()?)
 }
 
 fn filter(text: &str) -> Result<String, impl Error + Send + Sync + use<>> {

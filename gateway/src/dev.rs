@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use alloy_consensus::{SignableTransaction, TxEnvelope};
+use alloy_consensus::{SignableTransaction, TxEnvelope, TxType};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256};
 use alloy_rpc_types_eth::TransactionRequest;
@@ -17,11 +17,11 @@ use axolotl_common::genesis::DEV_ACCOUNTS;
 use serde_json::{Value, json};
 
 use crate::{
-    call::{Call, Kind, Sent},
-    gateway::{Gateway, request},
-    relay::Route,
+    call::{Call, Sent, request},
+    relay::{Relay, Route},
     reply::{Refused, Reply},
-    typed_data,
+    signable::{Unsignable, check, type_of},
+    submit, typed_data,
 };
 
 /// The phrase from which development tools derive their accounts.
@@ -87,7 +87,13 @@ fn signature(signed: alloy_signer::Result<Signature>) -> Result<Value, Refused> 
     Ok(json!(Bytes::from(signature.as_bytes())))
 }
 
-impl Gateway {
+/// Signs for the accounts on behalf of one request.
+pub(crate) struct Signer<'a> {
+    pub(crate) accounts: &'a Accounts,
+    pub(crate) relay: &'a Relay,
+}
+
+impl Signer<'_> {
     /// Answers a call that needs the key of an account.
     pub(crate) async fn use_account(&self, call: &Call) -> Reply {
         let id = call.id.as_deref();
@@ -112,8 +118,11 @@ impl Gateway {
                 signature(account.signer.sign_message_sync(&message))
             }
             "personal_sign" => {
-                let (message, address): (Bytes, Address) =
-                    call.params().map_err(Refused::invalid)?;
+                // These accounts have no password, so one in third place is ignored.
+                let with_password = call.params::<(Bytes, Address, Option<String>)>();
+                let read = with_password.map(|(message, address, _)| (message, address));
+                let (message, address) =
+                    read.or_else(|_| call.params()).map_err(Refused::invalid)?;
                 let account = self.accounts.get(&address)?;
                 signature(account.signer.sign_message_sync(&message))
             }
@@ -126,8 +135,8 @@ impl Gateway {
                 let (transaction,): (TransactionRequest,) =
                     call.params().map_err(Refused::invalid)?;
                 let (address, transaction) = self.complete(transaction).await?;
-                let raw = sign_transaction(self.accounts.get(&address)?, transaction)?;
-                Ok(json!({ "raw": raw }))
+                let tx = sign_transaction(self.accounts.get(&address)?, transaction)?;
+                Ok(json!({ "raw": Bytes::from(tx.encoded_2718()), "tx": tx }))
             }
             _ => {
                 let all = self.accounts.all().iter();
@@ -147,7 +156,7 @@ impl Gateway {
         let signed = self.complete(transaction).await;
         let signed = signed.and_then(|(_, transaction)| sign_transaction(account, transaction));
         let raw = match signed {
-            Ok(raw) => raw,
+            Ok(tx) => Bytes::from(tx.encoded_2718()),
             Err(refused) => return Reply::refused(id, &refused),
         };
         let Some(sent) = Sent::read(&raw) else {
@@ -156,16 +165,12 @@ impl Gateway {
                 &Refused::failed("the signed transaction cannot be read"),
             );
         };
-        let method = "eth_sendRawTransaction";
-        let params = json!([raw]);
-        let call = Call {
-            text: request(id.unwrap_or("null"), method, &params),
-            id: id.map(Into::into),
-            method: method.into(),
-            params: params.to_string().into(),
-            kind: Kind::Send(sent.clone()),
-        };
-        self.send(&call, &sent).await
+        let text = request(
+            id.unwrap_or("null"),
+            "eth_sendRawTransaction",
+            &json!([raw]),
+        );
+        submit::send(self.relay, id, &text, &sent, &self.relay.nodes.shown()).await
     }
 
     /// Fills in what a transaction lacks, as wallets do. Returns its sender, too.
@@ -176,14 +181,10 @@ impl Gateway {
         let from = transaction
             .from
             .ok_or_else(|| Refused::invalid("`from` is missing"))?;
-        transaction.chain_id = Some(self.chain_id());
-        if transaction.gas_price.is_none() && transaction.max_fee_per_gas.is_none() {
-            let price: U256 = self.number("eth_gasPrice", &json!([])).await?;
-            let tip: U256 = self.number("eth_maxPriorityFeePerGas", &json!([])).await?;
-            // The base fee may double meanwhile.
-            transaction.max_fee_per_gas = Some(price.saturating_to::<u128>().saturating_mul(2));
-            transaction.max_priority_fee_per_gas = Some(tip.saturating_to());
-        }
+        let kind = check(&transaction, self.relay.client.chain_id()).map_err(Refused::failed)?;
+        transaction.transaction_type = Some(kind.into());
+        transaction.chain_id = Some(self.relay.client.chain_id());
+        self.add_fees(&mut transaction, kind).await?;
         if transaction.gas.is_none() {
             let gas = self
                 .number("eth_estimateGas", &json!([transaction]))
@@ -194,20 +195,49 @@ impl Gateway {
             let params = json!([from, "pending"]);
             let (method, route) = ("eth_getTransactionCount", Route::Account(from));
             let nonce = self
-                .ask_at(method, &params, &route, &self.nodes.shown())
+                .relay
+                .ask_at(method, &params, &route, &self.relay.nodes.shown())
                 .await;
             let nonce: U256 = serde_json::from_value(nonce?).map_err(Refused::failed)?;
             transaction.nonce = Some(nonce.saturating_to());
         }
         transaction.to = transaction.to.or(Some(TxKind::Create));
-        if transaction.gas_price.is_none() && transaction.max_priority_fee_per_gas.is_none() {
-            transaction.max_priority_fee_per_gas = Some(0);
-        }
         Ok((from, transaction))
     }
 
+    /// Adds the fees that a transaction of this type lacks; those that it has stay.
+    async fn add_fees(
+        &self,
+        transaction: &mut TransactionRequest,
+        kind: TxType,
+    ) -> Result<(), Refused> {
+        let suggested = async |method: &'static str| -> Result<u128, Refused> {
+            Ok(self.number(method, &json!([])).await?.saturating_to())
+        };
+        if matches!(kind, TxType::Legacy | TxType::Eip2930) {
+            if transaction.gas_price.is_none() {
+                transaction.gas_price = Some(suggested("eth_gasPrice").await?);
+            }
+            return Ok(());
+        }
+        let cap = transaction.max_fee_per_gas;
+        let tip = match transaction.max_priority_fee_per_gas {
+            Some(tip) => tip,
+            None => suggested("eth_maxPriorityFeePerGas")
+                .await?
+                .min(cap.unwrap_or(u128::MAX)),
+        };
+        transaction.max_priority_fee_per_gas = Some(tip);
+        if cap.is_none() {
+            // The base fee may double meanwhile.
+            let price = suggested("eth_gasPrice").await?;
+            transaction.max_fee_per_gas = Some(price.saturating_mul(2).saturating_add(tip));
+        }
+        Ok(())
+    }
+
     async fn number(&self, method: &str, params: &Value) -> Result<U256, Refused> {
-        let answer = self.ask(method, params).await?;
+        let answer = self.relay.ask(method, params).await?;
         serde_json::from_value(answer).map_err(Refused::failed)
     }
 
@@ -216,13 +246,10 @@ impl Gateway {
     /// # Errors
     /// Status and message.
     pub(crate) async fn give(&self, address: Address) -> Result<Value, (u16, String)> {
-        if !self.has_accounts() {
-            let text =
-                "only a development chain has a faucet; DEV_ACCOUNTS=always opens it elsewhere";
-            return Err((404, text.to_owned()));
-        }
         if !self.accounts.may_give(Instant::now()) {
-            let text = format!("the faucet gives {FAUCET_CALLS} times a minute; ask again later");
+            let text = format!(
+                "the faucet is limited to {FAUCET_CALLS} requests per minute; try again later"
+            );
             return Err((429, text));
         }
         let payer = &self.accounts.all()[FAUCET_ACCOUNT];
@@ -234,28 +261,31 @@ impl Gateway {
         match (reply.value(), reply.refusal()) {
             (Some(hash), _) => Ok(json!({ "hash": hash, "wei": FAUCET_WEI.to_string() })),
             (None, refusal) => {
-                let why = refusal.map_or("no node answers".to_owned(), |refusal| refusal.message);
+                let why =
+                    refusal.map_or("no node is available".to_owned(), |refusal| refusal.message);
                 Err((503, why))
             }
         }
     }
 }
 
-fn sign_transaction(account: &Account, request: TransactionRequest) -> Result<Bytes, Refused> {
-    fn envelope<T>(signer: &PrivateKeySigner, transaction: T) -> Result<Bytes, Refused>
+fn sign_transaction(account: &Account, request: TransactionRequest) -> Result<TxEnvelope, Refused> {
+    fn envelope<T>(signer: &PrivateKeySigner, transaction: T) -> Result<TxEnvelope, Refused>
     where
         T: SignableTransaction<Signature>,
         TxEnvelope: From<alloy_consensus::Signed<T>>,
     {
         let signature = signer.sign_hash_sync(&transaction.signature_hash());
         let signed = transaction.into_signed(signature.map_err(Refused::failed)?);
-        Ok(TxEnvelope::from(signed).encoded_2718().into())
+        Ok(signed.into())
     }
     let signer = &account.signer;
-    match (request.gas_price, &request.access_list) {
-        (None, _) => envelope(signer, request.build_1559().map_err(Refused::invalid)?),
-        (Some(_), Some(_)) => envelope(signer, request.build_2930().map_err(Refused::invalid)?),
-        (Some(_), None) => envelope(signer, request.build_legacy().map_err(Refused::invalid)?),
+    match type_of(&request).map_err(Refused::failed)? {
+        TxType::Legacy => envelope(signer, request.build_legacy().map_err(Refused::invalid)?),
+        TxType::Eip2930 => envelope(signer, request.build_2930().map_err(Refused::invalid)?),
+        TxType::Eip1559 => envelope(signer, request.build_1559().map_err(Refused::invalid)?),
+        TxType::Eip7702 => envelope(signer, request.build_7702().map_err(Refused::invalid)?),
+        TxType::Eip4844 => Err(Refused::failed(Unsignable::Type)),
     }
 }
 
@@ -302,7 +332,7 @@ mod tests {
             ..request.clone()
         };
         for (request, first) in [(legacy, 0xf8), (dynamic, 0x02)] {
-            let raw = sign_transaction(account, request).unwrap();
+            let raw = sign_transaction(account, request).unwrap().encoded_2718();
             assert_eq!(raw[0], first);
             let sent = Sent::read(&raw).unwrap();
             assert_eq!((sent.sender, sent.nonce), (account.signer.address(), 3));

@@ -3,14 +3,8 @@
 use alloy_primitives::{Address, Bytes as Data};
 use alloy_rpc_types_eth::TransactionRequest;
 use bytes::Bytes;
-use serde_json::value::RawValue;
 
-use super::{
-    call::Calls,
-    http::beneficiary,
-    typed_data,
-    wanted::{Wanted, WantedLogs},
-};
+use super::{call::Calls, http::beneficiary, typed_data};
 
 /// Reads the body of a request and the parameters of its calls; `None` where it is left to a node.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
@@ -21,12 +15,9 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
     };
     for call in &calls {
         // Whatever the method is, clients send each kind of parameter to each reader.
-        let _ = (typed_data::read(call), Wanted::read(&call.params));
+        let _ = (typed_data::read(call), call.positional());
         let _ = call.params::<(TransactionRequest,)>();
         let _ = call.params::<(Address, Data)>();
-        if let Ok((query,)) = call.params::<(Box<RawValue>,)>() {
-            let _ = WantedLogs::read(&query);
-        }
     }
     Some(body.to_vec())
 }

@@ -7,6 +7,7 @@ use axolotl_common::{
     head_mark::{HEAD_HEADER, HeadMark},
     json,
 };
+use axolotl_jsonrpc::error::RpcError;
 use axolotl_service::http_server::{
     Body, BodyError, Connection,
     websocket::{is_requested, upgrade},
@@ -25,23 +26,17 @@ use tokio::time::Instant;
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::{
-    gateway::Gateway,
-    reply::{ErrorCode, Refused, Reply},
-    subscriptions::Caller,
-    websocket,
+    gateway::{BODY_TIMEOUT, Caller, Gateway, MAX_BODY_BYTES},
+    reply::Reply,
+    websocket::Socket,
 };
 
-/// Largest body, bytes, as at a node.
-pub(crate) const MAX_BODY_BYTES: usize = 5 << 20;
 /// Largest request to the faucet, bytes: it names one address.
 const MAX_FAUCET_BYTES: usize = 1 << 10;
-/// Time for a body to arrive.
-pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for which a browser may cache the answer to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
 /// Response to a GET, for people who open the address in a browser.
-const GREETING: &str = "Axolotl JSON-RPC, from whichever node answers. Send calls by POST or WebSocket, for example\n\
-    {\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_blockNumber\",\"params\":[]}\n";
+const GREETING: &str = "Axolotl JSON-RPC gateway. Send calls by POST or WebSocket, for example\n{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_blockNumber\",\"params\":[]}\n";
 
 /// Returns the routes of the gateway.
 pub(crate) fn routes(gateway: Gateway) -> Router {
@@ -61,41 +56,58 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .route("/faucet", post(faucet))
         .route("/livez", get(async || "ok"))
         .route("/readyz", get(ready))
+        .route("/status", get(status))
         .route("/metrics", get(metrics))
         .layer(cors)
         .with_state(gateway)
 }
 
 async fn ready(State(gateway): State<Gateway>) -> Response {
-    match gateway.nodes.count() {
-        0 => (StatusCode::SERVICE_UNAVAILABLE, "no node answers").into_response(),
+    match gateway.relay.nodes.count() {
+        0 => (StatusCode::SERVICE_UNAVAILABLE, "no node is available").into_response(),
         _ => "ok".into_response(),
     }
 }
 
+async fn status(State(gateway): State<Gateway>) -> Response {
+    let warnings = gateway.warnings.borrow().clone();
+    let warnings = warnings
+        .iter()
+        .map(|warning| json!({ "code": warning.code(), "message": warning.to_string() }));
+    let status = json!({
+        "genesis_hash": gateway.relay.client.genesis(),
+        "nodes": gateway.relay.nodes.count(),
+        "warnings": warnings.collect::<Vec<_>>(),
+    });
+    Json(status).into_response()
+}
+
 async fn metrics(State(gateway): State<Gateway>) -> String {
-    gateway.metrics.text(&gateway.nodes)
+    gateway.relay.metrics.text(&gateway.relay.nodes)
 }
 
 /// Refuses a page that may not call.
-fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), Refused> {
+fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> {
     let Some(origin) = headers.get(header::ORIGIN) else {
         return Ok(());
     };
     let origin = origin.to_str().unwrap_or_default();
     match gateway.origins.allow(origin) {
         true => Ok(()),
-        false => Err(Refused::failed(format!(
-            "a page of {origin:?} may not use this gateway; RPC_CORS names those that may"
+        false => Err(RpcError::invalid_request(format!(
+            "origin {origin:?} may not use this gateway; RPC_CORS lists the allowed origins"
         ))),
     }
 }
 
 /// Refuses a request that may not use the gateway.
-fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<(), (StatusCode, String)> {
-    check_origin(gateway, headers).map_err(|refusal| (StatusCode::FORBIDDEN, refusal.message))?;
+fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<(), (StatusCode, RpcError)> {
+    check_origin(gateway, headers).map_err(|refusal| (StatusCode::FORBIDDEN, refusal))?;
     let admitted = gateway.access.admit(headers, SystemTime::now());
-    admitted.map_err(|why| (StatusCode::UNAUTHORIZED, why.to_string()))
+    admitted.map_err(|why| {
+        let error = RpcError::invalid_request(why.to_string()).because(why.code());
+        (StatusCode::UNAUTHORIZED, error)
+    })
 }
 
 /// Returns the head that a client has seen, by its header or cookie.
@@ -125,18 +137,34 @@ async fn greet(
         return GREETING.into_response();
     };
     if let Err((status, why)) = admit(&gateway, request.headers()) {
-        return refuse(status, &why);
+        return refuse(status, why);
     }
     let Some(place) = gateway.websockets.take(connection.address()) else {
-        let text = "limit exceeded: the gateway has as many WebSocket connections as it may, or as your address may; use \
-                    HTTP, or another gateway";
-        return refuse(StatusCode::SERVICE_UNAVAILABLE, text);
+        let text = "limit exceeded: too many WebSocket connections to the gateway, in total or from your address; use HTTP, or \
+             another gateway";
+        return refuse(
+            StatusCode::SERVICE_UNAVAILABLE,
+            RpcError::limit(text.into()),
+        );
     };
     let (seen, served) = (seen(request.headers()), connection.clone());
     let gateway = gateway.for_request(request.extensions().get());
-    upgrade(request, &connection, move |reader, writer| {
-        websocket::serve(gateway, served, seen, reader, writer, place)
-    })
+    let socket = Socket {
+        gateway,
+        client: connection.address(),
+        seen,
+    };
+    upgrade(
+        request,
+        &connection,
+        move |mut reader, mut writer| async move {
+            let server = &socket.gateway.sockets;
+            server
+                .serve(&socket, &served, &mut reader, &mut writer)
+                .await;
+            drop(place);
+        },
+    )
 }
 
 /// Reads the body of a request into the budget for bodies.
@@ -144,7 +172,7 @@ async fn read_body(
     gateway: &Gateway,
     request: Request,
     max_bytes: usize,
-) -> Result<Body, (StatusCode, String)> {
+) -> Result<Body, (StatusCode, RpcError)> {
     let (mut body, deadline) = (request.into_body(), Instant::now() + BODY_TIMEOUT);
     let read = gateway.bodies.read(&mut body, max_bytes, deadline, None);
     read.await.map_err(|error| {
@@ -154,7 +182,7 @@ async fn read_body(
             BodyError::Broken(_) => StatusCode::BAD_REQUEST,
             BodyError::NoBytesLeft => StatusCode::SERVICE_UNAVAILABLE,
         };
-        (status, error.to_string())
+        (status, RpcError::limit(error.to_string()))
     })
 }
 
@@ -165,14 +193,14 @@ async fn answer(
     request: Request,
 ) -> Response {
     if let Err((status, why)) = admit(&gateway, request.headers()) {
-        return refuse(status, &why);
+        return refuse(status, why);
     }
     let by_client = seen(request.headers());
     let newest = gateway.newest(by_client);
     let gateway = gateway.for_request(request.extensions().get());
     let body = match read_body(&gateway, request, MAX_BODY_BYTES).await {
         Ok(body) => body,
-        Err((status, why)) => return refuse(status, &why),
+        Err((status, why)) => return refuse(status, why),
     };
     let caller = Caller {
         client: connection.as_ref().map(|connection| connection.address()),
@@ -183,7 +211,9 @@ async fn answer(
     let reply = gateway
         .answer(Bytes::from_owner(body), caller, newest)
         .await;
-    let head = reply.head.and_then(|head| gateway.nodes.credible(head));
+    let head = reply
+        .head
+        .and_then(|head| gateway.relay.nodes.credible(head));
     let mut response = reply.into_response();
     if let Some(head) = head {
         show_head(response.headers_mut(), head, by_client);
@@ -206,8 +236,8 @@ fn show_head(headers: &mut HeaderMap, head: HeadMark, by_client: Option<HeadMark
 }
 
 /// Returns the answer to a request that was not read to its end; the connection is closed after it.
-fn refuse(status: StatusCode, message: &str) -> Response {
-    let mut reply = Reply::error(None, ErrorCode::Limit, message);
+fn refuse(status: StatusCode, error: RpcError) -> Response {
+    let mut reply = Reply::refused(None, &error.into());
     reply.status = status;
     let mut response = reply.into_response();
     let close = HeaderValue::from_static("close");
@@ -234,14 +264,17 @@ pub(crate) fn beneficiary(body: &[u8]) -> Result<Address, serde_json::Error> {
 /// Gives ether on a development chain.
 async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
     let given = async {
-        let numeric = |(status, why): (StatusCode, _)| (status.as_u16(), why);
+        let numeric = |(status, why): (StatusCode, RpcError)| (status.as_u16(), why.message);
         admit(&gateway, request.headers()).map_err(numeric)?;
         let body = read_body(&gateway, request, MAX_FAUCET_BYTES)
             .await
             .map_err(numeric)?;
         let address = beneficiary(&body)
             .map_err(|error| (422, format!("{error}; expected {{\"address\": \"0x…\"}}")))?;
-        gateway.give(address).await
+        let closed =
+            "only a development chain has a faucet; DEV_ACCOUNTS=always enables it elsewhere";
+        let signer = gateway.signer().ok_or((404, closed.to_owned()))?;
+        signer.give(address).await
     };
     match given.await {
         Ok(given) => Json(given).into_response(),

@@ -3,22 +3,22 @@
 //! Purpose: a wallet or program keeps one URL while nodes fail and are replaced, and notices nothing.
 //!
 //! ```text
-//! client ─▶ http, websocket ─▶ call (what is it?) ─▶ relay ─▶ a node
-//!                  ▲             │ accounts of a development chain ─▶ dev
-//!                  │             └ filters ─▶ filters, subscriptions
-//!                  └ feed, pending: new blocks, logs and transactions
-//!                                                 watch: registry and nodes, every half second ─▶ nodes
+//! process, http, websocket, watch           entry points; `watch` polls registry and nodes
+//! gateway                                   dispatches each call
+//! dev, submit, source, blocks, pending      signer, sends, and the sources of `axolotl_jsonrpc`
+//! relay                                     routing and failover
+//! client, nodes, sent, pin                  one call to one node; what is known of nodes, transactions and chain
 //! ```
 //!
 //! Guarantees:
 //! - A read that a node does not answer is repeated at another one. A body that is a plain read is passed on as it is,
 //!   and so is its answer, which is never held whole.
-//! - What a node refuses because it lacks old blocks is asked of the others, and refused only if none can answer.
+//! - What a node refuses because it lacks old blocks or state is asked of the others, and refused only if none can answer.
 //! - No client sees the head go back: each read names the newest head that this gateway has shown, and a node answers
 //!   when it has reached it ([`axolotl_common::head_mark`]).
-//! - Transactions of one account, and questions for its next nonce, go to one node. One that was sent twice because an
-//!   answer was lost is a success when a node knows its hash. What a failed node accepted within the last seconds is
-//!   handed to another one before any further nonce is given.
+//! - Transactions of one account, and reads that depend on them, go to one node. A refusal is passed on, unless
+//!   the gateway's own retry caused it. When an account moves to another node, its recent transactions are sent there first.
+//! - Only nodes of one chain are called: the first that the gateway saw.
 //! - A subscription to blocks or logs reports each of them once and in order, whichever nodes fail meanwhile. One to pending
 //!   transactions may miss some then.
 //! - Filters outlive their node: the gateway keeps how far a client has read, and reads logs and blocks itself. Only a
@@ -27,11 +27,11 @@
 //! The gateway keeps no state that a second one would need: several may stand behind one address, where the head that a
 //! client has seen travels with it, as a header or cookie.
 
+mod blocks;
 mod call;
+mod client;
 mod config;
 mod dev;
-mod feed;
-mod filters;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
@@ -39,15 +39,19 @@ mod http;
 mod metrics;
 mod nodes;
 mod pending;
+mod pin;
 mod process;
 mod relay;
 mod reply;
+mod roster;
 mod sent;
-mod subscriptions;
+mod signable;
+mod source;
+mod submit;
 #[cfg(test)]
 mod tests;
 mod typed_data;
-mod wanted;
+mod warnings;
 mod watch;
 mod websocket;
 

@@ -34,6 +34,8 @@ pub(crate) struct Series {
     pub(crate) unanswered: Counter,
     /// Times that a node stopped answering.
     pub(crate) lost: Counter,
+    /// Current warnings.
+    pub(crate) warnings: Gauge<u64, AtomicU64>,
     durations: Histogram,
     nodes: Gauge<u64, AtomicU64>,
     resident: Gauge<u64, AtomicU64>,
@@ -48,6 +50,7 @@ impl Default for Series {
             lost: Counter::default(),
             durations: Histogram::new(CALL_BUCKETS),
             nodes: Gauge::default(),
+            warnings: Gauge::default(),
             resident: Gauge::default(),
         }
     }
@@ -78,12 +81,12 @@ impl Series {
         let counters = [
             (
                 "axolotl_gateway_requests_total",
-                "Requests of clients",
+                "Client requests",
                 &self.requests,
             ),
             (
                 "axolotl_gateway_repeated_calls_total",
-                "Calls that were made again at another node",
+                "Calls retried on another node",
                 &self.repeated,
             ),
             (
@@ -93,7 +96,7 @@ impl Series {
             ),
             (
                 "axolotl_gateway_lost_nodes_total",
-                "Times that a node stopped answering",
+                "Times a node stopped responding",
                 &self.lost,
             ),
         ];
@@ -103,14 +106,20 @@ impl Series {
         catalog.histogram(
             "axolotl_gateway_request_seconds",
             &[],
-            "Duration of requests, waiting for a node included",
+            "Request duration, including the wait for a node",
             self.durations.clone(),
         );
         catalog.gauge(
             "axolotl_gateway_nodes",
             &[],
-            "Nodes that answer and have caught up",
+            "Nodes that respond and have caught up",
             self.nodes.clone(),
+        );
+        catalog.gauge(
+            "axolotl_gateway_warnings",
+            &[],
+            "Conditions that need an operator; `/status` lists them",
+            self.warnings.clone(),
         );
         catalog.gauge(
             "axolotl_gateway_resident_memory_bytes",

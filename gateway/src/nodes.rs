@@ -11,9 +11,9 @@ use std::{
 
 use alloy_primitives::Address;
 use axolotl_common::{Height, head_mark::HeadMark};
+use axolotl_jsonrpc::subscriptions::MAX_LAG;
+use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
-
-use crate::feed::MAX_LAG;
 
 /// Most nodes: as many as a chain may have validators, and as many observers.
 pub(crate) const MAX_NODES: usize = 256;
@@ -23,7 +23,7 @@ const WITNESSES: usize = 2;
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What identifies a node, and where it may be found.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
     /// Label, or the address where nothing else is known.
     pub(crate) name: String,
@@ -96,7 +96,7 @@ impl Node {
         let _ = address.wait_for(Option::is_none).await;
     }
 
-    fn head(&self) -> MutexGuard<'_, HeadMark> {
+    pub(crate) fn head(&self) -> MutexGuard<'_, HeadMark> {
         self.head.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -186,7 +186,7 @@ impl Nodes {
     pub(crate) fn found(&self, node: &Node, address: &str, head: HeadMark) {
         node.note_head(head);
         if node.set_address(Some(address.into())) {
-            tracing::info!(node = %node.place.name, address, height = head.height(), "a node answers");
+            tracing::info!(node = %node.place.name, address, height = head.height(), "node is responding");
             self.returned.send_modify(|count| *count += 1);
         }
     }
@@ -255,7 +255,7 @@ impl Nodes {
                 let head = awaited.head;
                 for node in all.iter().filter(|node| node.head().reaches(&head)) {
                     node.is_doubted.store(true, Ordering::Relaxed);
-                    tracing::warn!(node = %node.place.name, %head, %common, "no other node has the head that a node has shown; it does not count");
+                    tracing::warn!(node = %node.place.name, %head, %common, "ignoring a head that no other node confirms");
                 }
                 witnessed.awaited = None;
                 self.shown.send_replace(common);
@@ -320,7 +320,8 @@ impl Nodes {
         self.callable().len()
     }
 
-    fn callable(&self) -> Vec<Arc<Node>> {
+    /// Returns the nodes that can be called.
+    pub(crate) fn callable(&self) -> Vec<Arc<Node>> {
         let all = self.all();
         let callable = all.iter().filter(|node| node.address.borrow().is_some());
         callable.cloned().collect()

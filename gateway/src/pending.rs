@@ -5,26 +5,24 @@
 //! entered the pool meanwhile are not reported.
 
 use std::{
-    ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use alloy_primitives::B256;
 use axolotl_common::head_mark::HeadMark;
-use axolotl_service::http_server::{BodyBudget, BodyError};
-use bytes::Bytes;
-use serde_json::{Value, json};
+use axolotl_jsonrpc::answers::{AnswerBudget, Reserved};
+use serde_json::{Value, json, value::RawValue};
 use tokio::{
     sync::{broadcast, watch},
     time::{sleep, timeout},
 };
 
 use crate::{
-    feed::notification,
-    gateway::{Gateway, request},
+    call::request,
     nodes::Node,
-    reply::{items, transaction_hash},
-    subscriptions::{Topic, number},
+    relay::{Relay, Relayed, Route},
+    reply::{Refused, Reply, items, transaction_hash},
 };
 
 /// Interval at which the node is asked. It gives up to 1,000 transactions at one time, so 20,000 a second.
@@ -35,67 +33,68 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(250);
 /// A client is answered after this even if no node has made a filter yet.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Polls whose transactions wait for a client; one that is further behind is disconnected, after more than 3 s.
-const MAX_WAITING: usize = 64;
-/// Bytes of all transactions that wait for clients, and of the answers from which they are read.
-const MAX_BYTES: usize = 32 << 20;
-/// Largest answer of a poll, bytes; a larger one is left out. 1,000 usual transactions have 700 KB.
-const MAX_ANSWER_BYTES: usize = 6 << 20;
+/// Transactions that wait for a client: some seconds of a busy chain. A client that is further behind is disconnected.
+const MAX_WAITING: usize = 16_384;
 
-/// Notifications of one kind, encoded once.
-#[derive(Debug)]
-struct Frames {
-    /// The number of subscriptions that they are for.
-    id: u128,
-    bytes: Bytes,
-    /// Where the reported values are, for subscriptions with other numbers.
-    results: Vec<Range<usize>>,
+/// A filter for pending transactions at one node.
+pub(crate) struct PoolFilter {
+    node: Arc<Node>,
+    id: Value,
 }
 
-/// Transactions that have entered the pool.
-#[derive(Debug)]
-pub(crate) struct NewTransactions {
-    whole: Frames,
-    hashes: Frames,
-}
+impl PoolFilter {
+    /// Installs a filter for full transactions or their hashes, at any node.
+    pub(crate) async fn install(relay: &Relay, full: bool) -> Result<Self, Refused> {
+        let make = request("1", "eth_newPendingTransactionFilter", &json!([full]));
+        let Relayed { reply, node, .. } = relay
+            .relay_to(&make, &Route::Read, &HeadMark::default())
+            .await;
+        let made = node.zip(reply.successful()?.value());
+        let (node, id) = made.ok_or_else(|| Refused::failed("no node created the filter"))?;
+        Ok(Self { node, id })
+    }
 
-impl NewTransactions {
-    /// Returns the notifications for a subscription.
-    pub(crate) fn frames(&self, id: u128, whole: bool) -> Bytes {
-        let frames = if whole { &self.whole } else { &self.hashes };
-        if frames.id == id {
-            return frames.bytes.clone();
-        }
-        let results = frames.results.iter().cloned();
-        let texts = results.filter_map(|place| std::str::from_utf8(&frames.bytes[place]).ok());
-        let all: Vec<u8> = texts.flat_map(|text| notification(id, text)).collect();
-        all.into()
+    /// Returns what is new, as the answer to the call `id`; `None` when the filter or its node is gone.
+    pub(crate) async fn poll(&self, relay: &Relay, id: &str) -> Option<Reply> {
+        self.call(relay, id, "eth_getFilterChanges").await
+    }
+
+    async fn call(&self, relay: &Relay, id: &str, method: &str) -> Option<Reply> {
+        let call = request(id, method, &json!([self.id]));
+        let reply = relay.call(&self.node, &call, &HeadMark::default()).await;
+        reply.ok()?.successful().ok()
     }
 }
 
+/// A transaction that entered the pool.
+pub(crate) struct PendingTransaction {
+    pub(crate) hash: B256,
+    pub(crate) json: Box<RawValue>,
+    _memory: Reserved,
+}
+
 /// The pool as subscriptions see it.
-#[derive(Debug)]
 pub(crate) struct PendingFeed {
-    new: broadcast::Sender<Arc<NewTransactions>>,
-    memory: BodyBudget,
+    relay: Relay,
+    memory: Arc<AnswerBudget>,
+    new: broadcast::Sender<Arc<PendingTransaction>>,
     /// Whether a node has a filter, so that nothing new is missed.
     is_ready: watch::Sender<bool>,
     /// Whether a task polls.
     is_polling: Mutex<bool>,
 }
 
-impl Default for PendingFeed {
-    fn default() -> Self {
-        Self {
+impl PendingFeed {
+    pub(crate) fn new(relay: Relay, memory: Arc<AnswerBudget>) -> Arc<Self> {
+        Arc::new(Self {
+            relay,
+            memory,
             new: broadcast::Sender::new(MAX_WAITING),
-            memory: BodyBudget::new(MAX_BYTES, 0),
             is_ready: watch::Sender::new(false),
             is_polling: Mutex::default(),
-        }
+        })
     }
-}
 
-impl PendingFeed {
     fn polling(&self) -> MutexGuard<'_, bool> {
         let polling = self.is_polling.lock();
         polling.unwrap_or_else(PoisonError::into_inner)
@@ -111,119 +110,53 @@ impl PendingFeed {
         *is_polling
     }
 
-    /// Encodes notifications of these values.
-    async fn encode(&self, id: u128, values: &[&str]) -> Result<Frames, BodyError> {
-        let mut bytes = self.memory.begin();
-        let mut results = Vec::with_capacity(values.len());
-        for value in values {
-            let frame = notification(id, value);
-            self.memory
-                .add(&mut bytes, &frame, usize::MAX, None)
-                .await?;
-            // Two brackets follow the value.
-            let end = bytes.len() - 2;
-            results.push(end - value.len()..end);
-        }
-        let bytes = Bytes::from_owner(bytes.complete());
-        Ok(Frames { id, bytes, results })
-    }
-}
-
-impl Gateway {
     /// Returns the new transactions of the pool from now on.
-    pub(crate) async fn follow_transactions(&self) -> broadcast::Receiver<Arc<NewTransactions>> {
-        let new = {
-            let mut is_polling = self.pending.polling();
-            let new = self.pending.new.subscribe();
-            if !std::mem::replace(&mut *is_polling, true) {
-                let gateway = self.clone();
-                tokio::spawn(async move { gateway.poll_pool().await });
-            }
-            new
-        };
-        let mut is_ready = self.pending.is_ready.subscribe();
-        let ready = is_ready.wait_for(|is_ready| *is_ready);
+    pub(crate) async fn subscribe(
+        self: &Arc<Self>,
+    ) -> broadcast::Receiver<Arc<PendingTransaction>> {
+        let new = self.new.subscribe();
+        if !std::mem::replace(&mut *self.polling(), true) {
+            tokio::spawn(Arc::clone(self).run());
+        }
+        let mut is_ready = self.is_ready.subscribe();
         // A chain whose nodes are all away has no new transactions.
-        let _ = timeout(READY_TIMEOUT, ready).await;
+        let _ = timeout(READY_TIMEOUT, is_ready.wait_for(|is_ready| *is_ready)).await;
         new
     }
 
     /// Polls a node as long as somebody waits for transactions.
-    async fn poll_pool(&self) {
-        while self.pending.is_wanted() {
-            let Ok((node, filter)) = self.transaction_filter(true).await else {
+    async fn run(self: Arc<Self>) {
+        while self.is_wanted() {
+            let Ok(filter) = PoolFilter::install(&self.relay, true).await else {
                 sleep(PAUSE).await;
                 continue;
             };
-            self.pending.is_ready.send_replace(true);
-            loop {
-                if !self.pending.is_wanted() {
-                    let remove = request("1", "eth_uninstallFilter", &json!([filter]));
-                    // A filter that stays at the node is removed there after five minutes.
-                    let _ = self.call(&node, &remove, &HeadMark::default()).await;
+            self.is_ready.send_replace(true);
+            while let Ok(Some(reply)) = timeout(POLL_TIMEOUT, filter.poll(&self.relay, "1")).await {
+                self.broadcast(reply).await;
+                sleep(POLL).await;
+                if !self.is_wanted() {
+                    // If this fails, the filter expires at the node.
+                    filter.call(&self.relay, "1", "eth_uninstallFilter").await;
                     return;
                 }
-                if timeout(POLL_TIMEOUT, self.poll(&node, &filter)).await != Ok(true) {
-                    break;
-                }
-                sleep(POLL).await;
             }
-            self.pending.is_ready.send_replace(false);
+            self.is_ready.send_replace(false);
+            sleep(POLL).await;
         }
     }
 
-    /// Reports what is new at a node. Returns whether its filter can be asked again.
-    async fn poll(&self, node: &Arc<Node>, filter: &Value) -> bool {
-        let ask = request("1", "eth_getFilterChanges", &json!([filter]));
-        let Ok(reply) = self.call(node, &ask, &HeadMark::default()).await else {
-            return false;
-        };
-        let pending = &self.pending;
-        let answer = match reply.collect(&pending.memory, MAX_ANSWER_BYTES).await {
-            Ok(answer) => answer,
-            // Nobody can be promised all transactions: these are left out.
-            Err(BodyError::TooLarge { .. } | BodyError::NoBytesLeft) => return true,
-            Err(BodyError::Late | BodyError::Broken(_)) => return false,
-        };
-        let Some(Ok(transactions)) = items(&answer) else {
-            return false;
-        };
-        if transactions.is_empty() {
-            return true;
+    /// Passes on the transactions of a poll, as far as memory allows: nobody can be promised all of them.
+    async fn broadcast(&self, reply: Reply) -> Option<()> {
+        let (answer, _memory) = reply.collect(&self.memory).await.ok()?;
+        for json in items(&answer)?.ok()? {
+            let tx = PendingTransaction {
+                hash: transaction_hash(json)?,
+                _memory: self.memory.hold(json.get().len()).ok()?,
+                json: json.to_owned(),
+            };
+            self.new.send(Arc::new(tx)).ok()?;
         }
-        let id = |whole| number(&self.feed.salt, 0, &Topic::Transactions { whole });
-        let whole: Vec<&str> = transactions.iter().map(|tx| tx.get()).collect();
-        let hashes = transactions.iter().filter_map(|tx| transaction_hash(tx));
-        let hashes: Vec<&str> = hashes.collect();
-        let encoded = async {
-            Ok::<_, BodyError>(NewTransactions {
-                whole: pending.encode(id(true), &whole).await?,
-                hashes: pending.encode(id(false), &hashes).await?,
-            })
-        };
-        if let Ok(new) = encoded.await {
-            // It fails when the last client has just gone.
-            let _ = pending.new.send(Arc::new(new));
-        }
-        true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn other_numbers_get_the_same_values() {
-        let pending = PendingFeed::default();
-        let values = ["\"0x01\"", "\"0x0203\""];
-        let encode = async |id| pending.encode(id, &values).await.unwrap();
-        let new = NewTransactions {
-            whole: encode(7).await,
-            hashes: encode(8).await,
-        };
-        assert_eq!(new.frames(8, true), encode(8).await.bytes);
-        assert_eq!(new.frames(7, true), encode(7).await.bytes);
-        assert_ne!(new.frames(7, true), new.frames(8, true));
+        Some(())
     }
 }

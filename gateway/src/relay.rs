@@ -2,48 +2,40 @@
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
+    ops::Deref,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use alloy_primitives::Address;
-use axolotl_common::head_mark::{HEAD_HEADER, HeadMark};
+use axolotl_common::head_mark::HeadMark;
+use axolotl_jsonrpc::reasons::{
+    BLOCK_NOT_HELD, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE, STATE_NOT_HELD,
+};
+use axolotl_service::request_id::RequestId;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures::StreamExt;
+use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    gateway::{Gateway, no_node},
-    nodes::{Node, sort_by_oldest},
-    reply::Reply,
-    watch::probe,
+    call::request,
+    client::{Client, Probe, Silence},
+    metrics::Metrics,
+    nodes::{Node, Nodes, sort_by_oldest},
+    reply::{Refused, Reply},
+    sent::{GOSSIP_TIME, SentTable},
 };
 
 /// Longest time for which a request waits while no node can be called: a node that is started again is back by then.
 const NODE_WAIT: Duration = Duration::from_secs(5);
 /// Pause before the nodes are asked once more after none of them answered.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-/// Type of all bodies.
-pub(crate) const JSON: &str = "application/json";
-/// Transactions that a node accepted longer ago have reached others by gossip, which takes milliseconds.
-pub(crate) const GOSSIP_TIME: Duration = Duration::from_secs(2);
-/// The same where the node says that it is cut off from the others: it notices that after 5 s without their pongs, and
-/// its status is read twice a second.
-pub(crate) const CUT_OFF_TIME: Duration = Duration::from_secs(7);
 /// Senders whose transactions are handed on at one time.
 const HANDED_AT_ONCE: usize = 16;
 /// Longest time for that, while questions for nonces wait.
 const HAND_ON_TIMEOUT: Duration = Duration::from_secs(2);
-/// Reasons for which one node refuses a transaction that another one may take.
-const REASONS_OF_ONE_NODE: [&str; 2] = ["journal", "set_aside"];
-
-/// Reason of a node that does not keep the index of transactions by address.
-const NO_ADDRESS_INDEX: &str = "no_address_index";
-
-/// Reason of a node that lacks a block or its receipts, or does not know whether it lacks them: it dropped them, or has just
-/// joined and still fetches them.
-pub(crate) const BLOCK_NOT_HELD: &str = "block_not_held";
 
 /// Which nodes may answer a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,30 +54,71 @@ pub(crate) enum Route {
     Send(Address),
 }
 
-/// Why a node gave no answer.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Silence {
-    /// The watch found that the node cannot be called.
-    #[error("it can no longer be called")]
-    Lost,
-    /// The connection failed.
-    #[error(transparent)]
-    Http(#[from] reqwest::Error),
+/// The outcome of passing a body on.
+pub(crate) struct Relayed {
+    pub(crate) reply: Reply,
+    /// The node that answered.
+    pub(crate) node: Option<Arc<Node>>,
+    /// Whether an earlier attempt may have taken effect although it was not confirmed.
+    pub(crate) may_have_arrived: bool,
 }
 
-impl Gateway {
-    /// Passes a body on; `seen` is the newest head that its client was shown.
-    pub(crate) async fn relay(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Reply {
-        self.relay_to(body, route, seen).await.0
+/// The nodes, and what was sent to them.
+pub(crate) struct Upstream {
+    pub(crate) client: Client,
+    pub(crate) nodes: Nodes,
+    pub(crate) metrics: Metrics,
+    sent: Mutex<SentTable>,
+    /// Held while the transactions of a failed node are handed to others; a question for a nonce waits for that.
+    rescue: tokio::sync::Mutex<()>,
+    /// Keeps concurrent calls from resending the same transactions.
+    catching_up: tokio::sync::Mutex<()>,
+}
+
+/// A handle for calling nodes, on behalf of one request or of the gateway itself.
+#[derive(Clone)]
+pub(crate) struct Relay {
+    upstream: Arc<Upstream>,
+    /// The request, which nodes log too.
+    pub(crate) request: Option<RequestId>,
+}
+
+impl Deref for Relay {
+    type Target = Upstream;
+
+    fn deref(&self) -> &Upstream {
+        &self.upstream
+    }
+}
+
+impl Relay {
+    pub(crate) fn new(client: Client) -> Self {
+        let upstream = Arc::new(Upstream {
+            client,
+            nodes: Nodes::default(),
+            metrics: Metrics::default(),
+            sent: Mutex::default(),
+            rescue: tokio::sync::Mutex::default(),
+            catching_up: tokio::sync::Mutex::default(),
+        });
+        Self {
+            upstream,
+            request: None,
+        }
     }
 
-    /// As [`Self::relay`]; returns the node that answered, too.
-    pub(crate) async fn relay_to(
-        &self,
-        body: &Bytes,
-        route: &Route,
-        seen: &HeadMark,
-    ) -> (Reply, Option<Arc<Node>>) {
+    pub(crate) fn sent(&self) -> MutexGuard<'_, SentTable> {
+        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Passes a body on; `seen` is the newest head that its client was shown.
+    pub(crate) async fn relay(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Reply {
+        self.relay_to(body, route, seen).await.reply
+    }
+
+    /// As [`Self::relay`]; also says how the answer came about.
+    pub(crate) async fn relay_to(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Relayed {
+        let mut may_have_arrived = false;
         let deadline = Instant::now() + NODE_WAIT;
         let mut refused: Option<(Reply, Arc<Node>)> = None;
         loop {
@@ -100,11 +133,16 @@ impl Gateway {
             };
             let mut nodes = nodes.into_iter();
             while let Some(node) = nodes.next() {
-                match self.call(&node, body, seen).await {
+                match self
+                    .attempt(&node, body, route, seen, &mut may_have_arrived)
+                    .await
+                {
                     Ok(reply)
                         if is_left_to_others(&reply, route)
                             || may_be_elsewhere(&reply, route, &node, nodes.as_slice()) =>
                     {
+                        may_have_arrived |=
+                            reply.refusal().is_some_and(|why| why.reason() == JOURNAL);
                         if *route == Route::Read {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
@@ -118,29 +156,48 @@ impl Gateway {
                         if let Some(head) = reply.head {
                             self.nodes.show(&node, head);
                         }
-                        return (reply, Some(node));
+                        return Relayed {
+                            reply,
+                            node: Some(node),
+                            may_have_arrived,
+                        };
                     }
                     Err(silence) => {
                         tracing::debug!(node = %node.place.name, %silence, "a call was not answered");
+
                         // A single connection may break while the node is fine.
-                        if matches!(silence, Silence::Http(_)) && probe(self, &node).await.is_none()
+                        if !matches!(silence, Silence::Lost)
+                            && !matches!(self.client.probe(&node).await, Probe::Synced { .. })
                         {
                             self.lose(&node, GOSSIP_TIME).await;
                         }
                     }
                 }
-                if *route == Route::Once {
+                if matches!(route, Route::Once) {
                     break;
                 }
                 self.metrics.repeated.inc();
             }
-            if let Some((reply, node)) = refused {
-                return (reply, Some(node));
-            }
             let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() || *route == Route::Once {
+            let is_last = left.is_zero() || *route == Route::Once;
+            // The only node with the newest block may just have failed. A mark that only the client knows is not waited for.
+            let may_catch_up = !is_last && self.nodes.shown().reaches(seen);
+            if let Some((reply, node)) = refused.take()
+                && !(may_catch_up && is_behind(&reply))
+            {
+                return Relayed {
+                    reply,
+                    node: Some(node),
+                    may_have_arrived,
+                };
+            }
+            if is_last {
                 self.metrics.unanswered.inc();
-                return (no_node(None), None);
+                return Relayed {
+                    reply: Reply::no_node(),
+                    node: None,
+                    may_have_arrived,
+                };
             }
             sleep(ROUND_PAUSE).await;
             self.nodes.wait_for_one(left).await;
@@ -154,29 +211,96 @@ impl Gateway {
         body: &Bytes,
         seen: &HeadMark,
     ) -> Result<Reply, Silence> {
-        let address = node.address().ok_or(Silence::Lost)?;
-        let _calling = node.begin_call();
-        let request = self
-            .post(&address)
-            .header(HEAD_HEADER, seen.to_string())
-            .body(body.clone());
-        let answer = async { Reply::read(request.send().await?).await };
-        tokio::select! {
-            biased;
-            reply = answer => Ok(reply?),
-            // A node that hangs is noticed by the watch, and its calls go to others.
-            () = node.lost() => Err(Silence::Lost),
+        self.client
+            .call(node, body, seen, self.request.as_ref())
+            .await
+    }
+
+    /// Calls a node on a route. `may_have_arrived` is set if the body may have taken effect without a confirmation.
+    async fn attempt(
+        &self,
+        node: &Arc<Node>,
+        body: &Bytes,
+        route: &Route,
+        seen: &HeadMark,
+        may_have_arrived: &mut bool,
+    ) -> Result<Reply, Silence> {
+        if let Route::Account(account) | Route::Send(account) = route
+            && let Some(behind) = self.catch_up(node, account, seen).await?
+        {
+            return Ok(behind);
         }
+        let reply = self.call(node, body, seen).await;
+        *may_have_arrived |= match &reply {
+            Ok(_) => false,
+            Err(Silence::Http(error)) => !error.is_connect(),
+            Err(Silence::Lost | Silence::OtherChain) => true,
+        };
+        reply
+    }
+
+    /// Sends a node those recent transactions of an account that other nodes accepted: gossip may be slower than the
+    /// client. Returns the node's reply if it is behind or busy.
+    async fn catch_up(
+        &self,
+        node: &Arc<Node>,
+        account: &Address,
+        seen: &HeadMark,
+    ) -> Result<Option<Reply>, Silence> {
+        let name = &node.place.name;
+        let missing = || self.sent().missing_at(Instant::now(), account, name);
+        if missing().is_none() {
+            return Ok(None);
+        }
+        let resend = async {
+            let _turn = self.catching_up.lock().await;
+            let Some((calls, newest)) = missing() else {
+                return Ok(None);
+            };
+            for call in calls.values() {
+                let reply = self.call(node, call, seen).await?;
+                if is_behind(&reply) {
+                    return Ok(Some(reply));
+                }
+            }
+            self.sent().caught_up(account, name, newest);
+            Ok(None)
+        };
+        // By then gossip has done it.
+        timeout(GOSSIP_TIME, Box::pin(resend))
+            .await
+            .unwrap_or(Ok(None))
+    }
+
+    /// Calls a method for the gateway's own use.
+    ///
+    /// # Errors
+    /// The node's error, or that none answers.
+    pub(crate) async fn ask(&self, method: &str, params: &Value) -> Result<Value, Refused> {
+        self.ask_at(method, params, &Route::Read, &self.nodes.shown())
+            .await
+    }
+
+    /// As [`Self::ask`], by this route and at this head or a later one.
+    pub(crate) async fn ask_at(
+        &self,
+        method: &str,
+        params: &Value,
+        route: &Route,
+        seen: &HeadMark,
+    ) -> Result<Value, Refused> {
+        let reply = self.relay(&request("1", method, params), route, seen).await;
+        Ok(reply.successful()?.value().unwrap_or_default())
     }
 
     /// Records that a node can no longer be called, and hands to others what it accepted within the last `time`: gossip
     /// may not have spread it, and nobody reminds leaders of it any more. Nonces are given again afterwards.
     pub(crate) async fn lose(&self, node: &Arc<Node>, time: Duration) {
-        let (gateway, node) = (self.clone(), Arc::clone(node));
+        let (relay, node) = (self.clone(), Arc::clone(node));
         // A task of its own: the client whose call noticed it may hang up.
-        let rescued = tokio::spawn(async move { gateway.rescue_from(&node, time).await });
+        let rescued = tokio::spawn(async move { relay.rescue_from(&node, time).await });
         if let Err(error) = rescued.await {
-            tracing::error!(%error, "transactions of a failed node were not handed on");
+            tracing::error!(%error, "cannot resubmit the transactions of a failed node");
         }
     }
 
@@ -194,7 +318,7 @@ impl Gateway {
         tracing::warn!(
             node = %node.place.name,
             handed_on = accepted.values().map(BTreeMap::len).sum::<usize>(),
-            "a node does not answer; its clients are answered by others"
+            "node is not responding; failing over to other nodes"
         );
         // In the order of their nonces: a busy node refuses what is behind a gap.
         let hand_on = |(sender, calls): (Address, BTreeMap<u64, Bytes>)| async move {
@@ -213,7 +337,7 @@ impl Gateway {
         let all = accepted.for_each_concurrent(HANDED_AT_ONCE, hand_on);
         // The next node may hang as well, which is noticed only after this turn.
         if timeout(HAND_ON_TIMEOUT, all).await.is_err() {
-            tracing::warn!(node = %node.place.name, "some of its transactions wait for its return");
+            tracing::warn!(node = %node.place.name, "some of its transactions are waiting for it to return");
         }
     }
 }
@@ -229,10 +353,10 @@ fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
         return true;
     }
     let reasons: &[&str] = match route {
-        Route::Send(_) => &REASONS_OF_ONE_NODE,
+        Route::Send(_) => &[JOURNAL, SET_ASIDE],
         Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD],
-        Route::Read => &[BLOCK_NOT_HELD],
-        Route::Batch | Route::Once | Route::Account(_) => return false,
+        Route::Read | Route::Account(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
+        Route::Batch | Route::Once => return false,
     };
     reply
         .refusal()

@@ -1,15 +1,19 @@
 //! Answers on their way from a node to a client.
 
-use std::{fmt::Display, future::ready};
+use std::{fmt::Display, future::ready, time::Duration};
 
-use alloy_primitives::{Bloom, U64};
+use alloy_primitives::{B256, Bloom, U64};
 use axolotl_common::{
     head_mark::{HEAD_HEADER, HeadMark},
     json,
 };
-use axolotl_service::http_server::{self, BodyBudget, BodyError};
+use axolotl_jsonrpc::{
+    answers::{AnswerBudget, Reserved},
+    error::{ErrorKind, RpcError},
+    source::EventError,
+};
 use axum::{
-    body::Body,
+    body::{Body, HttpBody},
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -21,58 +25,71 @@ use serde_json::{Value, json, value::RawValue};
 /// Answers up to this size are read to their end before they are passed on, so that a node may still fail meanwhile;
 /// larger ones pass through.
 const MAX_WHOLE_BYTES: u64 = 64 << 10;
+/// Assumed length of an answer that a proxy before a node sends in chunks. It fits every budget.
+const MAX_UNANNOUNCED_BYTES: usize = 12 << 20;
+/// Time for a node to send a large answer that the gateway reads itself.
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest message of the gateway's own errors, bytes. Parsers quote their input, and no budget covers these answers.
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
 
-/// Error codes of answers that the gateway makes itself, as a node has them (EIP-1474).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(i64)]
-pub(crate) enum ErrorCode {
-    /// JSON, but no call.
-    InvalidRequest = -32600,
-    /// There is no such method, or subscription.
-    MethodNotFound = -32601,
-    /// The parameters do not fit the method.
-    InvalidParams = -32602,
-    /// No node answers.
-    Internal = -32603,
-    /// The call is valid, but cannot be executed.
-    Server = -32000,
-    /// A limit of the gateway.
-    Limit = -32005,
-}
-
-/// Why a call has no result.
-#[derive(Debug)]
+/// Why a call has no result: an error of the gateway, or a node's error as it was sent.
+#[derive(Debug, Deserialize)]
 pub(crate) struct Refused {
-    pub(crate) code: ErrorCode,
+    pub(crate) code: i64,
     pub(crate) message: String,
+    /// Revert data, or a reason; `null` if there is none.
+    #[serde(default)]
+    data: Value,
 }
 
 impl Refused {
     /// As a node puts it.
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: ErrorKind, message: impl Into<String>) -> Self {
         Self {
-            code,
+            code: code as i64,
             message: message.into(),
+            data: Value::Null,
         }
     }
 
     /// The parameters do not fit the method.
     pub(crate) fn invalid(error: impl Display) -> Self {
-        Self {
-            code: ErrorCode::InvalidParams,
-            message: format!("invalid argument: {error}"),
-        }
+        Self::new(
+            ErrorKind::InvalidParams,
+            format!("invalid argument: {error}"),
+        )
     }
 
     /// The call is valid, but was not executed.
     pub(crate) fn failed(error: impl Display) -> Self {
+        Self::new(ErrorKind::Server, error.to_string())
+    }
+
+    /// Returns the stable code of the reason, if the node names one.
+    pub(crate) fn reason(&self) -> &str {
+        self.data["reason"].as_str().unwrap_or_default()
+    }
+}
+
+impl From<RpcError> for Refused {
+    fn from(error: RpcError) -> Self {
+        let data = error.to_json()["data"].take();
         Self {
-            code: ErrorCode::Server,
-            message: error.to_string(),
+            data,
+            ..Self::new(error.kind, error.message)
         }
     }
+}
+
+impl From<Refused> for EventError {
+    fn from(refused: Refused) -> Self {
+        RpcError::server(refused.message).into()
+    }
+}
+
+/// Reads a hexadecimal quantity.
+pub(crate) fn quantity(value: &Value) -> Option<u64> {
+    u64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok()
 }
 
 /// A part of an answer, or why it ends early.
@@ -93,28 +110,13 @@ pub(crate) struct Reply {
     content: Content,
 }
 
-/// The error in an answer.
-#[derive(Debug, Deserialize)]
-pub(crate) struct Refusal {
-    pub(crate) message: String,
-    #[serde(default)]
-    pub(crate) data: Value,
-}
-
-impl Refusal {
-    /// Returns the stable code of the reason, if the node names one.
-    pub(crate) fn reason(&self) -> &str {
-        self.data["reason"].as_str().unwrap_or_default()
-    }
-}
-
 /// The members of an answer.
 #[derive(Deserialize)]
 struct Members<'a> {
     #[serde(borrow, default)]
     result: Option<&'a RawValue>,
     #[serde(default)]
-    error: Option<Refusal>,
+    error: Option<Refused>,
 }
 
 /// The members of an answer that is a list.
@@ -123,11 +125,11 @@ struct ListMembers<'a> {
     #[serde(borrow, default)]
     result: Option<Vec<&'a RawValue>>,
     #[serde(default)]
-    error: Option<Refusal>,
+    error: Option<Refused>,
 }
 
 /// Returns the items of a node's answer as they were sent; `None` where it is no list.
-pub(crate) fn items(answer: &[u8]) -> Option<Result<Vec<&RawValue>, Refusal>> {
+pub(crate) fn items(answer: &[u8]) -> Option<Result<Vec<&RawValue>, Refused>> {
     // The items stay text, however dense they are: only reserved keys are refused.
     json::estimate(answer).ok()?;
     let members: ListMembers<'_> = serde_json::from_slice(answer).ok()?;
@@ -159,15 +161,14 @@ pub(crate) fn logs_bloom(header: &str) -> Option<Bloom> {
     Some(header.logs_bloom)
 }
 
-/// Returns the hash of a transaction, in its quotation marks.
-pub(crate) fn transaction_hash(transaction: &RawValue) -> Option<&str> {
+/// Returns the hash of a transaction.
+pub(crate) fn transaction_hash(transaction: &RawValue) -> Option<B256> {
     #[derive(Deserialize)]
-    struct Transaction<'a> {
-        #[serde(borrow)]
-        hash: &'a RawValue,
+    struct Transaction {
+        hash: B256,
     }
-    let transaction: Transaction<'_> = serde_json::from_str(transaction.get()).ok()?;
-    Some(transaction.hash.get())
+    let transaction: Transaction = serde_json::from_str(transaction.get()).ok()?;
+    Some(transaction.hash)
 }
 
 impl Reply {
@@ -210,17 +211,80 @@ impl Reply {
     }
 
     /// A refusal of the call with this id.
-    pub(crate) fn error(id: Option<&str>, code: ErrorCode, message: &str) -> Self {
+    pub(crate) fn error(id: Option<&str>, code: ErrorKind, message: &str) -> Self {
+        Self::refused(id, &Refused::new(code, message))
+    }
+
+    /// A refusal of the call with this id.
+    pub(crate) fn refused(id: Option<&str>, refused: &Refused) -> Self {
+        let Refused {
+            code,
+            message,
+            data,
+        } = refused;
         let message = &message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)];
-        let error = json!({ "code": code as i64, "message": message });
+        let mut error = json!({ "code": code, "message": message });
+        if !data.is_null() {
+            error["data"] = data.clone();
+        }
         let id = id.unwrap_or("null");
         let text = format!("{{\"jsonrpc\":\"2.0\",\"id\":{id},\"error\":{error}}}");
         Self::whole(StatusCode::OK, text)
     }
 
-    /// A refusal of the call with this id.
-    pub(crate) fn refused(id: Option<&str>, refused: &Refused) -> Self {
-        Self::error(id, refused.code, &refused.message)
+    /// Returns why the whole request failed, if it did. Such an answer carries the id of no call.
+    pub(crate) fn failure(&self) -> Option<Refused> {
+        let by_status = || {
+            Refused::new(
+                ErrorKind::Internal,
+                format!("a node answered {}", self.status),
+            )
+        };
+        (!self.status.is_success()).then(|| self.refusal().unwrap_or_else(by_status))
+    }
+
+    /// Makes this the answer to the call with this id, also where the whole request failed.
+    pub(crate) fn addressed_to(self, id: Option<&str>) -> Self {
+        match (id, self.failure()) {
+            (None, _) => Self::nothing(),
+            (_, None) => self,
+            (_, Some(failure)) => Self {
+                status: self.status,
+                ..Self::refused(id, &failure)
+            },
+        }
+    }
+
+    /// The same for the answer to a batch with these ids: a single error becomes one for each call.
+    pub(crate) fn addressed_to_all(self, ids: Vec<Box<str>>) -> Self {
+        let is_single = self.text().is_some_and(|text| text.first() == Some(&b'{'));
+        let failure = self
+            .failure()
+            .or_else(|| is_single.then(|| self.refusal())?);
+        let Some(failure) = failure.filter(|_| !ids.is_empty()) else {
+            return self;
+        };
+        let each = futures::stream::iter(ids).map(move |id| Self::refused(Some(&id), &failure));
+        Self {
+            status: self.status,
+            ..Self::batch(each.boxed())
+        }
+    }
+
+    /// The answer where no node can be called.
+    pub(crate) fn no_node() -> Self {
+        let text = "no node of the chain is available; try again, and check `axolotl status` if this persists";
+        Self {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            ..Self::error(None, ErrorKind::Internal, text)
+        }
+    }
+
+    /// Returns the reply, unless it is an error.
+    pub(crate) fn successful(self) -> Result<Self, Refused> {
+        self.failure()
+            .or_else(|| self.refusal())
+            .map_or(Ok(self), Err)
     }
 
     /// The answer to notifications.
@@ -244,50 +308,63 @@ impl Reply {
         }
     }
 
-    fn into_parts(self) -> BoxStream<'static, Part> {
+    pub(crate) fn into_parts(self) -> BoxStream<'static, Part> {
         match self.content {
             Content::Whole(text) => futures::stream::once(ready(Ok(text))).boxed(),
             Content::Passing(body) => body.into_data_stream().boxed(),
         }
     }
 
-    /// Reads the answer to its end, into a budget.
-    ///
-    /// # Errors
-    /// When the answer breaks off, is larger than `max_bytes`, or the budget has no bytes left for it.
+    /// Reads a node's answer to its end. Nodes announce the length, so the budget is charged once, and exactly.
     pub(crate) async fn collect(
         self,
-        budget: &BodyBudget,
-        max_bytes: usize,
-    ) -> Result<http_server::Body, BodyError> {
-        let mut arriving = budget.begin();
-        let mut parts = self.into_parts();
-        while let Some(part) = parts.next().await {
-            let part = part.map_err(BodyError::Broken)?;
-            budget.add(&mut arriving, &part, max_bytes, None).await?;
-        }
-        Ok(arriving.complete())
+        budget: &AnswerBudget,
+    ) -> Result<(Vec<u8>, Reserved), EventError> {
+        let length = match &self.content {
+            Content::Whole(text) => Some(text.len()),
+            Content::Passing(body) => body
+                .size_hint()
+                .exact()
+                .and_then(|length| length.try_into().ok()),
+        };
+        let length = length.unwrap_or(MAX_UNANNOUNCED_BYTES);
+        let memory = budget.reserve(length)?;
+        let (mut text, mut parts) = (Vec::with_capacity(length), self.into_parts());
+        let read = async {
+            while let Some(part) = parts.next().await {
+                let part = part.map_err(|_| EventError::Unavailable)?;
+                if text.len() + part.len() > length {
+                    return Err(RpcError::response_too_large().into());
+                }
+                text.extend_from_slice(&part);
+            }
+            Ok((text, memory))
+        };
+        let read = tokio::time::timeout(COLLECT_TIMEOUT, read).await;
+        read.unwrap_or(Err(EventError::Unavailable))
     }
 
-    /// Reads the answer up to the size that is read whole. Returns that, and what follows where there is more.
-    ///
-    /// # Errors
-    /// When the answer breaks off.
-    pub(crate) async fn begin(
-        self,
-    ) -> Result<(Bytes, Option<BoxStream<'static, Part>>), axum::Error> {
-        let mut parts = match self.content {
-            Content::Whole(text) => return Ok((text, None)),
-            Content::Passing(body) => body.into_data_stream().boxed(),
-        };
-        let mut first = Vec::new();
-        while let Some(part) = parts.next().await {
-            first.extend_from_slice(&part?);
-            if first.len() as u64 > MAX_WHOLE_BYTES {
-                return Ok((first.into(), Some(parts)));
+    /// Reads ahead up to [`MAX_WHOLE_BYTES`], which completes a small answer.
+    pub(crate) async fn prefetch(self) -> Self {
+        let (status, head) = (self.status, self.head);
+        let (mut first, mut parts) = (Vec::new(), self.into_parts());
+        let content = loop {
+            match parts.next().await {
+                None => break Content::Whole(first.into()),
+                Some(Ok(part)) if (first.len() + part.len()) as u64 <= MAX_WHOLE_BYTES => {
+                    first.extend_from_slice(&part);
+                }
+                Some(part) => {
+                    let read = futures::stream::iter([Ok(first.into()), part]);
+                    break Content::Passing(Body::from_stream(read.chain(parts)));
+                }
             }
+        };
+        Self {
+            status,
+            head,
+            content,
         }
-        Ok((first.into(), None))
     }
 
     /// Returns the answer's text, if it is small.
@@ -305,22 +382,14 @@ impl Reply {
     }
 
     /// Returns the error in the answer, if there is one. No node sends a large one to a call that is looked at.
-    pub(crate) fn refusal(&self) -> Option<Refusal> {
+    pub(crate) fn refusal(&self) -> Option<Refused> {
         json::from_slice::<Members<'_>>(self.text()?).ok()?.error
     }
 
-    /// Returns the code of a refusal with this answer: `otherwise`, unless no node could answer.
-    pub(crate) fn code_or(&self, otherwise: ErrorCode) -> ErrorCode {
-        match self.status {
-            StatusCode::SERVICE_UNAVAILABLE => ErrorCode::Internal,
-            _ => otherwise,
-        }
-    }
-
     /// Returns the result in a small answer as it was sent; `None` where it is `null`.
-    pub(crate) fn result_text(&self) -> Option<&str> {
+    pub(crate) fn result_text(&self) -> Option<&RawValue> {
         let members: Members<'_> = json::from_slice(self.text()?).ok()?;
-        members.result.map(RawValue::get)
+        members.result
     }
 
     /// Returns the result in a small answer.

@@ -8,8 +8,13 @@ use std::{
 use alloy_primitives::{Address, B256};
 use bytes::Bytes;
 
-use crate::{call, relay::CUT_OFF_TIME};
+use crate::call;
 
+/// Transactions that a node accepted longer ago have reached others by gossip, which takes milliseconds.
+pub(crate) const GOSSIP_TIME: Duration = Duration::from_secs(2);
+/// The same where the node says that it is cut off from the others: it notices that after 5 s without their pongs, and
+/// its status is read twice a second.
+pub(crate) const CUT_OFF_TIME: Duration = Duration::from_secs(7);
 /// Most transactions that are remembered; beyond it the oldest are forgotten: their receipts are shown at once, and a node
 /// that fails right then keeps them to itself until it returns.
 const MAX_SENT: usize = 16_384;
@@ -30,11 +35,22 @@ struct Entry {
     call: Bytes,
 }
 
+/// The transactions of one sender.
+#[derive(Debug, Default)]
+struct Account {
+    /// Sequence numbers and hashes, oldest first.
+    sent: VecDeque<(u64, B256)>,
+    /// By node, the sequence number up to which it has them all.
+    known: Vec<(Box<str>, u64)>,
+}
+
 /// The transactions, by hash.
 #[derive(Debug, Default)]
 pub(crate) struct SentTable {
     entries: HashMap<B256, Entry>,
     order: VecDeque<B256>,
+    accounts: HashMap<Address, Account>,
+    sequence: u64,
     bytes: usize,
 }
 
@@ -55,16 +71,38 @@ impl SentTable {
         }
         self.entries.insert(sent.hash, entry);
         self.order.push_back(sent.hash);
+        self.sequence += 1;
+        let account = self.accounts.entry(sent.sender).or_default();
+        account.sent.push_back((self.sequence, sent.hash));
         self.bytes += bytes;
         while self.entries.len() > MAX_SENT || self.bytes > MAX_SENT_BYTES {
             self.forget_oldest();
         }
     }
 
+    fn recent(&self, now: Instant, hash: &B256) -> Option<&Entry> {
+        let entry = self.entries.get(hash)?;
+        (now.saturating_duration_since(entry.at) < MEMORY).then_some(entry)
+    }
+
+    /// Returns the sender of a recent transaction.
+    pub(crate) fn sender(&self, now: Instant, hash: &B256) -> Option<Address> {
+        Some(self.recent(now, hash)?.sender)
+    }
+
+    /// Returns the sender of the newest transaction, if that is recent.
+    pub(crate) fn last_sender(&self, now: Instant) -> Option<Address> {
+        self.sender(now, self.order.back()?)
+    }
+
+    /// Returns the name of the node that accepted a recent transaction.
+    pub(crate) fn node(&self, now: Instant, hash: &B256) -> Option<&str> {
+        Some(&self.recent(now, hash)?.node)
+    }
+
     /// Returns when a transaction was sent, if that was within the last seconds.
     pub(crate) fn sent_at(&self, now: Instant, hash: &B256) -> Option<Instant> {
-        let at = self.entries.get(hash)?.at;
-        (now.saturating_duration_since(at) < MEMORY).then_some(at)
+        Some(self.recent(now, hash)?.at)
     }
 
     /// Returns the calls whose transactions a node accepted since `since`, by sender and nonce.
@@ -82,6 +120,43 @@ impl SentTable {
         accepted
     }
 
+    /// Returns, by nonce, the calls of a sender that a node may lack, and the number to pass to [`Self::caught_up`].
+    pub(crate) fn missing_at(
+        &mut self,
+        now: Instant,
+        sender: &Address,
+        node: &str,
+    ) -> Option<(BTreeMap<u64, Bytes>, u64)> {
+        let account = self.accounts.get(sender)?;
+        let known = account.known.iter().find(|(name, _)| **name == *node);
+        let (known, newest) = (known.map_or(0, |known| known.1), account.sent.back()?.0);
+        let first = account.sent.partition_point(|(number, _)| *number <= known);
+        let calls: BTreeMap<u64, Bytes> = account
+            .sent
+            .range(first..)
+            .filter_map(|(_, hash)| self.entries.get(hash))
+            .filter(|entry| {
+                *entry.node != *node && now.saturating_duration_since(entry.at) < GOSSIP_TIME
+            })
+            .map(|entry| (entry.nonce, entry.call.clone()))
+            .collect();
+        if calls.is_empty() {
+            self.caught_up(sender, node, newest);
+            return None;
+        }
+        Some((calls, newest))
+    }
+
+    /// Records that a node has a sender's transactions up to a sequence number.
+    pub(crate) fn caught_up(&mut self, sender: &Address, node: &str, newest: u64) {
+        let Some(Account { known, sent }) = self.accounts.get_mut(sender) else {
+            return;
+        };
+        let oldest = sent.front().map_or(0, |(number, _)| *number);
+        known.retain(|(name, number)| **name != *node && *number >= oldest);
+        known.push((node.into(), newest));
+    }
+
     fn forget_old(&mut self, now: Instant) {
         while let Some(oldest) = self.order.front().and_then(|hash| self.entries.get(hash))
             && now.saturating_duration_since(oldest.at) >= MEMORY
@@ -94,6 +169,11 @@ impl SentTable {
         let oldest = self.order.pop_front();
         if let Some(entry) = oldest.and_then(|hash| self.entries.remove(&hash)) {
             self.bytes -= entry.call.len();
+            let sent = &mut self.accounts.entry(entry.sender).or_default().sent;
+            sent.pop_front();
+            if sent.is_empty() {
+                self.accounts.remove(&entry.sender);
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The gateway before nodes that fail on purpose.
 
 mod hostile;
+mod one_node;
 mod registry;
 mod websocket;
 
@@ -32,7 +33,7 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::{GatewayArgs, call::Sent, gateway::Gateway, http, watch};
+use crate::{GatewayArgs, call::Sent, gateway::Gateway, http, watch::Watch};
 
 /// Timeout for what comes about by itself.
 const SOON: Duration = Duration::from_secs(20);
@@ -41,6 +42,8 @@ const TIME: Duration = Duration::from_secs(30);
 /// What a node holds, and how it behaves.
 #[derive(Debug, Default)]
 struct Chain {
+    /// The byte that its genesis hash consists of.
+    genesis: u8,
     epoch: u64,
     height: u64,
     pool: Vec<B256>,
@@ -59,6 +62,12 @@ struct Chain {
     oldest: u64,
     /// Has just started, and reaches no other node.
     is_alone: bool,
+    /// Joined by state sync, and lacks old state.
+    lacks_state: bool,
+    /// Refuses searches for logs as an overloaded node does.
+    is_busy: bool,
+    /// Height of the block that holds all transactions in `pool`, once they are mined.
+    mined_at: Option<u64>,
 }
 
 /// A node that answers what the gateway asks.
@@ -90,6 +99,7 @@ impl Node {
     fn start(height: u64) -> Self {
         let chain = Arc::new(Mutex::new(Chain {
             height,
+            genesis: 1,
             ..Chain::default()
         }));
         let routes = Router::new()
@@ -114,6 +124,10 @@ impl Node {
     }
 }
 
+fn refusal(message: &str) -> Value {
+    json!({ "code": -32000, "message": message, "data": { "reason": message.replace(' ', "_") } })
+}
+
 fn not_held() -> Value {
     json!({ "code": -32000, "message": "not here", "data": { "reason": "block_not_held" } })
 }
@@ -126,7 +140,11 @@ async fn answer(
     let mut chain = chain.lock().unwrap();
     let shown = headers.get("authorization");
     chain.token = shown.and_then(|shown| Some(shown.to_str().ok()?.to_owned()));
-    let mark = HeadMark::new(&Hash([1; 32]), Epoch(chain.epoch), Height(chain.height));
+    let mark = HeadMark::new(
+        &Hash([chain.genesis; 32]),
+        Epoch(chain.epoch),
+        Height(chain.height),
+    );
     let shown = [(HEAD_HEADER, mark.to_string())];
     let seen = headers.get(HEAD_HEADER);
     let seen = seen.and_then(|seen| seen.to_str().ok()?.parse().ok());
@@ -140,7 +158,7 @@ async fn answer(
     let mut error = Value::Null;
     let result = match method {
         "axolotl_status" => json!({
-            "peer_id": "any", "chain_id": 7777, "genesis_hash": Hash([1; 32]),
+            "peer_id": "any", "chain_id": 7777, "genesis_hash": Hash([chain.genesis; 32]),
             "height": chain.height, "epoch": chain.epoch, "syncing": false,
             "oldest_block": chain.oldest, "ready": !chain.is_alone,
         }),
@@ -157,7 +175,8 @@ async fn answer(
             let raw: Data = serde_json::from_value(params[0].clone()).unwrap();
             let hash = Sent::read(&raw).unwrap().hash;
             match chain.pool.contains(&hash) {
-                true => error = json!({ "code": -32000, "message": "already known" }),
+                true if chain.mined_at.is_some() => error = refusal("nonce too low"),
+                true => error = refusal("already known"),
                 false => chain.pool.push(hash),
             }
             if std::mem::take(&mut chain.loses_answer) {
@@ -173,6 +192,16 @@ async fn answer(
             }
             json!(known.then_some("a transaction"))
         }
+        "eth_fillTransaction" | "txpool_contentFrom" | "txpool_status" => json!(chain.pool.len()),
+        "eth_call" | "debug_traceTransaction" => {
+            if chain.lacks_state {
+                error = refusal("state not held");
+            }
+            json!("old state")
+        }
+        "eth_getTransactionReceipt" if chain.mined_at.is_some() => {
+            json!({ "blockNumber": format!("{:#x}", chain.mined_at.unwrap()) })
+        }
         "eth_getTransactionReceipt" => {
             let is_there = chain.receipt_after == 0;
             chain.receipt_after = chain.receipt_after.saturating_sub(1);
@@ -185,7 +214,6 @@ async fn answer(
             }
             json!("a page")
         }
-        "eth_newFilter" => json!("0x1"),
         "eth_uninstallFilter" => json!(true),
         "eth_getHeaderByNumber" | "eth_getHeaderByHash" if chain.lacks_blocks => {
             error = not_held();
@@ -208,6 +236,9 @@ async fn answer(
         }
         // The range that was searched, in place of logs.
         "eth_getLogs" => {
+            if chain.is_busy {
+                error = json!({ "code": -32005, "message": "limit exceeded; try again" });
+            }
             if chain.lacks_blocks {
                 error = not_held();
             }
@@ -255,10 +286,14 @@ impl Client {
             .collect();
         let mut line = Line::try_parse_from(["gateway", "--nodes", &urls.join(",")]).unwrap();
         change(&mut line.args);
-        let gateway = Gateway::new(&line.args, Trust::System).unwrap();
-        tokio::spawn(watch::run(gateway.clone(), CancellationToken::new()));
+        let client = crate::client::Client::new(Trust::System, line.args.node_token.clone(), None);
+        let gateway = Gateway::new(&line.args, client.unwrap());
+        tokio::spawn(Watch::new(gateway.clone(), &line.args, None, Default::default()).run());
         let (address, _, _) = serve(http::routes(gateway.clone()));
-        until("all nodes answer", || gateway.nodes.count() == nodes.len()).await;
+        until("all nodes answer", || {
+            gateway.relay.nodes.count() == nodes.len()
+        })
+        .await;
         let http = axolotl_service::http_client::builder()
             .no_proxy()
             .build()
@@ -401,7 +436,7 @@ async fn what_a_failed_node_accepted_is_known_before_the_next_nonce() {
         [first, second],
         "the first came first, and each has a nonce of its own"
     );
-    assert_eq!(client.gateway.nodes.count(), 1);
+    assert_eq!(client.gateway.relay.nodes.count(), 1);
 }
 
 #[tokio::test]
@@ -412,7 +447,7 @@ async fn transactions_go_where_others_get_them() {
     client.send().await;
     let other = usize::from(nodes[1].chain().pool.is_empty());
     nodes[other].chain().is_alone = false;
-    let known = client.gateway.nodes.all()[other].clone();
+    let known = client.gateway.relay.nodes.all()[other].clone();
     until("it is ready", || known.is_ready()).await;
     client.send().await;
     assert!(!nodes[other].chain().pool.is_empty());
@@ -511,7 +546,7 @@ async fn an_old_transaction_is_found_where_its_block_is() {
     // A node that drops old blocks knows nothing of them.
     nodes[0].chain().lacks_blocks = false;
     nodes[0].chain().oldest = 500;
-    let first = client.gateway.nodes.all()[0].clone();
+    let first = client.gateway.relay.nodes.all()[0].clone();
     until("its status is read", || !first.holds_all()).await;
     for _ in 0..4 {
         assert_eq!(ask(old).await["result"], "a transaction");
@@ -553,7 +588,9 @@ async fn clients_show_a_token_and_nodes_get_their_own() {
     };
     let call = |id: u64, method: &str| json!({ "jsonrpc": "2.0", "id": id, "method": method });
     let allowed = call(1, "eth_blockNumber");
-    assert_eq!(post("a-token-of-nodes", &allowed).await.0, 401);
+    let (status, answer) = post("a-token-of-nodes", &allowed).await;
+    assert_eq!(status, 401);
+    assert!(answer["error"]["data"]["reason"].is_string(), "{answer}");
     let (status, answer) = post("a-token-of-clients", &allowed).await;
     assert_eq!((status, &answer["result"]), (200, &json!("0x1")));
     let shown = node.chain().token.clone();
@@ -563,7 +600,7 @@ async fn clients_show_a_token_and_nodes_get_their_own() {
     assert_eq!(answers[0]["result"], "0x1", "{answers}");
     assert_eq!(answers[1]["error"]["code"], -32601, "{answers}");
     // What the gateway cannot read, a node might.
-    let (_, answer) = post("a-token-of-clients", &json!([allowed, 1])).await;
+    let (_, answer) = post("a-token-of-clients", &json!(vec![allowed; 1_001])).await;
     assert_eq!(answer["error"]["code"], -32600, "{answer}");
 }
 

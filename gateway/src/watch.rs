@@ -1,32 +1,26 @@
-//! Finds out which nodes there are, and which of them can be called.
-//!
-//! The registry lists the nodes; while it is away the last list counts. Only approved ones are called: anybody with the
-//! join token could register an address, collect the nodes' token there and forge answers.
-//!
-//! Each node is asked for its own status: one that
-//! does not answer in time, fetches blocks, or is not the node that the registry means is not called. Transactions go to
-//! those that are ready.
+//! Polls registry and nodes, keeps the pin on disk, and reports warnings.
 
 use std::{
-    fs, io,
+    ffi::OsString,
+    path::PathBuf,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
-use axolotl_common::{
-    Epoch, Hash, Height, head_mark::HeadMark, json, registry_api::StatusResponse,
-};
-use axolotl_service::{http_client::read_body, telemetry::LogThrottle};
-use futures::future::{join, join_all};
-use reqwest::{RequestBuilder, StatusCode};
-use serde::{Deserialize, de::DeserializeOwned};
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
+use axolotl_service::{telemetry::LogThrottle, tls::Expiry};
+use futures::future::{OptionFuture, join, join_all};
+use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
-    gateway::{Gateway, request},
+    client::{Probe, StatusError},
+    config::GatewayArgs,
+    gateway::Gateway,
     nodes::{Node, Place},
-    relay::{CUT_OFF_TIME, GOSSIP_TIME},
+    pin::Pin,
+    relay::Relay,
+    roster,
+    sent::{CUT_OFF_TIME, GOSSIP_TIME},
+    warnings::Warning,
 };
 
 /// Interval at which registry and nodes are asked.
@@ -35,185 +29,175 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time without any node the longer interval holds again.
 const HURRY: Duration = Duration::from_secs(30);
-/// A node that does not answer within this is not called: together with the interval, a node that hangs is noticed after
-/// 1.5 s.
-const TIMEOUT: Duration = Duration::from_secs(1);
-/// Largest status, bytes: that of a registry has some 2 KB for each of 1,024 nodes.
-const MAX_STATUS_BYTES: usize = 4 << 20;
+/// Interval at which warnings that persist are logged again.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// The parts of a node's status that count here.
-#[derive(Deserialize)]
-struct NodeStatus {
-    peer_id: String,
-    chain_id: Option<u64>,
-    genesis_hash: Option<Hash>,
-    height: Height,
-    epoch: Epoch,
-    syncing: bool,
-    #[serde(default)]
-    oldest_block: Height,
-    /// Earlier releases do not say it.
-    #[serde(default = "yes")]
-    ready: bool,
+/// The gateway's background task.
+pub(crate) struct Watch {
+    gateway: Gateway,
+    registry: Option<String>,
+    token_file: Option<OsString>,
+    data_dir: Option<PathBuf>,
+    certificate: Expiry,
+    /// Nodes from the configuration.
+    named: Vec<Place>,
+    /// Nodes from the registry; they stay while it is down.
+    listed: Vec<Place>,
+    saved: Option<Pin>,
+    registry_errors: LogThrottle,
+    reminded: Instant,
 }
 
-fn yes() -> bool {
-    true
-}
+impl Watch {
+    pub(crate) fn new(
+        gateway: Gateway,
+        args: &GatewayArgs,
+        saved: Option<Pin>,
+        certificate: Expiry,
+    ) -> Self {
+        let named = args.named_nodes().map(|url| Place {
+            name: url.to_owned(),
+            urls: vec![url.to_owned()],
+            peer_id: None,
+            is_observer: false,
+        });
+        let listed = args.registry().and(saved.as_ref());
+        Self {
+            gateway,
+            registry: args.registry().map(str::to_owned),
+            token_file: args.read_token_file.clone().filter(|file| !file.is_empty()),
+            data_dir: args.data_dir().map(Into::into),
+            certificate,
+            named: named.collect(),
+            listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),
+            saved,
+            registry_errors: LogThrottle::default(),
+            reminded: Instant::now(),
+        }
+    }
 
-#[derive(Deserialize)]
-struct Answer {
-    result: NodeStatus,
-}
+    /// Runs until the gateway shuts down.
+    pub(crate) async fn run(mut self) {
+        self.follow().await;
+        let mut alone_since = Some(Instant::now());
+        loop {
+            let mut warnings = self.poll().await;
+            warnings.extend(self.save().await.err());
+            let end = self.certificate.end();
+            warnings.extend(end.and_then(|end| Warning::of_certificate(end, SystemTime::now())));
+            self.report(warnings);
 
-/// Watches registry and nodes until `stop`.
-pub(crate) async fn run(gateway: Gateway, stop: CancellationToken) {
-    let named = gateway.named_nodes.iter().map(|url| Place {
-        name: url.clone(),
-        urls: vec![url.clone()],
-        peer_id: None,
-        is_observer: false,
-    });
-    let named: Vec<Place> = named.collect();
-    gateway.nodes.follow(named.iter().cloned());
-    let mut alone_since = Some(Instant::now());
-    let mut warnings = LogThrottle::default();
-    loop {
-        let nodes = gateway.nodes.all();
-        let looks = join_all(nodes.iter().map(|node| look(&gateway, node)));
-        let (_, listed) = join(looks, listed(&gateway)).await;
-        match listed {
-            Ok(None) => {}
-            Ok(Some(listed)) => {
-                for gone in gateway.nodes.follow(named.iter().cloned().chain(listed)) {
-                    gateway.lose(&gone, GOSSIP_TIME).await;
-                }
+            let nodes = &self.gateway.relay.nodes;
+            nodes.review(Instant::now());
+            alone_since = (nodes.count() == 0).then(|| alone_since.unwrap_or_else(Instant::now));
+            let pause = match alone_since {
+                Some(since) if since.elapsed() < HURRY => SHORT_INTERVAL,
+                _ => INTERVAL,
+            };
+            tokio::select! {
+                biased;
+                () = self.gateway.closing.cancelled() => return,
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    async fn poll(&mut self) -> Vec<Warning> {
+        let relay = &self.gateway.relay;
+        // Read first: a registry that answers just before its genesis is not one that lost it.
+        let pinned = relay.client.genesis();
+        let nodes = relay.nodes.all();
+        let probes = join_all(nodes.iter().map(|node| probe(relay, node)));
+        let status = self.registry.as_ref().map(|url| {
+            relay
+                .client
+                .registry_status(url, self.token_file.as_deref())
+        });
+        let (mut warnings, status) = join(probes, OptionFuture::from(status)).await;
+        match status {
+            None => {}
+            Some(Ok(status)) => {
+                let callable = relay.nodes.callable();
+                let answers = |place: &Place| callable.iter().any(|node| node.place == *place);
+                warnings.push(roster::update(&mut self.listed, pinned, &status, answers));
+                self.follow().await;
             }
             // Usual while the registry starts.
-            Err(StatusError::Http(error)) => {
-                tracing::debug!(%error, "the registry does not answer");
+            Some(Err(StatusError::Http(error))) => {
+                tracing::debug!(%error, "the registry is unreachable");
             }
-            Err(error) => warnings.log(
+            Some(Err(error)) => self.registry_errors.log(
                 || tracing::warn!(%error, "the registry lists no nodes; the last list counts"),
             ),
         }
-        gateway.nodes.review(Instant::now());
-        let is_alone = gateway.nodes.count() == 0;
-        alone_since = is_alone.then(|| alone_since.unwrap_or_else(Instant::now));
-        let pause = match alone_since {
-            Some(since) if since.elapsed() < HURRY => SHORT_INTERVAL,
-            _ => INTERVAL,
+        warnings.into_iter().flatten().collect()
+    }
+
+    async fn follow(&self) {
+        let relay = &self.gateway.relay;
+        let gone = relay
+            .nodes
+            .follow(self.named.iter().chain(&self.listed).cloned());
+        for node in gone {
+            relay.lose(&node, GOSSIP_TIME).await;
+        }
+    }
+
+    /// Writes the pin if it changed. A full disk is no reason to stop serving.
+    async fn save(&mut self) -> Result<(), Warning> {
+        let genesis = self.gateway.relay.client.genesis();
+        let Some((directory, genesis_hash)) = self.data_dir.clone().zip(genesis) else {
+            return Ok(());
         };
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => return,
-            () = sleep(pause) => {}
+        let pin = Pin {
+            genesis_hash,
+            nodes: self.listed.clone(),
+        };
+        if self.saved.as_ref() != Some(&pin) {
+            let saved = spawn_blocking(move || pin.save(&directory).map(|()| pin)).await;
+            let saved = saved.unwrap_or_else(|error| Err(error.into()));
+            self.saved = Some(saved.map_err(|error| Warning::PinNotSaved(error.kind()))?);
         }
+        Ok(())
     }
-}
 
-/// Why there is no status.
-#[derive(Debug, thiserror::Error)]
-enum StatusError {
-    #[error("READ_TOKEN_FILE cannot be read: {0}")]
-    TokenFile(#[from] io::Error),
-    #[error("it asks for a token; name the file of its read token in READ_TOKEN_FILE")]
-    Unauthorized,
-    #[error(transparent)]
-    Http(#[from] reqwest::Error),
-    #[error("its answer has more than {MAX_STATUS_BYTES} bytes")]
-    TooLarge,
-    #[error("its answer is no status: {0}")]
-    Json(#[from] serde_json::Error),
-}
-
-/// Asks the registry or a node for its status.
-async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, StatusError> {
-    let response = request.timeout(TIMEOUT).send().await?;
-    if response.status() == StatusCode::UNAUTHORIZED {
-        return Err(StatusError::Unauthorized);
-    }
-    let body = read_body(response, MAX_STATUS_BYTES).await?;
-    Ok(json::from_slice(&body.ok_or(StatusError::TooLarge)?)?)
-}
-
-/// Returns the approved nodes that the registry lists, if there is a registry.
-async fn listed(gateway: &Gateway) -> Result<Option<Vec<Place>>, StatusError> {
-    let Some(registry) = &gateway.registry else {
-        return Ok(None);
-    };
-    let mut request = gateway.http.get(format!("{registry}/status"));
-    // Read each time: a registry that starts beside the gateway may not have made the file yet.
-    if let Some(file) = &gateway.read_token_file {
-        request = request.bearer_auth(fs::read_to_string(file)?.trim());
-    }
-    let nodes = status::<StatusResponse>(request).await?.nodes.into_values();
-    let callable = nodes.filter(|node| node.approved && !node.rpc_url.is_empty());
-    let places = callable.map(|node| {
-        let mut urls = vec![node.rpc_url];
-        // Where the gateway is outside of the nodes' own network.
-        urls.extend(node.public_rpc_url);
-        urls.dedup();
-        Place {
-            name: node.id.to_string(),
-            urls,
-            peer_id: Some(node.peer_id),
-            is_observer: node.role == axolotl_common::registry_api::Role::Observer,
+    fn report(&mut self, warnings: Vec<Warning>) {
+        let mut logged = self.gateway.warnings.send_replace(warnings.clone());
+        if self.reminded.elapsed() >= REMINDER_INTERVAL {
+            self.reminded = Instant::now();
+            logged.clear();
         }
-    });
-    Ok(Some(places.collect()))
-}
-
-/// What a node that can be called says of itself.
-pub(crate) struct Seen {
-    address: String,
-    head: HeadMark,
-    is_ready: bool,
+        for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
+            tracing::warn!(code = warning.code(), "{warning}");
+        }
+        self.gateway
+            .relay
+            .metrics
+            .warnings
+            .set(warnings.len() as u64);
+    }
 }
 
 /// Asks a node for its status, and records whether it can be called.
-async fn look(gateway: &Gateway, node: &Arc<Node>) {
-    match probe(gateway, node).await {
-        Some(seen) if seen.is_ready || !node.is_ready() => {
-            node.set_ready(seen.is_ready);
-            gateway.nodes.found(node, &seen.address, seen.head);
+async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<Warning> {
+    match relay.client.probe(node).await {
+        Probe::Synced {
+            address,
+            head,
+            is_ready,
+        } if is_ready || !node.is_ready() => {
+            node.set_ready(is_ready);
+            relay.nodes.found(node, &address, head);
         }
         // One that is ready no more is cut off from the others, with what it took last. It counts as lost until the next
-        // look, and serves reads from then on.
-        Some(_) => gateway.lose(node, CUT_OFF_TIME).await,
-        None => gateway.lose(node, GOSSIP_TIME).await,
-    }
-}
-
-/// Returns what a node says of itself, if it can be called.
-pub(crate) async fn probe(gateway: &Gateway, node: &Node) -> Option<Seen> {
-    for address in &node.place.urls {
-        let body = request("1", "axolotl_status", &serde_json::json!([]));
-        let Ok(Answer { result: status }) = status(gateway.post(address).body(body)).await else {
-            continue;
-        };
-        // Its port belongs to another node now, or to this gateway.
-        if node
-            .place
-            .peer_id
-            .as_ref()
-            .is_some_and(|peer_id| *peer_id != status.peer_id)
-        {
-            continue;
+        // probe, and serves reads from then on.
+        Probe::Synced { .. } => relay.lose(node, CUT_OFF_TIME).await,
+        Probe::Unavailable => relay.lose(node, GOSSIP_TIME).await,
+        Probe::OtherChain(genesis) => {
+            relay.lose(node, GOSSIP_TIME).await;
+            let node = node.place.name.clone();
+            return Some(Warning::NodeOfOtherChain { node, genesis });
         }
-        let (Some(genesis), false) = (status.genesis_hash, status.syncing) else {
-            return None;
-        };
-        if let Some(id) = status.chain_id {
-            gateway.set_chain_id(id);
-        }
-        node.set_oldest(status.oldest_block);
-        let head = HeadMark::new(&genesis, status.epoch, status.height);
-        return Some(Seen {
-            address: address.clone(),
-            head,
-            is_ready: status.ready,
-        });
     }
     None
 }

@@ -1,175 +1,104 @@
-//! JSON-RPC over WebSocket: the same calls as over HTTP, and notifications.
-//!
-//! ```text
-//! reader ─▶ message (budget for bodies) ─▶ up to 4 calls at a time ─▶ answers ─┐
-//! head of the chain ─▶ feed, pending (encoded once, shared) ───────────────────┴▶ writer
-//! ```
-//!
-//! One writer sends answers and notifications in turn; a subscription begins when the answer with its number has been sent.
-//! Limits are those of a node's WebSocket, and so are the codes and reasons with which a connection is closed: a client that
-//! takes too little falls behind the head, a silent one is asked by pings whether it is there.
-//!
-//! An idle connection holds one buffer of 4 KiB and this page's state, so that thousands fit into a small process.
+//! The gateway behind a WebSocket connection.
 
-mod writer;
-
-use std::{
-    future::pending,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{net::IpAddr, sync::Arc};
 
 use axolotl_common::head_mark::HeadMark;
-use axolotl_service::http_server::{
-    Connection,
-    websocket::{CloseCode, End, MessageReader, Received, SocketPlace, Stop, Stream},
+use axolotl_jsonrpc::{
+    error::RpcError,
+    log_query::LogQuery,
+    notification::Notifier,
+    source::{EventError, EventSource},
+    subscriptions::Subscriber,
+    websocket::{Backend, Message},
 };
+use axolotl_service::http_server::websocket::{CloseCode, End};
 use bytes::Bytes;
-use futures::stream::BoxStream;
-use tokio::{
-    io::{ReadHalf, WriteHalf},
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    task::JoinSet,
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
 };
-use tracing::Instrument;
+use serde_json::Value;
+use tokio::sync::broadcast::Receiver;
 
 use crate::{
-    gateway::Gateway,
-    http::{BODY_TIMEOUT, MAX_BODY_BYTES},
-    reply::Part,
-    subscriptions::{Caller, Subscriber},
+    gateway::{Caller, Gateway},
+    pending::PendingTransaction,
 };
 
-use writer::Writer;
-
-/// Calls of one connection at a time, as at a node.
-const MAX_CALLS: usize = 4;
-
-/// The answer to a message.
-struct Answer {
-    first: Bytes,
-    /// What follows, where the answer is large.
-    rest: Option<BoxStream<'static, Part>>,
-    /// Has the subscriptions that begin after the answer.
-    subscriber: Subscriber,
+/// One client's connection.
+#[derive(Clone)]
+pub(crate) struct Socket {
+    pub(crate) gateway: Gateway,
+    pub(crate) client: IpAddr,
+    /// The head that the client has seen elsewhere.
+    pub(crate) seen: Option<HeadMark>,
 }
 
-/// Something for the writer. Boxed, because each connection has room for some.
-enum Outgoing {
-    Answer(Box<Answer>),
-    Pong(Bytes),
-    End(Box<End>),
-}
-
-/// Serves one client until it is gone. `seen` is the head that it has seen elsewhere, `_place` its place among the WebSocket
-/// connections.
-pub(crate) async fn serve(
-    gateway: Gateway,
-    connection: Connection,
-    seen: Option<HeadMark>,
-    mut reader: MessageReader<ReadHalf<Stream>>,
-    stream: WriteHalf<Stream>,
-    _place: SocketPlace,
-) {
-    let subscriber = Subscriber::default();
-    let (heard, places) = (AtomicBool::new(true), Arc::new(Semaphore::new(MAX_CALLS)));
-    let (sender, outgoing) = mpsc::channel(1);
-    let mut writer = Writer::new(
-        gateway.clone(),
-        connection.clone(),
-        subscriber.clone(),
-        stream,
-    );
-    let incoming = Incoming {
-        gateway,
-        connection,
-        subscriber,
-        seen,
-        sender,
-    };
-    let stop = tokio::select! {
-        () = incoming.read(&mut reader, &heard, &places) => Stop::Broken,
-        stop = writer.run(outgoing, &heard, &places) => stop,
-    };
-    stop.close(&mut writer.stream, &mut reader).await;
-}
-
-/// Reads messages, and has them answered.
-struct Incoming {
-    gateway: Gateway,
-    connection: Connection,
-    subscriber: Subscriber,
-    seen: Option<HeadMark>,
-    sender: mpsc::Sender<Outgoing>,
-}
-
-impl Incoming {
-    /// Never returns: the writer ends the connection, between two frames.
-    async fn read(
-        self,
-        reader: &mut MessageReader<ReadHalf<Stream>>,
-        heard: &AtomicBool,
-        places: &Arc<Semaphore>,
-    ) {
-        let mut calls = JoinSet::new();
-        let end = loop {
-            let Ok(place) = Arc::clone(places).acquire_owned().await else {
-                break End::new(CloseCode::Error, "internal error");
-            };
-            let bodies = &self.gateway.bodies;
-            let received = reader.next(bodies, MAX_BODY_BYTES, BODY_TIMEOUT).await;
-            heard.store(true, Ordering::Relaxed);
-            while calls.try_join_next().is_some() {}
-            match received {
-                Ok(Received::Message(body)) => {
-                    let answering = self.answer(Bytes::from_owner(body), place);
-                    calls.spawn(answering.in_current_span());
-                }
-                Ok(Received::Ping(payload)) => {
-                    let _ = self.sender.send(Outgoing::Pong(payload)).await;
-                }
-                Ok(Received::Pong) => {}
-                Ok(Received::Close) => break End::new(CloseCode::Normal, ""),
-                Err(error) => break End::from(error),
-            }
-        };
-        let _ = self.sender.send(Outgoing::End(Box::new(end))).await;
-        pending::<()>().await;
-    }
-
-    /// Answers a message; `place` is its place among the connection's calls.
-    fn answer(
-        &self,
-        body: Bytes,
-        place: OwnedSemaphorePermit,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        let (gateway, sender) = (self.gateway.clone(), self.sender.clone());
-        let busy = self.connection.busy();
-        let subscriber = self.subscriber.next_message();
+impl Backend for Socket {
+    async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<Message> {
         let caller = Caller {
-            client: Some(self.connection.address()),
-            subscriber: Some(subscriber.clone()),
+            client: Some(self.client),
+            subscriber: Some(subscriber),
         };
         let seen = self.gateway.newest(self.seen);
-        async move {
-            let reply = gateway.answer(body, caller, seen).await;
-            let outgoing = match reply.begin().await {
-                // Only notifications: there is nothing to answer.
-                Ok((first, None)) if first.is_empty() => None,
-                Ok((first, rest)) => Some(Outgoing::Answer(Box::new(Answer {
-                    first,
-                    rest,
-                    subscriber,
-                }))),
-                Err(_) => Some(Outgoing::End(Box::new(broken_off()))),
-            };
-            if let Some(outgoing) = outgoing {
-                let _ = sender.send(outgoing).await;
-            }
-            drop((busy, place));
+        let reply = self.gateway.answer(body, caller, seen).await;
+        Some(match reply.text() {
+            Some([]) => return None,
+            Some(text) => Message::Whole(vec![Bytes::copy_from_slice(text)]),
+            None => Message::Streamed(reply.into_parts().map_err(|_| broken_off()).boxed()),
+        })
+    }
+}
+
+impl EventSource for Socket {
+    type Transaction = Arc<PendingTransaction>;
+
+    fn head(&self) -> HeadMark {
+        self.gateway.relay.nodes.shown()
+    }
+
+    fn head_changes(&self) -> BoxStream<'static, ()> {
+        let heads = self.gateway.blocks.follow_head();
+        Box::pin(stream::unfold(heads, |mut heads| async {
+            Some((heads.changed().await.ok()?, heads))
+        }))
+    }
+
+    async fn notify_header(&self, height: u64, mut out: Notifier) -> Result<Notifier, EventError> {
+        out.push(&self.gateway.blocks.header(height).await?.json)?;
+        Ok(out)
+    }
+
+    async fn notify_logs(
+        &self,
+        query: Arc<LogQuery>,
+        height: u64,
+        after: Option<u64>,
+        mut out: Notifier,
+    ) -> Result<Notifier, EventError> {
+        let blocks = &self.gateway.blocks;
+        blocks.logs(&query, height, after, &mut out).await?;
+        Ok(out)
+    }
+
+    async fn transactions(&self) -> Receiver<Self::Transaction> {
+        self.gateway.pending.subscribe().await
+    }
+
+    fn notify_transaction(
+        tx: &Self::Transaction,
+        full: bool,
+        out: &mut Notifier,
+    ) -> Result<(), RpcError> {
+        match full {
+            true => out.push(&tx.json),
+            false => out.push(&tx.hash),
         }
+    }
+
+    /// Only nodes that have caught up are used.
+    fn sync_progress(&self) -> Option<Value> {
+        None
     }
 }
 

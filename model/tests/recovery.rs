@@ -3,11 +3,6 @@
 //! Each test prints the number of states. `AXOLOTL_MODEL_LARGE=1` uses the wider bounds, for long runs: minutes to
 //! hours, and several gigabytes.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test program; clippy knows test functions, but not what they call"
-)]
-
 use std::{collections::HashSet, env, time::Instant};
 
 use axolotl_model::{

@@ -98,13 +98,13 @@ impl fmt::Display for Starting {
             Self::JustStarted => f.write_str("starting"),
             Self::AwaitingGenesis { registry } => write!(f, "waiting for the genesis: {registry}"),
             Self::KeyInUse { registry } => {
-                write!(f, "this process waits and does not vote: {registry}")
+                write!(f, "this process is waiting and not voting: {registry}")
             }
             Self::ReplayingBlocks { done, total } => write!(f, "replaying block {done} of {total}"),
-            Self::ReadingJournal => f.write_str("reading the pool's journal"),
-            Self::CopyingState { step } => write!(f, "this node {step}"),
+            Self::ReadingJournal => f.write_str("reading the transaction journal"),
+            Self::CopyingState { step } => write!(f, "this node is {step}"),
             Self::FetchingBlocks { height, target } => {
-                write!(f, "fetching blocks: at {height} of {target}")
+                write!(f, "syncing blocks: at {height} of {target}")
             }
             Self::ValidatorsMissing {
                 reached,
@@ -112,7 +112,7 @@ impl fmt::Display for Starting {
                 quorum,
             } => write!(
                 f,
-                "{reached} of {validators} validators in reach, {quorum} are needed"
+                "{reached} of {validators} validators reachable, {quorum} required"
             ),
         }
     }
@@ -136,7 +136,7 @@ struct Admin {
 pub fn server() -> HttpServer {
     let total = share_of_open_files(8, 4..=MAX_CONNECTIONS);
     HttpServer {
-        name: "the node's HTTP",
+        name: "the node's HTTP server",
         connections: Connections::new(ConnectionLimits::total(total)),
         head_timeout: PROBE_TIMEOUT,
         write_timeout: PROBE_TIMEOUT,
@@ -185,15 +185,14 @@ async fn readers_only(
     next: Next,
 ) -> Response {
     if is_for_foreign_page(request.headers()) {
-        let text = "browsers may open this by an address or a local name only";
+        let text = "browsers must use an IP address or a local host name";
         let why = Notice::new("foreign_host", text);
         return problem(StatusCode::MISDIRECTED_REQUEST, why);
     }
     if token.is_none_or(|token| token.is_shown(request.headers())) {
         return next.run(request).await;
     }
-    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the file that the node's \
-                READ_TOKEN_FILE names";
+    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE";
     let mut refused = problem(StatusCode::UNAUTHORIZED, Notice::new("read_token", text));
     let scheme = HeaderValue::from_static("Bearer");
     refused
@@ -225,7 +224,7 @@ pub(crate) fn problem(status: StatusCode, why: Notice) -> Response {
         .into_response()
 }
 
-/// The process lives
+/// Liveness probe
 #[utoipa::path(get, path = "/livez", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
 async fn livez(State(admin): State<Admin>) -> &'static str {
     // A node whose runtime hangs does not answer. An error means that the process is exiting.
@@ -233,7 +232,7 @@ async fn livez(State(admin): State<Admin>) -> &'static str {
     "ok\n"
 }
 
-/// The process lives (same as `/livez`)
+/// Liveness probe (same as `/livez`)
 #[utoipa::path(get, path = "/healthz", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
 async fn healthz(admin: State<Admin>) -> &'static str {
     livez(admin).await
@@ -244,7 +243,7 @@ async fn healthz(admin: State<Admin>) -> &'static str {
     get, path = "/readyz", tag = "probes",
     responses(
         (status = 200, body = String, content_type = "text/plain"),
-        (status = 503, body = Problem, description = "what is in the way"),
+        (status = 503, body = Problem, description = "why the node is not ready"),
     )
 )]
 async fn readyz(State(admin): State<Admin>) -> Response {

@@ -53,13 +53,13 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
     let mut backfill = match begun {
         Ok(backfill) => backfill,
         Err(error) if !error.is_fatal() => {
-            tracing::warn!(%error, "the older blocks cannot be fetched before this block is repaired");
+            tracing::warn!(%error, "cannot backfill older blocks until this block is repaired");
             tokio::time::sleep(RETRY).await;
             return Ok(());
         }
         Err(error) => return Err(error.into()),
     };
-    tracing::info!(oldest = %node.chain.oldest_block(), "fetching the older blocks of the chain");
+    tracing::info!(oldest = %node.chain.oldest_block(), "backfilling older blocks");
     let mut without_receipts = 0;
     // Nodes that join at the same time begin with different peers, and all share the work.
     let (mut most, mut turn) = (BLOCKS, usize::from(node.key.0[0]));
@@ -110,7 +110,7 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
                     break;
                 }
                 Err(error @ StorageError::Repair { .. }) => {
-                    tracing::warn!(%peer, %error, "a peer gave other blocks than those of this chain");
+                    tracing::warn!(%peer, %error, "a peer sent blocks that are not from this chain");
                     node.network.report(peer, Fault::InvalidBlock);
                 }
                 Err(error) => return Err(error.into()),
@@ -128,7 +128,7 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
     }
     let oldest = node.chain.oldest_block();
     if oldest <= node.floor() {
-        tracing::info!(%oldest, "the older blocks of the chain are there");
+        tracing::info!(%oldest, "backfill of older blocks complete");
     }
     Ok(())
 }

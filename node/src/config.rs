@@ -15,6 +15,7 @@ use std::{
     ffi::OsString,
     fmt,
     net::{IpAddr, SocketAddr},
+    num::NonZeroU8,
     path::{Path, PathBuf},
     str::FromStr,
     time::Duration,
@@ -29,6 +30,7 @@ use axolotl_service::{
     rpc_access::RpcAccess,
     telemetry::{LogFormat, check_filter},
     tls::ServerTls,
+    user_file,
 };
 use clap::Args;
 
@@ -72,7 +74,7 @@ impl FromStr for Span {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match humantime::parse_duration(text) {
+        match user_file::value::duration(text) {
             Ok(span)
                 if span >= Duration::from_millis(50) && span <= Duration::from_secs(86_400) =>
             {
@@ -87,26 +89,26 @@ impl FromStr for Span {
 /// `axolotl node`: run a node.
 #[derive(Args, Clone, Debug)]
 pub struct NodeArgs {
-    /// Label of this node; unset: the registry assigns the next number.
+    /// Node label; if unset, the registry assigns the next number.
     #[arg(long, env = "NODE_ID")]
     node_id: Option<Given<NodeId>>,
-    /// Be the first leader of the genesis: `true` on one node at most.
+    /// Act as the initial leader at genesis; set `true` on at most one node.
     #[arg(long, env = "IS_LEADER", default_value = "false")]
     is_leader: Given<bool>,
-    /// Port of libp2p.
+    /// Peer-to-peer (libp2p) port.
     #[arg(long, env = "PORT", default_value = "50051")]
     port: Given<u16>,
-    /// Port of /livez, /readyz, /metrics and /status.
+    /// HTTP port for /livez, /readyz, /metrics and /status.
     #[arg(long, env = "HTTP_PORT", default_value = "8080")]
     http_port: Given<u16>,
-    /// File with the token that readers of /metrics and /status must show; unset: anybody who reaches the port may read.
+    /// File with the token required to read /metrics and /status; if unset, no token is required.
     #[arg(long, env = "READ_TOKEN_FILE")]
     read_token_file: Option<OsString>,
-    /// Port of JSON-RPC.
+    /// JSON-RPC port.
     #[arg(long, env = "RPC_PORT", default_value = "8545")]
     rpc_port: Given<u16>,
-    /// Web pages that may use JSON-RPC, by origin, separated by commas: `local` (of this machine), others such as
-    /// https://app.example, `*` (all) or `none`. Wallets in browsers always may.
+    /// Allowed CORS origins for JSON-RPC, comma-separated: `local` (this machine), origins such as https://app.example,
+    /// `*` (all) or `none`. Browser wallets are always allowed.
     #[arg(long, env = "RPC_CORS", default_value = "local")]
     rpc_cors: Given<Origins>,
     #[command(flatten)]
@@ -114,24 +116,22 @@ pub struct NodeArgs {
     /// File whose first line is the password of the node's key; a new key is encrypted with it.
     #[arg(long, env = "KEY_PASSWORD_FILE")]
     key_password_file: Option<OsString>,
-    /// Address that all three listen on; 0.0.0.0 inside a container, or for nodes of other machines.
+    /// Listen address for all three ports; use 0.0.0.0 in a container or if peers run on other machines.
     #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
     bind_addr: Given<IpAddr>,
-    /// Host name or address under which others reach this node; unset: the address it listens on, or
-    /// the machine's name where that is 0.0.0.0.
+    /// Host name or address advertised to others; if unset, the listen address, or the host name if that is 0.0.0.0.
     #[arg(long, env = "ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
-    /// Zone of this machine, such as `eu-west-1a`: machines that may fail together. The registry spreads validators over
-    /// zones.
+    /// Failure zone of this machine, such as `eu-west-1a`. The registry spreads validators across zones.
     #[arg(long, env = "ZONE")]
     zone: Option<Given<Zone>>,
-    /// The registry; unset: the node lives without one, from GENESIS_FILE and BOOTSTRAP_PEERS.
+    /// Registry URL; if unset, the node runs standalone from GENESIS_FILE and BOOTSTRAP_PEERS.
     #[arg(long, env = "REGISTRY_URL")]
     registry_url: Option<String>,
-    /// Ask the registry for addresses of admitted nodes: `true` or `false`.
+    /// Discover admitted peers through the registry: `true` or `false`.
     #[arg(long, env = "AUTO_DISCOVER", default_value = "true")]
     auto_discover: Given<bool>,
-    /// File with the token that admits a new key to the registry.
+    /// File with the join token, which admits a new node key to the registry.
     #[arg(long, env = "JOIN_TOKEN_FILE")]
     join_token_file: Option<OsString>,
     /// Peers to dial at start: libp2p addresses with /p2p/…, separated by commas.
@@ -140,65 +140,68 @@ pub struct NodeArgs {
     /// Genesis document (geth's JSON with an `axolotl` object); `axolotl genesis make` writes one.
     #[arg(long, env = "GENESIS_FILE")]
     genesis_file: Option<OsString>,
-    /// SHA-256 of the genesis, as `axolotl genesis show` prints it: any other one is refused. Unset, the
-    /// first start trusts the answer from REGISTRY_URL.
+    /// Expected SHA-256 of the genesis, as printed by `axolotl genesis show`; any other genesis is rejected. If unset,
+    /// the first start trusts the response from REGISTRY_URL.
     #[arg(long, env = "GENESIS_HASH")]
     genesis_hash: Option<Given<Hash>>,
-    /// Peer ids let in beside members and registered nodes, separated by commas: observers, where there
-    /// is no registry.
+    /// Comma-separated peer IDs to allow in addition to members and registered nodes, such as observers on a chain
+    /// without a registry.
     #[arg(long, env = "ALLOW_PEERS", value_delimiter = ',')]
     allow_peers: Vec<String>,
-    /// `validator`, or `observer`: follows and serves reads, never put forward.
+    /// `validator` or `observer`. An observer follows the chain and serves reads, and is never promoted to validator.
     #[arg(long, env = "ROLE", default_value = "validator")]
     role: Given<RoleName>,
-    /// Directory of key, logs and state.
+    /// Data directory: key, logs and state.
     #[arg(long, env = "DATA_DIR", default_value = "data")]
     data_dir: OsString,
-    /// Time between heartbeats to the registry.
+    /// Interval between heartbeats to the registry.
     #[arg(long, env = "HEARTBEAT_INTERVAL", default_value = "5s")]
     heartbeat_interval: Given<Span>,
-    /// No block for so long although there is work: report it to the registry.
+    /// Report a stall to the registry after this long with pending work but no new block.
     #[arg(long, env = "CONSENSUS_TIMEOUT", default_value = "10s")]
     consensus_timeout: Given<Span>,
-    /// Time between two checks of all blocks and the state store; damaged blocks are replaced by those of peers.
+    /// Interval between integrity checks of all blocks and the state store; corrupt blocks are fetched again from
+    /// peers.
     #[arg(long, env = "SCRUB_INTERVAL", default_value = "24h")]
     scrub_interval: Given<Span>,
-    /// How a node that is far behind catches up: `full` executes every block, `snapshot` copies the state of a peer and fetches
-    /// the blocks afterwards, `auto` does what is faster.
+    /// How a node that is far behind catches up: `full` executes every block, `snapshot` uses state sync and backfills
+    /// the blocks, `auto` picks the faster one (always `full` on an archive node).
     #[arg(long, env = "SYNC", default_value = "auto")]
     sync: Given<SyncName>,
-    /// A block that is known to be of the chain, `height:hash`: a state is copied only from a peer whose blocks from there on lead to
-    /// it. For nodes without a registry; name a recent one, since all blocks above it are read.
+    /// Trusted block for state sync without a registry, as `height:hash`: state is accepted only from a peer whose
+    /// blocks link to it. Use a recent block, since all later ones are read.
     #[arg(long, env = "TRUSTED_BLOCK")]
     trusted_block: Option<Given<TrustedBlock>>,
-    /// How many blocks are kept, with their receipts: `all`, or a number; older ones are dropped once no other node needs
-    /// them.
+    /// Number of blocks to retain with their receipts, or `all`; older ones are pruned once no other node needs them.
     #[arg(long, env = "HISTORY_BLOCKS", default_value = "all")]
     history_blocks: Given<BlocksKept>,
-    /// How far back the state of blocks is kept, for calls, balances and proofs: a time such as `30m`, a number of blocks,
-    /// or `all` (an archive node). 128 blocks at least.
+    /// Retention of historical state for calls, balances and proofs: a duration such as `30m`, a number of blocks, or
+    /// `all` (archive node). The minimum is 128 blocks.
     #[arg(long, env = "STATE_HISTORY", default_value = "30m")]
     state_history: Given<StateKept>,
-    /// Find transactions by address (`axolotl_getTransactionsByAddress`): `true` or `false`; unset: only observers do. Switched
-    /// on later, it begins at the present block.
+    /// Index transactions by address (`axolotl_getTransactionsByAddress`): `true` or `false`; if unset, only observers
+    /// do. If enabled later, indexing starts at the current block.
     #[arg(long, env = "ADDRESS_INDEX")]
     address_index: Option<Given<bool>>,
-    /// Most transactions in the pool.
+    /// Maximum number of transactions in the pool.
     #[arg(long, env = "MEMPOOL_MAX_TRANSACTIONS", default_value = "20000")]
     mempool_max_transactions: Given<usize>,
-    /// Most transactions of one sender in the pool.
+    /// Maximum number of transactions per sender in the pool.
     #[arg(long, env = "MEMPOOL_MAX_PER_SENDER", default_value = "1024")]
     mempool_max_per_sender: Given<usize>,
-    /// File for the reason of an end after which the node must not be started again; the exit code is then 0. Kubernetes
-    /// shows /dev/termination-log.
+    /// Termination log path. After a failure that rules out a restart, the node writes the reason there and exits 0.
+    /// Kubernetes reads /dev/termination-log.
     #[arg(long, env = "END_MESSAGE_FILE")]
     end_message_file: Option<OsString>,
+    /// Exit code when the disk is full, so that a supervisor can tell that from a crash. The registry expects 28.
+    #[arg(long, env = "DISK_FULL_EXIT_CODE", default_value = "1")]
+    disk_full_exit_code: Given<NonZeroU8>,
     #[command(flatten)]
     traces: traces::TraceArgs,
-    /// Form of log lines: `text` or `json`.
+    /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text")]
     log_format: Given<LogFormat>,
-    /// What is logged, such as `info` or `axolotl_rpc=debug`.
+    /// Log filter, such as `info` or `axolotl_rpc=debug`.
     #[arg(long, env = "RUST_LOG", default_value = "info")]
     log: String,
 }
@@ -266,6 +269,8 @@ pub struct Config {
     pub key_password_file: Option<PathBuf>,
     /// File for the reason of an end that is final.
     pub end_message_file: Option<PathBuf>,
+    /// Exit code when the disk is full.
+    pub disk_full_exit_code: NonZeroU8,
     /// Listen address of JSON-RPC.
     pub rpc: SocketAddr,
     /// Web pages that may use JSON-RPC.
@@ -405,6 +410,11 @@ impl NodeArgs {
         let (all, each) = (&self.mempool_max_transactions, &self.mempool_max_per_sender);
         let pool_max = faults.expect("MEMPOOL_MAX_TRANSACTIONS", all, a_count);
         let pool_sender = faults.expect("MEMPOOL_MAX_PER_SENDER", each, a_count);
+        let disk_full_exit_code = faults.expect(
+            "DISK_FULL_EXIT_CODE",
+            &self.disk_full_exit_code,
+            "a number from 1 to 255",
+        );
         let traces = self.traces.settings(&mut faults);
         let log_format = faults.take("LOG_FORMAT", &self.log_format);
 
@@ -438,9 +448,16 @@ impl NodeArgs {
         }
         let advertise_addr = self.advertise_addr.filter(|host| !host.is_empty());
         if let Some(host) = &advertise_addr {
-            faults.check(host.len() <= 253 && !host.contains(['/', ' ']), || {
-                ValueFault::Expected("a host name or an address").of("ADVERTISE_ADDR", host)
-            });
+            let has_port = host.contains(':') && host.parse::<IpAddr>().is_err();
+            faults.check(
+                host.len() <= 253 && !host.contains(['/', ' ']) && !has_port,
+                || {
+                    ValueFault::Expected(
+                        "a host name or an address, without a port (PORT sets that)",
+                    )
+                    .of("ADVERTISE_ADDR", host)
+                },
+            );
         }
         let zone = self.zone.as_ref().filter(|given| !given.text.is_empty());
         let zone = zone.and_then(|given| faults.take("ZONE", given));
@@ -493,6 +510,7 @@ impl NodeArgs {
                 rpc: SocketAddr::new(bind, rpc_port?),
                 read_token,
                 end_message_file: path(self.end_message_file),
+                disk_full_exit_code: disk_full_exit_code?,
                 key_password_file,
                 rpc_origins: rpc_origins?,
                 rpc_limits: rpc_limits?,
@@ -523,7 +541,11 @@ impl NodeArgs {
                 data_dir: self.data_dir.into(),
                 consensus_timeout: consensus_timeout?.0,
                 scrub_interval: scrub_interval?.0,
-                sync: sync?.0,
+                sync: match (sync?.0, state_history?.0, history_blocks?.0) {
+                    // State sync would leave an archive without the earlier states.
+                    (SyncMode::Auto, StateHistory::All, None) => SyncMode::Full,
+                    (mode, ..) => mode,
+                },
                 trusted_block,
                 history_blocks: history_blocks?.0,
                 state_history: state_history?.0,

@@ -94,19 +94,15 @@ impl Gauges {
             ),
             (
                 "axolotl_oldest_block",
-                "Lowest block from which on this node holds every one; 1 when it lacks none",
+                "Lowest block from which this node has every block; 1 when none is missing",
                 &self.oldest_block,
             ),
             (
                 "axolotl_copied_accounts",
-                "Accounts that have arrived of the state that this node copies; 0 while it copies none",
+                "Accounts received by state sync; 0 when none is running",
                 &self.copied_accounts,
             ),
-            (
-                "axolotl_epoch",
-                "Epoch that governs the next block",
-                &self.epoch,
-            ),
+            ("axolotl_epoch", "Epoch of the next block", &self.epoch),
             (
                 "axolotl_round",
                 "Round of the height being decided",
@@ -135,17 +131,17 @@ impl Gauges {
             ),
             (
                 "axolotl_syncing",
-                "1 while this node fetches blocks",
+                "1 while this node is syncing blocks",
                 &self.syncing,
             ),
             (
                 "axolotl_misbehaving_validators",
-                "Validators that this process saw sign two things in one place",
+                "Validators that this process saw equivocate",
                 &self.misbehaving,
             ),
             (
                 "axolotl_damaged_blocks",
-                "Stored blocks that are damaged and wait for a peer that has them",
+                "Damaged stored blocks awaiting repair from a peer",
                 &self.damaged,
             ),
             (
@@ -170,19 +166,19 @@ impl Gauges {
         catalog.gauge(
             "axolotl_work_waiting_seconds",
             &[],
-            "Time for which transactions have waited without a block; 0 when none wait",
+            "Time that transactions have been waiting without a block; 0 when none are waiting",
             self.work_waiting.clone(),
         );
         catalog.gauge(
             "axolotl_state_copied_ratio",
             &[],
-            "Part of a peer's state that this node has copied, 0 to 1; 1 when it copies none",
+            "Progress of state sync, 0 to 1; 1 when none is running",
             self.state_copied.clone(),
         );
         catalog.gauge(
             "axolotl_validator_round_trip_seconds",
             &["validator"],
-            "Round trip to each other validator",
+            "Round-trip time to each other validator",
             self.round_trips.clone(),
         );
         catalog.gauge(
@@ -206,7 +202,7 @@ impl Gauges {
         catalog.gauge(
             "axolotl_consensus_votes_missing_seconds",
             &["validator"],
-            "Time for which votes of others have arrived at this node, and none of this validator; 0 while they arrive",
+            "Time since this validator's votes stopped arriving at this node while those of others arrive; 0 while they arrive",
             self.votes_missing.clone(),
         );
     }

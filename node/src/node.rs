@@ -1,13 +1,21 @@
 //! The state of a running node.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use axolotl_chain::{Chain, MIN_BLOCKS};
 use axolotl_common::{
     Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{CatchUp, ChangeReport, LatencyReport, NodeSelfStatus, Notice, VoteReport},
 };
+use axolotl_engine::{
+    engine::{self, Engine, WaitingChange},
+    sync,
+};
 use axolotl_network::Network;
+use axolotl_storage::DataDir;
 use axolotl_txpool::TxPool;
 use tokio::sync::watch;
 
@@ -17,10 +25,6 @@ use crate::{
     metrics::Sample,
     release::VERSIONS,
     resources::ResourceMeter,
-};
-use axolotl_engine::{
-    engine::{self, Engine, WaitingChange},
-    sync,
 };
 
 /// The parts of a running node whose state is reported.
@@ -39,6 +43,9 @@ pub(crate) struct Node {
     pub(crate) trust: sync::Trust,
     /// Blocks that the node is to hold; `None` for all.
     pub(crate) keep: Option<u64>,
+    /// Whether the node is configured to keep all state.
+    pub(crate) keeps_all_state: bool,
+    pub(crate) data: Arc<DataDir>,
     /// How fast the node catches up.
     pub(crate) pace: Pace,
     /// What the process uses of the machine.

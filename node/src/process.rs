@@ -1,10 +1,11 @@
 //! The node as a process: settings, log, limits of the system, exit code.
 
-use std::{num::NonZero, process::ExitCode, thread};
+use std::{io, num::NonZero, path::Path, process::ExitCode, thread};
 
 use axolotl_common::error_chain;
 use axolotl_service::telemetry;
 use rustix::{
+    fs::statvfs,
     process::{Resource, getrlimit, setrlimit},
     thread::disable_transparent_huge_pages,
 };
@@ -30,7 +31,7 @@ pub fn run(args: NodeArgs, mut faults: Vec<String>) -> ExitCode {
         outcome => {
             faults.extend(outcome.err().map(|error| error.to_string()));
             eprintln!(
-                "axolotl node: the configuration is wrong:\n{}\nSee `axolotl node --help`.",
+                "axolotl node: invalid configuration:\n{}\nSee `axolotl node --help`.",
                 faults.join("\n")
             );
             return ExitCode::from(EXIT_CONFIG);
@@ -48,6 +49,7 @@ pub fn run(args: NodeArgs, mut faults: Vec<String>) -> ExitCode {
         return ExitCode::FAILURE;
     }
     let end_message_file = config.end_message_file.clone();
+    let (data_dir, disk_full_code) = (config.data_dir.clone(), config.disk_full_exit_code);
     let outcome = runtime().and_then(|runtime| {
         let outcome = runtime.block_on(app::run(config));
         // Work on blocking threads (a replay, a checkpoint) must not delay the exit: unfinished
@@ -69,10 +71,26 @@ pub fn run(args: NodeArgs, mut faults: Vec<String>) -> ExitCode {
             }
             match error.downcast_ref::<ConfigError>() {
                 Some(_) => ExitCode::from(EXIT_CONFIG),
+                None if is_disk_full(&error, &data_dir) => ExitCode::from(disk_full_code.get()),
                 None => ExitCode::FAILURE,
             }
         }
     }
+}
+
+/// Free space below which a disk counts as full: a write fails a little before none is left.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+
+/// Whether a node failed for lack of space. Not every error carries its cause, so the disk is checked too.
+fn is_disk_full(error: &anyhow::Error, data_dir: &Path) -> bool {
+    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+    let mut causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| full.contains(&cause.kind()))
+        || statvfs(data_dir).is_ok_and(|disk| {
+            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES
+        })
 }
 
 /// Files that a node must be allowed to open: its own, some peers, some clients.

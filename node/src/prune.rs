@@ -34,6 +34,6 @@ pub(crate) async fn run(node: Arc<Node>, keep: u64) -> anyhow::Result<()> {
         };
         let chain = node.chain.clone();
         let pruned = tokio::task::spawn_blocking(move || chain.prune(keep, needed));
-        pruned.await.context("dropping old blocks panicked")??;
+        pruned.await.context("pruning old blocks panicked")??;
     }
 }

@@ -124,7 +124,7 @@ async fn blocking<T: Send + 'static>(
 
 /// Asks the peers for a block until one of them has it, or this node has pruned it.
 async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::Result<Scrub> {
-    tracing::error!(%height, "a block is damaged in the block log; it is fetched from the peers");
+    tracing::error!(%height, "a block is damaged in the block log; fetching it from peers");
     let mut pauses = ExponentialBuilder::default()
         .with_min_delay(RETRY.0)
         .with_max_delay(RETRY.1)
@@ -156,7 +156,7 @@ async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::
             }
         }
         let pause = pauses.next().unwrap_or(RETRY.1);
-        tracing::warn!(%height, ?pause, "no peer gave the damaged block; they are asked again");
+        tracing::warn!(%height, ?pause, "no peer provided the damaged block; retrying");
         tokio::time::sleep(pause).await;
         let (back, read) = blocking(scrub, Scrub::step).await?;
         scrub = back;
@@ -188,7 +188,7 @@ async fn offer(
     match outcome {
         Ok(()) => Ok((scrub, true)),
         Err(error @ StorageError::Repair { .. }) => {
-            tracing::warn!(%peer, %error, "a peer gave something else for a damaged block");
+            tracing::warn!(%peer, %error, "a peer sent an invalid replacement for a damaged block");
             network.report(peer, Fault::InvalidBlock);
             Ok((scrub, false))
         }

@@ -38,16 +38,17 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
 fn perform(node: &Node, step: Step) {
     match step {
         Step::Announce(peer) => {
-            tracing::warn!(%peer, "votes do not pass between this node and a connected validator; the subscriptions are announced to it again");
+            tracing::warn!(%peer, "votes are not flowing between this node and a connected validator; announcing the subscriptions again");
             node.network.announce(peer);
         }
         Step::Reconnect(peer) => {
-            tracing::warn!(%peer, "votes still do not pass between this node and a connected validator; it is dialled again");
+            tracing::warn!(%peer, "votes are still not flowing between this node and a connected validator; redialling it");
             node.network.reconnect(peer);
         }
         Step::Restart => {
             tracing::warn!(
-                "votes pass between this node and too few validators to make a quorum; its network is restarted. Look at the machine's network if that does not help"
+                "this node exchanges votes with too few validators for a quorum; restarting its network stack. Check the \
+                 machine's network if that does not help"
             );
             node.network.restart();
         }

@@ -17,11 +17,15 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     AuthoritySigner,
-    state::NodeRecord,
     stored::{StoredEpoch, StoredGenesis, Write},
+    types::{
+        ledger::{Ledger, Provenance},
+        node::NodeRecord,
+    },
 };
+use axolotl_service::user_file;
 use axolotl_storage::{
-    files::{copy_atomic, write_atomic},
+    files::{copy_text, write_atomic},
     genesis_file::{GenesisSummary, read_genesis},
 };
 
@@ -46,8 +50,8 @@ pub fn appointment_path(data_dir: &Path) -> PathBuf {
 /// When the file cannot be read.
 pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>> {
     let name = || path.display().to_string();
-    match fs::read(path) {
-        Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
+    match user_file::read(path) {
+        Ok(text) => Ok(Some(serde_json::from_str(&text).with_context(name)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(name),
     }
@@ -132,6 +136,35 @@ fn check_authority(
     }
 }
 
+/// Makes room for the registry of `authority` where one was started on an empty directory and formed no chain. Its store and
+/// the key that it generated move to `unused-*`.
+pub(crate) fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result<()> {
+    let directory = store::directory(data_dir);
+    if !directory.is_dir() {
+        return Ok(());
+    }
+    // The caller reports a store that is in use or cannot be read.
+    let Ok(stored) = Store::open(&directory).and_then(|store| store.load()) else {
+        return Ok(());
+    };
+    let Some(start) = stored
+        .starts
+        .keys()
+        .next_back()
+        .filter(|_| stored.genesis.is_none())
+    else {
+        return Ok(());
+    };
+    let aside = data_dir.join(format!("unused-{}", start.id));
+    let name = || aside.display().to_string();
+    fs::create_dir_all(&aside).with_context(name)?;
+    let key = data_dir.join("authority_key");
+    if stored.authority != Some(authority) && key.exists() {
+        fs::rename(key, aside.join("authority_key")).with_context(name)?;
+    }
+    fs::rename(directory, aside.join("store")).with_context(name)
+}
+
 /// Makes the store; `keep` writes the authority key, if it is here.
 fn adopt_by(
     data_dir: &Path,
@@ -151,12 +184,13 @@ fn adopt_by(
     let (document, summary) = match &large {
         Some(head) => (head.document.clone(), GenesisSummary::of(head)),
         None => {
-            let text = fs::read(genesis).with_context(|| genesis.display().to_string())?;
-            read_small(&text).with_context(|| genesis.display().to_string())?
+            let text = user_file::read(genesis).with_context(|| genesis.display().to_string())?;
+            read_small(text.as_bytes()).with_context(|| genesis.display().to_string())?
         }
     };
     let appointment = appointment.map(read_appointment).transpose()?.flatten();
     check_authority(key, &document, appointment.as_deref(), genesis)?;
+    set_aside_unused(data_dir, key)?;
     let mut store = Store::open(&store::directory(data_dir))?;
     if let Some(stored) = store.load()?.genesis {
         let stored = stored.read()?;
@@ -190,6 +224,10 @@ fn adopt_by(
         .map(|(member, place)| NodeRecord::of_member(member, place))
         .collect();
     store.write(&Write::Nodes(records))?;
+    store.write(&Write::Ledger(Ledger {
+        provenance: Provenance::Adopted,
+        ..Ledger::default()
+    }))?;
     let record = document.epoch();
     let signature = signer.sign(&record.sign_bytes(&document.chain()));
     let record = SignedRecord {
@@ -197,7 +235,7 @@ fn adopt_by(
         ..record.with_signature(signature)
     };
     if let Some(head) = &large {
-        copy_atomic(genesis, &data_dir.join(GENESIS_FILE))?;
+        copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
         ensure!(
             head.is_of(genesis)?,
             "{}: it changed while it was read; repeat the command when it is complete",
@@ -226,11 +264,13 @@ pub fn adopt_restart(
     file: &Path,
 ) -> anyhow::Result<()> {
     let name = || file.display().to_string();
-    let text = fs::read(file).with_context(name)?;
+    let text = user_file::read_up_to(file, u64::MAX)
+        .with_context(name)?
+        .into_bytes();
     let signed: SignedRecord = serde_json::from_slice(&text).with_context(name)?;
     ensure!(
         signed.record.kind == RecordKind::Restart,
-        "{}: it holds another record; name the file that `axolotl snapshot restart sign` made",
+        "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
         name()
     );
     let (chain, authorities) = (document.chain(), document.axolotl().authorities());
@@ -275,7 +315,9 @@ pub fn adopt_records(
     file: &Path,
 ) -> anyhow::Result<()> {
     let name = || file.display().to_string();
-    let text = fs::read(file).with_context(name)?;
+    let text = user_file::read_up_to(file, u64::MAX)
+        .with_context(name)?
+        .into_bytes();
     let records: Vec<SignedRecord> = serde_json::from_slice(&text).with_context(name)?;
     let (chain, authorities) = (document.chain(), document.axolotl().authorities());
     let mut last = document.epoch().hash(&chain);
@@ -283,8 +325,8 @@ pub fn adopt_records(
         let record = &signed.record;
         ensure!(
             record.succeeds == last && authorities.signer(&chain, signed).is_some(),
-            "{}: the record of epoch {} is not the next one of this chain; name the file that `axolotl snapshot verify --records` \
-             made with the same genesis",
+            "{}: the record of epoch {} is not the next one of this chain; specify the file that `axolotl \
+             snapshot verify --records` wrote with the same genesis",
             name(),
             record.number
         );

@@ -12,11 +12,14 @@ pub mod sender;
 use std::{fmt, time::Duration};
 
 use axolotl_common::registry_api::Event;
-use axolotl_service::bearer::BearerToken;
-use tokio::{sync::mpsc, time::sleep};
+use axolotl_service::{bearer::BearerToken, http_client::Trust};
+use tokio::{
+    sync::{mpsc, watch::Receiver},
+    time::sleep,
+};
 
 use self::{
-    book::{Alert, AlertBook, Severity},
+    book::{Alert, AlertBook, AlertStatus, Severity},
     message::Format,
     sender::Sender,
 };
@@ -37,6 +40,10 @@ pub struct AlertSettings {
     pub url: reqwest::Url,
     /// Key of the signatures; unset, alerts are not signed.
     pub secret: Option<BearerToken>,
+    /// CAs that the receiver's certificate may come from.
+    pub trust: Trust,
+    /// Proxy for an https receiver.
+    pub proxy: Option<reqwest::Proxy>,
     /// Form of the messages.
     pub format: Format,
     /// The least severity that is sent.
@@ -69,6 +76,7 @@ pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
     tokio::select! {
         () = ending.cancelled() => {}
         () = sender.run(alerts, registry.metrics()) => {}
+        () = report_failures(&registry, sender.failures()) => {}
         watched = watch(&registry, book, started.saturating_sub(1), queue) => {
             if let Err(error) = watched {
                 tracing::debug!(%error, "alerts end with the registry");
@@ -76,6 +84,31 @@ pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
             ending.cancelled().await;
         }
     }
+}
+
+/// Shows in the registry's status why the last alert was not delivered.
+async fn report_failures(registry: &Registry, mut failures: Receiver<Option<String>>) {
+    while failures.changed().await.is_ok() {
+        let failure = failures.borrow_and_update().clone();
+        registry.report_delivery(failure).await;
+    }
+}
+
+/// Sends one alert that needs no action, whatever the minimum severity.
+///
+/// # Errors
+/// When the receiver does not accept it.
+pub async fn test(settings: AlertSettings) -> anyhow::Result<String> {
+    let alert = Alert {
+        status: AlertStatus::Firing,
+        severity: Severity::Info,
+        code: "test".to_owned(),
+        node: None,
+        message: "Test alert from Axolotl; no action is needed".to_owned(),
+    };
+    let sender = Sender::new(settings)?;
+    sender.post(sender.body(&alert)).await?;
+    Ok("The receiver accepted a test alert.\n".to_owned())
 }
 
 /// Follows events after `last`, and the status.

@@ -2,13 +2,10 @@
 
 mod runtimes;
 
-use std::{io::ErrorKind, net::SocketAddr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
+use std::{io::ErrorKind, net::SocketAddr, os::unix::fs::DirBuilderExt, sync::Arc};
 
 use anyhow::{Context, bail};
-use axolotl_common::{
-    PublicKey,
-    genesis::{GenesisDocument, GenesisTemplate},
-};
+use axolotl_common::PublicKey;
 use axolotl_registry_core::{AuthoritySigner, Settings, Warning};
 use axolotl_service::{control_socket, http_server, password, tls::ServerTls};
 use futures::future::BoxFuture;
@@ -22,15 +19,13 @@ use crate::{
     cluster_backup::open_store,
     config::Config,
     http::{self, Api},
+    join_token,
     reconciler::Reconciler,
     runtime::change_queue,
     service::{Registry, Setup},
     signing::AuthorityKey,
     traces,
 };
-
-/// Most differences between a template and the genesis of a chain that an error names.
-const DIFFERENCES_SHOWN: usize = 5;
 
 /// A registry that runs.
 pub struct App {
@@ -57,9 +52,9 @@ impl App {
             .with_context(|| format!("DATA_DIR {}", config.data_dir.display()))?;
         let store = open_store(&config).await?;
         let store_id = store.store_id()?;
-        if let (Some(file), Some(genesis)) = (&config.genesis.file, store.genesis()?) {
-            check_template(file, &config.genesis.template, &genesis.read()?)?;
-        }
+        let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
+        config.genesis.check(chain.as_ref())?;
+        drop(chain);
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
         let appointment = read_appointment(&appointment_path(&config.data_dir))?;
@@ -81,6 +76,9 @@ impl App {
             None => None,
         };
 
+        config.deprecated.warn();
+        let own = config.data_dir.join("join_token");
+        let shared = config.deprecated.join_token_file();
         let setup = Setup {
             core: Settings {
                 rules: config.rules.clone(),
@@ -91,9 +89,10 @@ impl App {
                 },
                 appointment,
             },
-            token_key: derived.tokens,
+            token_key: join_token::import(&store, derived.tokens, &own, shared.as_deref())?,
             signing: config.signing.clone(),
-            join_token_file: config.data_dir.join("join_token"),
+            join_token_file: own,
+            shared_token_file: shared,
             admin_token,
             read_token,
         };
@@ -123,6 +122,14 @@ impl App {
             heard,
             config.scale_interval,
         );
+        if runtime.keeps_lease() {
+            // Before the first step of a recovery, which must wait for the lease.
+            registry.read_local_lease(None).await?;
+            tasks.spawn(crate::local_lease::keep(
+                registry.clone(),
+                Arc::clone(&runtime),
+            ));
+        }
         tasks.spawn(reconciler.run());
         tasks.spawn(registry.clone().watch_deadlines());
         tasks.spawn(registry.clone().run_recovery());
@@ -201,16 +208,16 @@ impl App {
         Box::pin(async move {
             let ending = self.registry.ending().clone();
             tokio::select! {
-                () = stop => tracing::info!("the registry ends; its nodes go on"),
+                () = stop => tracing::info!("the registry is shutting down; its nodes keep running"),
                 () = ending.cancelled() => {}
                 Some(ended) = self.tasks.join_next() => {
                     ending.cancel();
-                    ended.context("a part of the registry ended")?;
+                    ended.context("a registry task exited")?;
                 }
             }
             ending.cancel();
             while let Some(ended) = self.tasks.join_next().await {
-                ended.context("a part of the registry ended badly")?;
+                ended.context("a registry task failed")?;
             }
             if let Some(why) = self.registry.fatal() {
                 anyhow::bail!("{why}");
@@ -261,37 +268,11 @@ fn listen_with_tls(
     Ok((listener, tls))
 }
 
-/// Checks that a chain was made from this template.
-fn check_template(
-    file: &Path,
-    template: &GenesisTemplate,
-    chain: &GenesisDocument,
-) -> anyhow::Result<()> {
-    let differences = template.differences(chain);
-    if differences.is_empty() {
-        return Ok(());
-    }
-    let shown = differences.iter().take(DIFFERENCES_SHOWN);
-    let mut shown: Vec<String> = shown.map(ToString::to_string).collect();
-    if differences.len() > DIFFERENCES_SHOWN {
-        shown.push(format!(
-            "and {} more",
-            differences.len() - DIFFERENCES_SHOWN
-        ));
-    }
-    anyhow::bail!(
-        "GENESIS_TEMPLATE_FILE={}: the chain in DATA_DIR was made from another genesis ({}); name its own template or \
-         none, or start a new chain in another directory",
-        file.display(),
-        shown.join("; ")
-    )
-}
-
 /// Returns the error for an address on which the registry cannot listen.
 fn taken(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
     let advice = match error.kind() {
         ErrorKind::AddrNotAvailable => {
-            "BIND_ADDR is no address of this machine; 0.0.0.0 listens on all that it has"
+            "BIND_ADDR is not an address of this machine; 0.0.0.0 listens on all interfaces"
         }
         ErrorKind::PermissionDenied => "choose another PORT: this user may not listen on it",
         _ => "is another registry running? Choose another PORT",

@@ -16,7 +16,10 @@ use axolotl_common::{
     key_file::{self, KeyFileFault},
     tokens::Token,
 };
-use axolotl_service::bearer::{BearerToken, NoToken};
+use axolotl_service::{
+    bearer::{BearerToken, NoToken},
+    user_file,
+};
 use zeroize::Zeroizing;
 
 /// Why a secret cannot be used.
@@ -41,7 +44,7 @@ pub enum SecretError {
     /// The key file is missing or has another key, but the store belongs to this authority.
     #[error(
         "{path} does not hold the key of authority {expected}, to which the store belongs; \
-         restore the key file from its back-up"
+         restore the key file from its backup"
     )]
     Authority {
         /// File.
@@ -67,7 +70,7 @@ pub enum ContentFault {
         mode: u32,
     },
     /// The file was removed meanwhile.
-    #[error("it vanished while it was made; start again")]
+    #[error("it disappeared while being created; try again")]
     Vanished,
 }
 
@@ -145,8 +148,8 @@ pub fn write_token(path: &Path, token: &Token) -> Result<(), SecretError> {
     replace(path, 0o400, line.as_bytes())
 }
 
-fn read_if_there(path: &Path) -> Result<Option<String>, SecretError> {
-    match fs::read_to_string(path) {
+pub(crate) fn read_if_there(path: &Path) -> Result<Option<String>, SecretError> {
+    match user_file::read(path) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(io_error(path)(e)),
@@ -288,7 +291,7 @@ mod tests {
         assert!(load_or_make_key(&path, None, Some(key.public())).is_err());
         assert!(
             !path.exists(),
-            "no second key is made for a store that has an authority"
+            "refusing to create a second key for a store that already has an authority"
         );
     }
 

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::{
-    adopt::{appointment_path, read_appointment},
+    adopt::{appointment_path, read_appointment, set_aside_unused},
     authority::{load_or_make_key, replace, write_key, write_new},
     config::{BackUpArgs, HealthArgs},
     operator::copied_store,
@@ -66,7 +66,7 @@ pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
     let directory = store::directory(data_dir);
     ensure!(
         directory.is_dir(),
-        "{}: there is no registry; name its directory with --data-dir",
+        "{}: no registry found; specify its directory with --data-dir",
         data_dir.display()
     );
     let store = match Store::open(&directory) {
@@ -77,7 +77,7 @@ pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
     let authority = args.operator.authority()?;
     ensure!(
         store.authority == Some(authority.public()),
-        "{} holds another key than that of the registry; name the right one with --authority-key-file",
+        "{} does not contain the registry's key; specify the right one with --authority-key-file",
         args.operator.key_path().display()
     );
     let contents = Contents {
@@ -123,6 +123,7 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
 
     let data_dir = &args.operator.token.data_dir;
     let owner = create(data_dir)?;
+    set_aside_unused(data_dir, public)?;
     let key_file = args.operator.key_path();
     let password = password::of_keys(args.operator.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
@@ -143,8 +144,9 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
     }
     let age = Duration::from_secs(wall_ms().saturating_sub(contents.made_ms) / 1_000);
     Ok(format!(
-        "{} holds the registry as it was {} ago. Start it with `axolotl-registry serve`. Nodes refuse it until it takes \
-         over. Only if the old registry is gone for good, run `axolotl-registry take-over`.\n",
+        "{} now contains the registry as it was {} ago. Start it with `axolotl up` or `axolotl registry serve`. Nodes \
+         refuse it until it takes over. Only if the old registry is permanently lost, run `axolotl \
+         registry take-over`.\n",
         data_dir.display(),
         humantime::format_duration(age)
     ))
@@ -197,14 +199,14 @@ async fn refuse_living(at: &HealthArgs, authority: &PublicKey) -> anyhow::Result
     };
     if answer.status() == StatusCode::UNAUTHORIZED {
         bail!(
-            "a registry answers at {url}, and shows its chain only with a read token: stop it if it is the one in the \
-             back-up, else name another --port"
+            "a registry is running at {url}, and shows its chain only with a read token: stop it if it is \
+             the one in the backup (`axolotl down` for a local chain), or specify another --port"
         );
     }
     let body = answer.bytes().await?;
     let living = serde_json::from_slice::<MembershipResponse>(&body);
     if living.is_ok_and(|living| living.authority_key == *authority) {
-        bail!("the registry in the back-up is alive at {url}; nothing was restored");
+        bail!("the registry in the backup is alive at {url}; nothing was restored");
     }
     Ok(())
 }

@@ -65,7 +65,7 @@ impl OwnFiles {
 
     /// Writes a back-up into files and store.
     fn restore(&self, files: &BackupFiles, into: &Store) -> anyhow::Result<()> {
-        let store = files.get(STORE).context("it holds no store")?;
+        let store = files.get(STORE).context("it contains no store")?;
         let store: StoreCopy = serde_json::from_str(store).context(STORE)?;
         for (name, path, mode) in self.all() {
             // A key that is mounted from elsewhere cannot be written, and need not be.
@@ -97,13 +97,13 @@ pub(crate) async fn open_store(config: &Config) -> anyhow::Result<Store> {
         let kubernetes = &config.kubernetes;
         let options = kubernetes.options(String::new(), String::new(), tokens, Vec::new());
         let found = read_backup(&options).await;
-        let found = found.context("looking for a back-up of the registry in the cluster")?;
+        let found = found.context("looking for the registry's in-cluster backup")?;
         if let Some(files) = found {
             let restored = OwnFiles::of(config).restore(&files, &store);
-            restored.context("the back-up of the registry in the cluster")?;
+            restored.context("the registry's in-cluster backup")?;
             tracing::warn!(
-                "this registry has lost its volume, and goes on from its back-up in the cluster; nodes refuse it until an \
-                 operator runs `axolotl-registry take-over`"
+                "this registry lost its volume and was restored from its in-cluster backup; nodes reject it until an operator \
+                 runs `axolotl registry take-over`"
             );
         }
     }

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use axolotl_registry_core::disruption::Budget;
+use axolotl_registry_core::membership::disruption::Budget;
 use axolotl_registry_kubernetes::{BackupFiles, KubernetesRuntime, Lease, Renewal};
 use tokio::time::sleep;
 
@@ -50,7 +50,7 @@ async fn keep_lease(runtime: &KubernetesRuntime, registry: &Registry) -> Result<
                 let until = if is_held { sent + Lease::TRUSTED } else { sent };
                 named = registry.hold_lease(until, ballot).await?;
                 if was_held.replace(is_held) != Some(is_held) {
-                    tracing::info!(lease = lease.name(), is_held, "the lease of the registry");
+                    tracing::info!(lease = lease.name(), is_held, "the registry's lease");
                 }
             }
             Err(error) => tracing::debug!(%error, "the lease was not renewed; tried again"),
@@ -61,7 +61,7 @@ async fn keep_lease(runtime: &KubernetesRuntime, registry: &Registry) -> Result<
         }
     }
     if let Err(error) = lease.release().await {
-        tracing::info!(%error, "the lease is not given back: the next start waits until it has run out");
+        tracing::info!(%error, "cannot release the lease: the next start waits until it expires");
     }
     Ok(())
 }
@@ -175,7 +175,7 @@ async fn keep_backup(
                     match runtime.back_up(&files).await {
                         Ok(()) => kept = files,
                         Err(error) => {
-                            tracing::warn!(%error, "the registry's back-up in the cluster is old; tried again");
+                            tracing::warn!(%error, "the registry's in-cluster backup is out of date; retrying");
                         }
                     }
                 }

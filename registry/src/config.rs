@@ -8,15 +8,17 @@ use std::{
     time::Duration,
 };
 
-use axolotl_registry_core::{Rules, recovery::Trust};
+use axolotl_registry_core::{Rules, Timings, types::rules::Trust};
 use axolotl_service::{
     password,
     telemetry::{LogFormat, check_filter},
 };
+use axolotl_settings::node_env;
 use clap::{Args, Parser, Subcommand};
 use reqwest::Url;
 
 mod alerts;
+mod deprecated;
 mod docker;
 mod engines;
 mod environment;
@@ -32,7 +34,7 @@ mod signing;
 mod tls;
 mod traces;
 
-pub use alerts::AlertArgs;
+pub use alerts::{AlertArgs, AlertsCommand};
 pub(crate) use docker::is_name;
 pub use docker::{DockerArgs, DockerConfig, DockerFilterArgs};
 pub use engines::EngineConfig;
@@ -53,12 +55,10 @@ pub use traces::TraceArgs;
 
 use crate::{alerts::AlertSettings, runtime::PortBases, signing::SigningCommand};
 
-/// A peer's report that it reaches a node counts for this long.
-const PEER_WORD: Duration = Duration::from_secs(10);
 /// Most nodes that MAX_NODES may allow.
 const MAX_MAX_NODES: usize = axolotl_common::membership::MAX_MEMBERS;
 
-/// The registry of an Axolotl network: introduces nodes, watches them, starts them.
+/// The registry of an Axolotl network: node discovery, health monitoring and orchestration.
 #[derive(Debug, Parser)]
 #[command(name = "axolotl-registry", version, about)]
 pub struct Cli {
@@ -72,58 +72,69 @@ pub struct Cli {
 pub enum Command {
     /// Run the registry.
     #[command(after_help = "Examples:
-  axolotl-registry serve --runtime process       # starts four nodes on this machine
-  axolotl-registry serve --tls-port 9443         # you start the nodes, on other machines")]
+  axolotl registry serve --runtime process       # starts four nodes on this machine
+  axolotl registry serve --tls-port 9443         # you start the nodes, on other machines")]
     Serve(Box<ServeArgs>),
-    /// Ask the registry on this machine whether it lives; the exit code says.
-    Health(HealthArgs),
-    /// Print the admin token, which operators' calls (scale, drain, shutdown) show.
+    /// Liveness check of the registry on this machine; exits 0 if it is alive.
+    Health {
+        /// The registry.
+        #[command(flatten)]
+        at: HealthArgs,
+        /// Check readiness instead: whether it can start nodes and change the validator set.
+        #[arg(long)]
+        ready: bool,
+    },
+    /// Print the admin token, which operator commands (scale, drain, shutdown) require.
     AdminToken(TokenArgs),
-    /// Ask for another number of validators, or of observers.
+    /// Set the desired number of validators or observers.
     #[command(after_help = "Examples:
-  axolotl-registry scale 5
-  axolotl-registry scale --observers 2")]
+  axolotl registry scale 5
+  axolotl registry scale --observers 2")]
     Scale(ScaleArgs),
-    /// Decide which nodes may become validators, take nodes out, and remove what is kept of removed ones.
+    /// Approve, drain and remove nodes, and prune the data of removed ones.
     #[command(subcommand)]
     Nodes(NodesCommand),
-    /// Give every node another release, one after the other, while the chain goes on.
+    /// Perform a rolling upgrade of all nodes while the chain keeps running.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
-    /// Show which fork of Ethereum the chain follows, and activate the next one from a height on.
+    /// Show the active Ethereum fork, or schedule the next one at a block height.
     #[command(after_help = "Examples:
-  axolotl-registry forks                             # what the chain follows, and what comes next
-  axolotl-registry forks --fork osaka --at 120000    # every validator must run a release that knows the fork
-  axolotl-registry forks --cancel                    # as long as that height is still to come")]
+  axolotl registry forks                             # active and scheduled forks
+  axolotl registry forks --fork osaka --at 120000    # every validator must run a release that supports the fork
+  axolotl registry forks --cancel                    # only before that height is reached")]
     Forks(ForksArgs),
-    /// Stop all nodes that the registry runs, in order.
+    /// Gracefully stop all nodes that the registry manages.
     Shutdown(OperatorArgs),
-    /// Show, issue, replace and revoke the tokens with which nodes join.
+    /// List, create, rotate and revoke join tokens.
     #[command(subcommand)]
     Tokens(TokensCommand),
-    /// Make a new store for a chain that exists, from its genesis and the back-up of its authority key.
+    /// Create a new store for an existing chain from its genesis and a backup of its authority key.
     Adopt(AdoptArgs),
-    /// Write everything that the registry knows into one encrypted file, while it runs or not.
+    /// Back up the registry, running or stopped, to one encrypted file.
     #[command(after_help = "Example:
-  axolotl-registry backup registry.backup --password-file backup.pass
-Keep file and password apart from this machine: together they hold the authority key.")]
+  axolotl registry backup registry.backup --password-file backup.pass
+Store the file and the password off this machine: together they reveal the authority key.")]
     Backup(BackUpArgs),
-    /// Make the directory of a lost registry again from its back-up.
+    /// Restore the registry's data directory from a backup.
     #[command(after_help = "Example:
-  axolotl-registry restore registry.backup --password-file backup.pass --data-dir NEW_DIRECTORY
-Nodes refuse the restored registry until an operator has it take over: see docs/disasters.md.")]
+  axolotl registry restore registry.backup --password-file backup.pass --data-dir NEW_DIRECTORY
+Nodes reject the restored registry until an operator runs `take-over`: see docs/disasters.md.")]
     Restore(BackUpArgs),
-    /// Let this registry act in place of the one that the nodes have met and that is gone for good.
+    /// Take over from a permanently lost registry that the nodes still follow.
     #[command(after_help = "Example, after a registry was restored:
-  axolotl-registry take-over
-Never while the other one may be alive: `axolotl status` says whom the nodes have met.")]
+  axolotl registry take-over
+Never run this while the old registry may be alive. `axolotl status` shows which registry the nodes follow.")]
     TakeOver(OperatorArgs),
-    /// Pass on to the Docker engine only what a registry needs, so that its machine is safe from those who take it over.
+    /// Run a proxy that allows only the Docker API calls a registry needs, protecting the host if the registry is
+    /// compromised.
     #[command(after_help = "See docker-compose.filter.yml.")]
     DockerFilter(DockerFilterArgs),
     /// Run this registry, and the nodes, on a Kubernetes cluster.
     #[command(subcommand)]
     Kubernetes(KubernetesCommand),
+    /// Test the delivery of alerts.
+    #[command(subcommand)]
+    Alerts(AlertsCommand),
     /// Print the OpenAPI document.
     Openapi,
 }
@@ -134,20 +145,20 @@ pub struct AdoptArgs {
     /// Genesis document of the chain; every node keeps it as genesis.json.
     #[arg(long)]
     pub genesis: PathBuf,
-    /// Back-up of the authority key, or a new key that the offline keys have appointed.
+    /// Backup of the authority key, or a new key appointed by the offline keys.
     #[arg(long, required_unless_present = "authority_command")]
     pub authority_key: Option<PathBuf>,
-    /// Appointment of a new authority key, as `axolotl authority appoint` makes it.
+    /// Appointment of a new authority key, from `axolotl authority appoint`.
     #[arg(long)]
     pub appointment: Option<PathBuf>,
-    /// Record with which the chain was started again from a snapshot file, as `axolotl snapshot restart` makes it.
+    /// Restart record from `axolotl snapshot restart`, if the chain was restarted from a snapshot.
     #[arg(long)]
     pub restart: Option<PathBuf>,
-    /// Records of the chain's epochs, as `axolotl snapshot verify --records` writes them. Without them the registry learns the
-    /// epochs from the validators of each that still run.
+    /// Epoch records from `axolotl snapshot verify --records`. Without them, the registry learns each epoch from those
+    /// of its validators that are still running.
     #[arg(long, conflicts_with = "restart")]
     pub records: Option<PathBuf>,
-    /// Directory for the registry's data: empty, or made with this authority key for no other chain.
+    /// Registry data directory: empty, or created with this authority key and not used for another chain.
     #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
     pub data_dir: PathBuf,
     /// Where `serve` will look for the authority key [default: <DATA_DIR>/authority_key].
@@ -175,7 +186,7 @@ pub struct HealthArgs {
 /// Arguments of `admin-token`.
 #[derive(Debug, Args)]
 pub struct TokenArgs {
-    /// Directory of the registry's data.
+    /// Registry data directory.
     #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
     pub data_dir: PathBuf,
     /// File with the admin token [default: <DATA_DIR>/admin_token].
@@ -211,10 +222,10 @@ pub struct ServeArgs {
     /// Address to listen on; local nodes that the registry starts listen there too.
     #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
     pub bind_addr: String,
-    /// Fewest nodes that scaling may ask for.
+    /// Minimum number of nodes when scaling.
     #[arg(long, env = "MIN_NODES", default_value = "2")]
     pub min_nodes: String,
-    /// Most nodes that scaling may ask for; a replacement under way is one more.
+    /// Maximum number of nodes when scaling; a replacement in progress may add one.
     #[arg(long, env = "MAX_NODES", default_value = "10")]
     pub max_nodes: String,
     /// Desired number of voting nodes [default: GENESIS_NODES].
@@ -223,45 +234,48 @@ pub struct ServeArgs {
     /// Nodes that must register before the genesis is built.
     #[arg(long, env = "GENESIS_NODES", default_value = "4")]
     pub genesis_nodes: String,
-    /// What starts nodes: process (on this machine), docker (containers), kubernetes (pods) or none (you do).
+    /// Node runtime: process (on this machine), docker (containers), kubernetes (pods) or none (you start the nodes).
     #[arg(long, env = "RUNTIME", default_value = "none")]
     pub runtime: String,
-    /// Directory of the registry's data: store, keys, tokens.
+    /// Registry data directory: store, keys and tokens.
     #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
     pub data_dir: PathBuf,
     /// Interval at which nodes send heartbeats.
     #[arg(long, env = "HEALTH_CHECK_INTERVAL", default_value = "5s")]
     pub health_check_interval: String,
-    /// A node that is silent for this long is no longer healthy.
+    /// Mark a node unhealthy after this long without a heartbeat.
     #[arg(long, env = "UNHEALTHY_AFTER", default_value = "15s")]
     pub unhealthy_after: String,
-    /// Observed and desired state are reconciled at least this often.
+    /// For tests: divides the [`Timings`], and the seal veto and idle block interval of a new development chain.
+    #[arg(long, env = "TEST_TIMER_DIVISOR", hide = true, default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=5))]
+    pub test_timer_divisor: u32,
+    /// Maximum interval between reconciliations of observed and desired state.
     #[arg(long, env = "SCALE_INTERVAL", default_value = "10s")]
     pub scale_interval: String,
-    /// How far the survivors of a lost quorum are trusted: crash (they do not lie; a recovery runs by itself
-    /// when survivors + quorum > validators) or byzantine (as many may lie as the chain tolerates; a recovery
-    /// needs that many more survivors).
+    /// Fault model for quorum recovery: crash (survivors are honest; recovery is automatic when survivors + quorum >
+    /// validators) or byzantine (as many may be malicious as the chain tolerates; recovery needs that many more
+    /// survivors).
     #[arg(long, env = "RECOVERY_TRUST", default_value = "crash")]
     pub recovery_trust: String,
     /// Who may join: token (nodes that have a token) or open (any node that reaches the port). Neither makes a node a
     /// validator.
     #[arg(long, env = "REGISTRATION", default_value = "token")]
     pub registration: String,
-    /// Keys of nodes that may become validators although this registry does not run them, several with commas.
+    /// Comma-separated keys of externally managed nodes that may become validators.
     #[arg(long, env = "APPROVED_KEYS", value_delimiter = ',')]
     pub approved_keys: Vec<String>,
-    /// The data of a replaced validator is kept for this long, where space allows; for longer while it may be
-    /// needed.
+    /// Retention period for a replaced validator's data, if space allows; extended while the data may still be needed.
     #[arg(long, env = "KEEP_REPLACED", default_value = "24h")]
     pub keep_replaced: String,
-    /// File with the admin token [default: <DATA_DIR>/admin_token]; made when it is not there.
+    /// File with the admin token [default: <DATA_DIR>/admin_token]; created if missing.
     #[arg(long, env = "ADMIN_TOKEN_FILE")]
     pub admin_token_file: Option<PathBuf>,
-    /// File with a token that readers of /status, /events, /metrics and the like must show; made when it is not there.
-    /// Unset, anybody who reaches the port may read.
+    /// File with the token required to read /status, /events, /metrics and similar endpoints; created if missing. If
+    /// unset, no token is required.
     #[arg(long, env = "READ_TOKEN_FILE")]
     pub read_token_file: Option<PathBuf>,
-    /// File with the authority key [default: <DATA_DIR>/authority_key]; made at the first start.
+    /// File with the authority key [default: <DATA_DIR>/authority_key]; created on first start.
     #[arg(long, env = "AUTHORITY_KEY_FILE")]
     pub authority_key_file: Option<PathBuf>,
     /// File whose first line is the password of the authority key; a new key is encrypted with it.
@@ -282,22 +296,26 @@ pub struct ServeArgs {
     /// What a genesis formed here is made from.
     #[command(flatten)]
     pub genesis: GenesisArgs,
-    /// RUNTIME=process: the node's program [default: `axolotl` beside this program].
+    /// RUNTIME=process: node binary [default: `axolotl` next to this binary].
     #[arg(long, env = "NODE_BINARY")]
     pub node_binary: Option<PathBuf>,
     /// RUNTIME=process: directory of the nodes' data and logs [default: <DATA_DIR>/nodes].
     #[arg(long, env = "NODES_DIR")]
     pub nodes_dir: Option<PathBuf>,
-    /// Further environment of nodes that the registry starts, as KEY=VALUE, several with commas.
-    #[arg(long, env = "NODE_ENV", value_delimiter = ',')]
+    /// Settings for the registry's nodes only, as KEY=VALUE separated by commas. Most node settings also reach them as plain
+    /// variables.
+    #[arg(long, env = "NODE_ENV")]
     pub node_env: Vec<String>,
-    /// RUNTIME=process: libp2p port of node1; node k has the first free one from k - 1 above it.
+    /// Node settings among this process's variables and in its settings file.
+    #[arg(skip)]
+    pub inherited: Vec<(String, String)>,
+    /// RUNTIME=process: libp2p port of node1; node k uses this port + k - 1, or the next free one.
     #[arg(long, env = "P2P_PORT_BASE", default_value = "50051")]
     pub p2p_port_base: String,
     /// RUNTIME=process: HTTP port of node1.
     #[arg(long, env = "HTTP_PORT_BASE", default_value = "8080")]
     pub http_port_base: String,
-    /// RUNTIME=process: JSON-RPC port of node1. 8545 is left to `axolotl gateway`.
+    /// RUNTIME=process: JSON-RPC port of node1. 8545 is reserved for `axolotl gateway`.
     #[arg(long, env = "RPC_PORT_BASE", default_value = "8546")]
     pub rpc_port_base: String,
     /// Observers that the registry starts.
@@ -318,12 +336,15 @@ pub struct ServeArgs {
     /// Traces that the registry sends.
     #[command(flatten)]
     pub traces: TraceArgs,
-    /// How log lines are written: text or json.
+    /// Log format: text or json.
     #[arg(long, env = "LOG_FORMAT", default_value = "text")]
     pub log_format: String,
-    /// What is logged, such as `info` or `axolotl_registry=debug`.
+    /// Log filter, such as `info` or `axolotl_registry=debug`.
     #[arg(long, env = "RUST_LOG", default_value = "info")]
     pub rust_log: String,
+    /// Deprecated settings.
+    #[command(flatten)]
+    pub deprecated: deprecated::DeprecatedArgs,
 }
 
 /// The runtime that starts nodes.
@@ -365,8 +386,6 @@ pub struct Config {
     pub hosts: OwnHosts,
     /// What a genesis formed here is made from.
     pub genesis: GenesisConfig,
-    /// Interval at which nodes send heartbeats.
-    pub heartbeat_interval: Duration,
     /// Longest time between two runs of the reconciler.
     pub scale_interval: Duration,
     /// The runtime that starts nodes.
@@ -383,10 +402,16 @@ pub struct Config {
     pub alerts: Option<AlertSettings>,
     /// Collector of traces, if there is one.
     pub traces: Option<Url>,
-    /// Further environment of nodes that the registry starts.
+    /// Share of transactions that nodes trace, if it is set.
+    pub trace_share: Option<f64>,
+    /// Settings of the nodes that the registry starts; of two with one name, the later one counts.
     pub node_environment: Vec<(String, String)>,
+    /// Whether `NODE_ENV` holds something else than settings, such as Node.js's `production`.
+    pub ignores_node_env: bool,
     /// Directory of the registry's data.
     pub data_dir: PathBuf,
+    /// Deprecated settings.
+    pub deprecated: deprecated::DeprecatedArgs,
     /// File of the admin token.
     pub admin_token_file: PathBuf,
     /// File of the token that readers must show, if they must show one.
@@ -406,17 +431,6 @@ pub struct Config {
 fn default_binary() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("axolotl-registry"));
     own.with_file_name("axolotl")
-}
-
-fn environment(faults: &mut Faults, entries: &[String]) -> Vec<(String, String)> {
-    let mut environment = Vec::new();
-    for entry in entries.iter().filter(|entry| !entry.is_empty()) {
-        match entry.split_once('=').filter(|(key, _)| !key.is_empty()) {
-            Some((key, value)) => environment.push((key.to_owned(), value.to_owned())),
-            None => faults.add(format!("NODE_ENV: {entry:?} is not of the form KEY=VALUE")),
-        }
-    }
-    environment
 }
 
 fn absolute(path: &Path) -> PathBuf {
@@ -488,16 +502,20 @@ impl Config {
         let hosts = OwnHosts::read(&args.hosts, f);
         let tls = args.tls.read(f);
         let insecure = args.tls.read_insecure(f);
-        let formed = GenesisConfig::read(&args.genesis, f);
+        let formed = GenesisConfig::read(&args.genesis, args.test_timer_divisor, f);
         let keep_replaced = f.duration("KEEP_REPLACED", &args.keep_replaced, Duration::ZERO);
         let p2p = f.port("P2P_PORT_BASE", &args.p2p_port_base);
         let http = f.port("HTTP_PORT_BASE", &args.http_port_base);
         let rpc = f.port("RPC_PORT_BASE", &args.rpc_port_base);
-        let environment = environment(f, &args.node_env);
+        let listed = node_env::parse(&args.node_env.join(","));
+        if args.signing.authority_command.is_some() != args.signing.authority_public_key.is_some() {
+            f.add("AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together".to_owned());
+        }
         let (observers, limits) = (args.observers.read(f), args.limits.read(f));
         let docker = DockerConfig::read(&args.docker, f);
         let kubernetes = KubernetesConfig::read(&args.kubernetes, f);
         let (alerts, traces) = (args.alerts.read(f), args.traces.read(f));
+        let trace_share = args.traces.read_share(f);
         let formats = [("text", LogFormat::Text), ("json", LogFormat::Json)];
         let log_format = f.choice("LOG_FORMAT", &args.log_format, &formats);
         if let Err(e) = check_filter(&args.rust_log) {
@@ -506,7 +524,7 @@ impl Config {
         let binary = args.node_binary.clone().unwrap_or_else(default_binary);
         if runtime == Some(RuntimeKind::Process) && !binary.is_file() {
             f.add(format!(
-                "NODE_BINARY={}: there is no such program, and RUNTIME=process starts it",
+                "NODE_BINARY={}: no such binary; RUNTIME=process requires it",
                 binary.display()
             ));
         }
@@ -515,6 +533,11 @@ impl Config {
         }
         let data_dir = absolute(&args.data_dir);
         let config = (|| {
+            let timings = Timings {
+                heartbeat_interval: heartbeat?,
+                unhealthy_after: unhealthy?,
+                ..Timings::PRODUCTION
+            };
             Some(Self {
                 listen: SocketAddr::new(ip?, port?),
                 tls,
@@ -523,7 +546,7 @@ impl Config {
                     max_nodes: max?,
                     target_nodes: target?,
                     genesis_nodes: genesis?,
-                    heartbeat_interval: heartbeat?,
+                    timings: timings.divided_by(args.test_timer_divisor),
                     // A registry that runs the nodes of the genesis itself waits for no others.
                     genesis_timeout: match runtime? {
                         RuntimeKind::Docker => docker.as_ref()?.genesis_timeout,
@@ -531,8 +554,6 @@ impl Config {
                             Duration::ZERO
                         }
                     },
-                    unhealthy_after: unhealthy?,
-                    peer_word: PEER_WORD,
                     trust: trust?,
                     open_registration: open?,
                     plain_http: !ip?.is_loopback() && !insecure?,
@@ -546,7 +567,6 @@ impl Config {
                 gateway: gateway?,
                 hosts: hosts?,
                 genesis: formed?,
-                heartbeat_interval: heartbeat?,
                 scale_interval: scale?,
                 runtime: runtime?,
                 process: ProcessConfig {
@@ -566,7 +586,15 @@ impl Config {
                 kubernetes: kubernetes?,
                 alerts,
                 traces,
-                node_environment: environment,
+                trace_share,
+                ignores_node_env: listed.is_none(),
+                node_environment: args
+                    .inherited
+                    .iter()
+                    .cloned()
+                    .chain(listed.into_iter().flatten())
+                    .collect(),
+                deprecated: args.deprecated.clone(),
                 admin_token_file: absolute(&admin_token_path(
                     &data_dir,
                     args.admin_token_file.as_deref(),

@@ -33,6 +33,8 @@ mod cluster_duties;
 pub mod config;
 pub mod docker_filter;
 pub mod http;
+mod join_token;
+mod local_lease;
 pub mod margin;
 pub mod metrics;
 pub mod openapi;

@@ -168,7 +168,7 @@ impl Series {
         catalog.counter(
             "axolotl_registry_events_total",
             &["kind", "code"],
-            "Events, decisions and signatures of the authority included, by the codes of docs/codes.md",
+            "Events, including decisions and authority signatures, by code (docs/codes.md)",
             self.events.clone(),
         );
         catalog.gauge(
@@ -180,37 +180,37 @@ impl Series {
         catalog.counter(
             "axolotl_registry_responses_total",
             &["status"],
-            "HTTP answers by status",
+            "HTTP responses by status",
             self.responses.clone(),
         );
         catalog.counter(
             "axolotl_registry_heartbeats_total",
             &[],
-            "Heartbeats that were accepted",
+            "Heartbeats accepted",
             self.heartbeats.clone(),
         );
         catalog.counter(
             "axolotl_registry_restarts_total",
             &[],
-            "Nodes that were started again with their data",
+            "Node restarts with existing data",
             self.restarts.clone(),
         );
         catalog.counter(
             "axolotl_registry_runtime_errors_total",
             &["code"],
-            "Calls of the runtime that failed, by the code of the fault",
+            "Failed runtime calls, by error code",
             self.runtime_errors.clone(),
         );
         catalog.gauge(
             "axolotl_registry_runtime_answers",
             &[],
-            "1 if the runtime answered the last listing of nodes",
+            "1 if the runtime responded to the last node listing",
             self.runtime_answers.clone(),
         );
         catalog.counter(
             "axolotl_registry_alerts_total",
             &["result"],
-            "Attempts to send alerts to ALERT_WEBHOOK_URL: sent, failed (repeated later) or dropped",
+            "Attempts to send alerts to ALERT_WEBHOOK_URL: sent, failed (retried later) or dropped",
             self.alerts.clone(),
         );
         catalog.histogram(
@@ -234,23 +234,23 @@ impl Series {
         catalog.gauge(
             "axolotl_registry_zone_validators",
             &["zone", "loss"],
-            "Validators by zone, with what the loss of the zone means: replacement (blocks go on), recovery or stop",
+            "Validators by zone, with the effect of losing the zone: replacement (the chain keeps running), recovery or stop",
             self.zones.clone(),
         );
         let levels = [
             (
                 "axolotl_registry_validators",
-                "Validators of the epoch in force",
+                "Validators in the current epoch",
                 &self.validators,
             ),
             (
                 "axolotl_registry_voting_validators",
-                "Validators that report in time and whose votes arrive",
+                "Validators with timely heartbeats whose votes arrive",
                 &self.voting,
             ),
             (
                 "axolotl_registry_quorum_validators",
-                "Validators whose votes decide a block",
+                "Votes required to finalise a block",
                 &self.quorum,
             ),
             (
@@ -260,7 +260,7 @@ impl Series {
             ),
             (
                 "axolotl_registry_observers",
-                "Observers that the registry started and that report in time",
+                "Managed observers with timely heartbeats",
                 &self.observers,
             ),
             (
@@ -270,7 +270,7 @@ impl Series {
             ),
             (
                 "axolotl_registry_reads_per_second",
-                "Reads a second that all nodes answer, by their last heartbeats",
+                "Reads per second served by all nodes, from their last heartbeats",
                 &self.reads,
             ),
             ("axolotl_registry_epoch", "Newest epoch", &self.epoch),
@@ -286,7 +286,7 @@ impl Series {
         catalog.gauge(
             "axolotl_registry_oldest_heartbeat_age_seconds",
             &[],
-            "Age of the oldest last heartbeat, of all nodes that are neither failed nor stopped",
+            "Longest time since a heartbeat, among nodes that are neither failed nor stopped",
             self.heartbeat_age.clone(),
         );
         catalog.gauge(

@@ -19,9 +19,9 @@ use utoipa::{
 #[openapi(
     info(
         title = "Axolotl registry",
-        description = "Introduces the nodes of an Axolotl network, watches them, starts them. \
-Node calls are signed with the node's Ed25519 key (headers x-axolotl-key, -timestamp, -counter, \
--signature); operator calls carry the admin token. Errors are application/problem+json.",
+        description = "Registers, monitors and starts the nodes of an Axolotl network. Node calls are signed with the node's Ed25519 key \
+             (headers x-axolotl-key, -timestamp, -counter, -signature); operator calls carry the admin token. Errors are \
+             application/problem+json.",
     ),
     components(schemas(Problem))
 )]
@@ -46,28 +46,23 @@ const COMMON: [(&str, &str, &str, Of); 8] = [
     (
         "408",
         "TooSlow",
-        "it took too long to arrive or to answer",
+        "timed out receiving or handling the request",
         Of::Every,
     ),
     (
         "500",
         "Failed",
-        "the registry failed; its log says why",
+        "internal error; see the registry's log",
         Of::Every,
     ),
     (
         "503",
         "Busy",
-        "too many requests at once, or the registry is ending; try again",
+        "too many concurrent requests, or the registry is shutting down; try again",
         Of::Every,
     ),
-    (
-        "400",
-        "Unreadable",
-        "the body, or a header, cannot be read",
-        Of::Sending,
-    ),
-    ("403", "Foreign", "sent by a foreign web page", Of::Sending),
+    ("400", "Unreadable", "malformed body or header", Of::Sending),
+    ("403", "Foreign", "cross-origin request", Of::Sending),
     (
         "413",
         "TooLarge",
@@ -77,13 +72,13 @@ const COMMON: [(&str, &str, &str, Of); 8] = [
     (
         "415",
         "NotJson",
-        "there is a body, and it is not application/json",
+        "the body is not application/json",
         Of::Sending,
     ),
     (
         "422",
         "Unfitting",
-        "a field is missing, or has a value that does not fit",
+        "a field is missing or invalid",
         Of::Document,
     ),
 ];

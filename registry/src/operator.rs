@@ -45,8 +45,8 @@ impl Client {
         let path = args.token.path();
         let token = read_bearer_token(&path)?.with_context(|| {
             format!(
-                "{}: there is no admin token; run this on the registry's machine, and name its directory with \
-                 --data-dir",
+                "{}: there is no admin token; run this on the registry's machine, and specify its directory with \
+                 --data-dir (for `axolotl up`: ~/.axolotl/chain/registry)",
                 path.display()
             )
         })?;
@@ -69,7 +69,7 @@ impl Client {
     async fn send(&self, request: RequestBuilder) -> anyhow::Result<Vec<u8>> {
         let answer = request.send().await.with_context(|| {
             format!(
-                "no registry answers at {}; is it running, and is PORT its port?",
+                "no registry is reachable at {}; is it running, and is PORT its port?",
                 self.url
             )
         })?;
@@ -80,7 +80,7 @@ impl Client {
         }
         match serde_json::from_slice::<Problem>(&body) {
             Ok(problem) => bail!("{}", problem.detail),
-            Err(_) => bail!("{} answered {status}", self.url),
+            Err(_) => bail!("{} returned {status}", self.url),
         }
     }
 
@@ -112,6 +112,7 @@ pub(crate) async fn nodes(command: &NodesCommand) -> anyhow::Result<String> {
         NodesCommand::Approve { labels, operator } => (labels, post, "/approve", operator),
         NodesCommand::Revoke { labels, operator } => (labels, post, "/revoke", operator),
         NodesCommand::Drain { labels, operator } => (labels, post, "/drain", operator),
+        NodesCommand::Start { labels, operator } => (labels, post, "/start", operator),
         NodesCommand::Kill { labels, operator } => (labels, post, "/kill", operator),
         NodesCommand::Remove { labels, operator } => (labels, Method::DELETE, "", operator),
         NodesCommand::Prune {
@@ -131,7 +132,12 @@ pub(crate) async fn nodes(command: &NodesCommand) -> anyhow::Result<String> {
     let mut text = String::new();
     for label in labels {
         let request = client.request(method.clone(), &format!("/nodes/{label}{what}"));
-        text.push_str(&client.decide(request).await?);
+        match client.decide(request).await {
+            Ok(decided) => text.push_str(&decided),
+            // What was done before the failure must not go unreported.
+            Err(error) if !text.is_empty() => bail!("{text}{error:#}"),
+            Err(error) => return Err(error),
+        }
     }
     Ok(text)
 }
@@ -260,7 +266,7 @@ pub(crate) async fn tokens(command: &TokensCommand) -> anyhow::Result<String> {
             let client = Client::new(operator)?;
             let path = format!("/tokens/{id}");
             client.send(client.request(Method::DELETE, &path)).await?;
-            Ok(format!("{id} admits nobody any more\n"))
+            Ok(format!("{id} is revoked\n"))
         }
         TokensCommand::Rotate { operator } => {
             let client = Client::new(operator)?;

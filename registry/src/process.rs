@@ -8,18 +8,19 @@ use axolotl_registry_kubernetes::{check as check_cluster, destroy_key};
 use axolotl_service::{
     log_files, password,
     telemetry::{self, LogFormat},
+    watchdog::Watchdog,
 };
-use clap::{CommandFactory, FromArgMatches};
 use rustix::thread::disable_transparent_huge_pages;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     adopt::{adopt, adopt_outside, adopt_records, adopt_restart},
+    alerts,
     app::App,
     authority::read_bearer_token,
     backup,
     config::{
-        self, AdoptArgs, CheckArgs, Cli, Command, Config, DockerFilterArgs, HealthArgs,
+        self, AdoptArgs, AlertsCommand, CheckArgs, Command, Config, DockerFilterArgs, HealthArgs,
         KubernetesCommand, ServeArgs, TokenArgs,
     },
     docker_filter, openapi, operator,
@@ -34,18 +35,14 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Threads for blocking work on the disk: more would only wait for the same lock.
 const BLOCKING_THREADS: usize = 8;
 
-/// Reads the command line of this process as that of `axolotl-registry`, and runs the command.
-pub fn main() -> ExitCode {
-    let command = config::with_environment(Cli::command());
-    let cli = Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit());
-    run(cli.command)
-}
-
 /// Runs a command to its end.
 pub fn run(command: Command) -> ExitCode {
     let result = match command {
         Command::Serve(args) => return serve(&args),
-        Command::Health(args) => health(&args),
+        Command::Health { at, ready } => health(&at, ready),
+        Command::Alerts(AlertsCommand::Test(args)) => {
+            answer(async { alerts::test(args.read_required()?).await })
+        }
         Command::AdminToken(args) => admin_token(&args),
         Command::Scale(args) => answer(operator::scale(&args)),
         Command::Upgrade(command) => answer(operator::upgrade(&command)),
@@ -67,7 +64,7 @@ pub fn run(command: Command) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("axolotl-registry: {}", error_chain(error.as_ref()));
+            eprintln!("axolotl registry: {}", error_chain(error.as_ref()));
             ExitCode::FAILURE
         }
     }
@@ -88,7 +85,7 @@ fn adopt_chain(args: &AdoptArgs) -> anyhow::Result<()> {
             appointment,
             password.as_ref().map(|password| password.as_str()),
         )?,
-        (None, None) => bail!("name the authority key with --authority-key"),
+        (None, None) => bail!("specify the authority key with --authority-key"),
     };
     if let Some(restart) = &args.restart {
         adopt_restart(&args.data_dir, &document, restart)?;
@@ -97,7 +94,7 @@ fn adopt_chain(args: &AdoptArgs) -> anyhow::Result<()> {
         adopt_records(&args.data_dir, &document, records)?;
     }
     print(&format!(
-        "{} now holds a store for chain {} (genesis {}); go on with `axolotl-registry serve`\n",
+        "{} now holds a store for chain {} (genesis {}); start it with `axolotl registry serve`\n",
         args.data_dir.display(),
         document.chain().id,
         document.hash()
@@ -112,7 +109,7 @@ async fn check(args: &CheckArgs) -> anyhow::Result<String> {
     let report = check_cluster(&options).await?;
     ensure!(
         report.is_complete(),
-        "the cluster lacks something:\n{report}"
+        "the cluster does not meet the requirements:\n{report}"
     );
     Ok(report.to_string())
 }
@@ -153,8 +150,7 @@ fn serve(args: &ServeArgs) -> ExitCode {
         Ok(config) => config,
         Err(faults) => {
             eprint!(
-                "axolotl-registry serve: the configuration is wrong:\n{faults}See `axolotl-registry \
-                 serve --help`.\n"
+                "axolotl registry serve: invalid configuration:\n{faults}See `axolotl registry serve --help`.\n"
             );
             return ExitCode::from(EXIT_SETTINGS);
         }
@@ -166,6 +162,9 @@ fn serve(args: &ServeArgs) -> ExitCode {
     for unknown in config::unknown_variables() {
         tracing::warn!("{unknown}");
     }
+    if config.ignores_node_env {
+        tracing::warn!("NODE_ENV is ignored: it is not a list of KEY=VALUE");
+    }
     let result = runtime().and_then(|runtime| {
         let result = runtime.block_on(serve_until_signal(config));
         runtime.shutdown_timeout(END_TIMEOUT);
@@ -174,7 +173,7 @@ fn serve(args: &ServeArgs) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!("the registry ended: {}", error_chain(error.as_ref()));
+            tracing::error!("the registry exited: {}", error_chain(error.as_ref()));
             ExitCode::FAILURE
         }
     }
@@ -184,7 +183,17 @@ async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::spawn(log_files::rotate_own());
-    let app = App::start(config).await?;
+    let app = {
+        // Opening or migrating the store has no time limit.
+        let _starting = Watchdog::start(|| async {});
+        App::start(config).await?
+    };
+    let registry = app.registry().clone();
+    let _watchdog = Watchdog::start(move || {
+        let registry = registry.clone();
+        // Takes the lock on core and store. An obstacle is no reason for a restart.
+        async move { registry.unready().await }
+    });
     app.run_until(async {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -194,9 +203,10 @@ async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
     .await
 }
 
-fn health(args: &HealthArgs) -> anyhow::Result<()> {
+fn health(args: &HealthArgs, ready: bool) -> anyhow::Result<()> {
+    let probe = if ready { "readyz" } else { "livez" };
     let url = format!(
-        "http://{}/livez",
+        "http://{}/{probe}",
         std::net::SocketAddr::new(args.addr, args.port)
     );
     runtime()?.block_on(async {
@@ -205,9 +215,14 @@ fn health(args: &HealthArgs) -> anyhow::Result<()> {
             .no_proxy()
             .build()?;
         let answer = client.get(&url).send().await.with_context(|| {
-            format!("no registry answers at {url}; is it running, and is PORT its port?")
+            format!("no registry is reachable at {url}; is it running, and is PORT its port?")
         })?;
-        answer.error_for_status().with_context(|| url.clone())?;
+        let status = answer.status();
+        ensure!(
+            status.is_success(),
+            "{url} returned {status}: {}",
+            answer.text().await?
+        );
         Ok(())
     })
 }
@@ -216,7 +231,7 @@ fn admin_token(args: &TokenArgs) -> anyhow::Result<()> {
     let path = args.path();
     let token = read_bearer_token(&path)?.with_context(|| {
         format!(
-            "{}: there is no token yet; the registry makes it at its first start (--data-dir \
+            "{}: there is no token yet; the registry creates it on first start (--data-dir \
              names its directory)",
             path.display()
         )

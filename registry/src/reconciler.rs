@@ -24,6 +24,10 @@ use crate::{
 /// Most changes handled before the next plan.
 const CHANGES_PER_PASS: usize = 64;
 
+/// How often the runtime is asked for nodes with outdated settings: the warning should clear soon after a restart, but each
+/// check inspects every node.
+const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The reconciler's task.
 pub struct Reconciler {
     registry: Registry,
@@ -32,6 +36,8 @@ pub struct Reconciler {
     tick: Duration,
     /// When the runtime last listed its instances; `None` when it must list them now.
     looked: Option<Now>,
+    /// When the runtime is next asked for nodes with outdated settings.
+    stale_check_due: Now,
     /// The last actions: repeating the same ones may wait.
     last: Vec<Action>,
 }
@@ -53,6 +59,7 @@ impl Reconciler {
             changes,
             tick,
             looked: None,
+            stale_check_due: Now::ZERO,
             last: Vec::new(),
         }
     }
@@ -70,7 +77,8 @@ impl Reconciler {
             };
             let pause = next
                 .map_or(self.tick, |at| at.saturating_sub(self.registry.now()))
-                .min(self.tick);
+                .min(self.tick)
+                .min(STALE_CHECK_INTERVAL);
             let heard = tokio::select! {
                 biased;
                 () = ending.cancelled() => return,
@@ -121,10 +129,14 @@ impl Reconciler {
         for action in plan.actions {
             self.act(action).await?;
         }
+        self.check_stale().await;
         Ok(next)
     }
 
     async fn act(&self, action: Action) -> Result<(), ServiceError> {
+        if matches!(action, Action::Spawn { .. }) {
+            self.check().await?;
+        }
         match self.registry.begin(action).await? {
             Some(Command::Spawn(spec)) => match self.runtime.spawn(&spec).await {
                 Ok(instance) => self.registry.spawned(instance).await,
@@ -156,7 +168,7 @@ impl Reconciler {
         let stopped = self.runtime.stop(instance).await;
         if let Err(error) = &stopped {
             self.count(error);
-            tracing::warn!(node = %instance.node, %error, "{} could not be stopped; tried again", instance.node);
+            tracing::warn!(node = %instance.node, %error, "cannot stop {}; will retry", instance.node);
         }
         stopped.is_ok()
     }
@@ -171,7 +183,7 @@ impl Reconciler {
             Ok(has_data) => self.registry.removed(label, has_data).await,
             Err(error) => {
                 self.count(&error);
-                tracing::warn!(node = %label, %error, "{label} could not be removed; tried again");
+                tracing::warn!(node = %label, %error, "cannot remove {label}; will retry");
                 Ok(())
             }
         }
@@ -179,8 +191,30 @@ impl Reconciler {
 
     async fn leave_data(&self, label: NodeId, error: &RuntimeError) -> Result<(), ServiceError> {
         self.count(error);
-        tracing::warn!(node = %label, %error, "the data of {label} stays as it is; tried again in a minute");
+        tracing::warn!(node = %label, %error, "cannot clean up the data of {label}; retrying in a minute");
         self.registry.data_stays(label).await
+    }
+
+    /// Asks the runtime whether it could start a new node, so that a fault shows before a validator fails.
+    async fn check(&self) -> Result<(), ServiceError> {
+        let release = self.registry.release().await?;
+        let fault = self.runtime.check(release.as_deref()).await.err();
+        self.registry
+            .runtime_checked(fault.map(|error| error.notice()))
+            .await
+    }
+
+    /// Reports the nodes that run with outdated settings, if a check is due. A failed check leaves the last result in place.
+    async fn check_stale(&mut self) {
+        let now = self.registry.now();
+        if now < self.stale_check_due {
+            return;
+        }
+        self.stale_check_due = now + STALE_CHECK_INTERVAL;
+        match self.runtime.stale().await {
+            Ok(nodes) => self.registry.report_stale(nodes).await,
+            Err(error) => tracing::debug!(%error, "cannot check the settings of running nodes"),
+        }
     }
 
     fn count(&self, error: &RuntimeError) {
@@ -198,8 +232,12 @@ impl Reconciler {
         // Changes reported before are older than what is seen now; those reported meanwhile are newer,
         // or the same once more.
         self.take_waiting().await?;
-        let found = match self.runtime.list().await {
-            Ok(found) => found,
+        let listing = async {
+            let data = self.runtime.chain_data().await?;
+            Ok::<_, RuntimeError>((self.runtime.list().await?, data))
+        };
+        let (found, data) = match listing.await {
+            Ok(listing) => listing,
             Err(error) => {
                 self.count(&error);
                 self.registry.metrics().runtime_answers(false);
@@ -216,10 +254,11 @@ impl Reconciler {
             let runtime = self.runtime.capabilities();
             self.registry.meet_runtime(runtime).await?;
         }
-        for double in self.registry.observe(found, missed).await? {
-            tracing::warn!(node = %double.node, "{} runs although nobody wants it; it is stopped", double.node);
+        for double in self.registry.observe(found, data, missed).await? {
+            tracing::warn!(node = %double.node, "stopping an unexpected instance of {}", double.node);
             self.stop(&double).await;
         }
+        self.check().await?;
         self.looked = Some(self.registry.now());
         Ok(true)
     }

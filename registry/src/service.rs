@@ -32,10 +32,9 @@ use axolotl_common::{
     tokens::{TokenId, TokenKey},
 };
 use axolotl_registry_core::{
-    CallError, Core, Moment, Now, Outcome, Settings, Signed,
+    CallError, ControlStream, Core, Moment, Now, Outcome, Sent, Settings, Signed,
     instance::{Capabilities, Change, Command, Found, Instance},
     plan::{Action, Plan},
-    streams::{ControlStream, Sent},
 };
 use axolotl_service::bearer::BearerToken;
 use tokio::{sync::watch, time::sleep};
@@ -72,6 +71,8 @@ pub struct Setup {
     pub signing: Option<SigningCommand>,
     /// File into which the join token is written.
     pub join_token_file: PathBuf,
+    /// A second file for it.
+    pub shared_token_file: Option<PathBuf>,
     /// Token that operators must show.
     pub admin_token: BearerToken,
     /// Token that readers must show; `None`: anybody may read.
@@ -91,7 +92,7 @@ pub enum ServiceError {
     #[error(transparent)]
     Secret(#[from] SecretError),
     /// The registry is ending.
-    #[error("the registry is ending")]
+    #[error("the registry is shutting down")]
     Ending,
 }
 
@@ -125,8 +126,7 @@ pub fn wall_ms() -> u64 {
 }
 
 impl Registry {
-    /// Reads the store, records this start, and continues to form the genesis if an earlier start was
-    /// interrupted.
+    /// Reads the store, and records this start.
     ///
     /// # Errors
     /// When the store fails.
@@ -251,7 +251,7 @@ impl Registry {
         if let Err(error) = &result
             && error.is_fatal()
         {
-            tracing::error!(%error, "the registry ends: what it says must be durable first");
+            tracing::error!(%error, "the registry is exiting: it cannot persist its state");
             // Only the first reason counts.
             let _ = outside.fatal.set(error.to_string());
             outside.ending.cancel();
@@ -495,10 +495,46 @@ impl Registry {
     pub async fn observe(
         &self,
         found: Vec<Found>,
+        data: Vec<NodeId>,
         missed: bool,
     ) -> Result<Vec<Instance>, ServiceError> {
-        self.input(move |core, at| core.observe(at, found, missed))
+        self.call(move |core, at| {
+            core.note_data(data);
+            core.observe(at, found, missed)
+        })
+        .await
+    }
+
+    /// Returns the release of a node that is added now; `None`: the one of the settings.
+    pub async fn release(&self) -> Result<Option<String>, ServiceError> {
+        self.run(|owned, _| Ok(owned.core.state().upgrades.proven().map(str::to_owned)))
             .await
+    }
+
+    /// Records why the runtime could not start a new node now, or that it could.
+    pub async fn runtime_checked(&self, fault: Option<Notice>) -> Result<(), ServiceError> {
+        self.input(move |core, at| core.runtime_checked(at, fault))
+            .await
+    }
+
+    /// Records why the webhook receiver did not accept an alert; `None` clears the warning.
+    pub async fn report_delivery(&self, failure: Option<String>) {
+        self.note(move |core| core.note_delivery(failure)).await;
+    }
+
+    /// Records the running nodes whose settings are outdated; an empty list clears the warning.
+    pub async fn report_stale(&self, nodes: Vec<NodeId>) {
+        self.note(move |core| core.note_stale(nodes)).await;
+    }
+
+    /// Passes the core a fact that only `GET /status` shows.
+    async fn note(&self, note: impl FnOnce(&mut Core) + Send + 'static) {
+        let noted = self.run(move |owned, _| {
+            note(&mut owned.core);
+            Ok(())
+        });
+        // An error means that the registry is shutting down, and serves no status any more.
+        let _ = noted.await;
     }
 
     /// Handles one change.

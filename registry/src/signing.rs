@@ -31,7 +31,7 @@ const COMPLAINT_BYTES: u64 = 512;
 #[strum(serialize_all = "snake_case", prefix = "signer_")]
 pub enum SigningFault {
     /// The program does not start.
-    #[error("AUTHORITY_COMMAND {program}: it does not start: {cause}")]
+    #[error("AUTHORITY_COMMAND {program}: failed to start: {cause}")]
     NotStarted {
         /// The program.
         program: PathBuf,
@@ -39,7 +39,7 @@ pub enum SigningFault {
         cause: String,
     },
     /// The program takes too long.
-    #[error("AUTHORITY_COMMAND {program}: it did not sign within {seconds} s")]
+    #[error("AUTHORITY_COMMAND {program}: did not sign within {seconds} s")]
     Silent {
         /// The program.
         program: PathBuf,
@@ -47,7 +47,7 @@ pub enum SigningFault {
         seconds: u64,
     },
     /// The program failed.
-    #[error("AUTHORITY_COMMAND {program}: it failed ({status}): {complaint:?}")]
+    #[error("AUTHORITY_COMMAND {program}: failed ({status}): {complaint:?}")]
     Failed {
         /// The program.
         program: PathBuf,
@@ -58,7 +58,7 @@ pub enum SigningFault {
     },
     /// The answer is no signature.
     #[error(
-        "AUTHORITY_COMMAND {program}: it answered {answer:?}, not the 128 hexadecimal digits of a signature"
+        "AUTHORITY_COMMAND {program}: returned {answer:?}, expected a signature of 128 hexadecimal digits"
     )]
     NoSignature {
         /// The program.
@@ -68,7 +68,7 @@ pub enum SigningFault {
     },
     /// The signature is not that of the authority key.
     #[error(
-        "AUTHORITY_COMMAND {program}: it does not sign with the key {key}, which AUTHORITY_PUBLIC_KEY names"
+        "AUTHORITY_COMMAND {program}: does not sign with the key {key} from AUTHORITY_PUBLIC_KEY"
     )]
     OtherKey {
         /// The program.
@@ -78,8 +78,8 @@ pub enum SigningFault {
     },
     /// Two signatures over one message differ.
     #[error(
-        "AUTHORITY_COMMAND {program}: it signs the same bytes in two ways; the secrets of tokens derive from a signature, so it \
-         must follow RFC 8032"
+        "AUTHORITY_COMMAND {program}: signatures are not deterministic; token secrets derive from a signature, so it must \
+         follow RFC 8032"
     )]
     Unsteady {
         /// The program.

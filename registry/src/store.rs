@@ -1,7 +1,7 @@
 //! The registry's durable memory, in sled.
 //!
 //! [`Store::write`] returns only after the write is durable. Events are synced with the next write or within
-//! half a second. sled's `flush` does not call fsync on Linux, so the database file is synced after it.
+//! half a second. A store of an earlier release is migrated when it is opened.
 //!
 //! | tree | key | value |
 //! |---|---|---|
@@ -27,21 +27,27 @@ use axolotl_common::{
     PublicKey, SignedRecord,
     recovery::SignedStatement,
     registry_api::{Event, EventKind},
+    tokens::Token,
 };
 use axolotl_registry_core::{
-    equivocation::Equivocation,
     instance::ManagedRecord,
-    kept::KeptData,
-    rights::ValidatorToken,
-    state::NodeRecord,
     stored::{StartRecord, Stored, StoredGenesis, WriteRefusal},
+    types::{
+        kept::KeptData,
+        node::{Equivocation, NodeRecord},
+        rights::ValidatorToken,
+    },
 };
 use serde::{Serialize, de::DeserializeOwned};
 
 mod copy;
+mod durability;
+mod migration;
 mod writes;
 
 pub use copy::StoreCopy;
+use durability::Syncer;
+use migration::FIRST_FORMAT;
 
 /// Events kept for `Last-Event-ID`; older ones are dropped.
 pub const MAX_EVENTS: usize = 1_000;
@@ -49,6 +55,8 @@ pub const MAX_EVENTS: usize = 1_000;
 const CACHE_BYTES: u64 = 2 << 20;
 /// Key of the recoveries' intent and ballots in `meta`.
 const LEDGER: &str = "recovery";
+/// Key in `meta` of the last join token that was made from a shared secret.
+const IMPORTED_TOKEN: &str = "imported_join_token";
 /// Version of this layout.
 const FORMAT: u32 = 3;
 /// In place of the version while a back-up is written into the store.
@@ -82,21 +90,23 @@ pub enum StoreError {
         source: serde_json::Error,
     },
     /// The store is of another version.
-    #[error("the store has format {found}, this program reads {FORMAT}")]
+    #[error(
+        "the store has format {found}, this program reads {FIRST_FORMAT} and {FORMAT}; use the release that wrote it, or a newer one"
+    )]
     Format {
         /// Version found.
         found: u32,
     },
     /// A back-up was not written into the store to its end.
-    #[error("the store {path} is half restored; run `axolotl-registry restore` again")]
+    #[error("the store {path} is only partially restored; run `axolotl registry restore` again")]
     Unfinished {
         /// Directory.
         path: PathBuf,
     },
     /// A back-up was to be written into a store that is in use, or was.
     #[error(
-        "the store {path} exists, with {starts} starts of a registry; start the registry on it, or move it away if the \
-         back-up is to take its place"
+        "the store {path} already exists, with {starts} registry starts; start the registry on it, or move it away to restore \
+         the backup in its place"
     )]
     Exists {
         /// Directory.
@@ -105,7 +115,7 @@ pub enum StoreError {
         starts: usize,
     },
     /// A back-up has parts that this program does not know.
-    #[error("the back-up holds an unknown entry in `{tree}`; use a newer program")]
+    #[error("the backup has an unknown entry in `{tree}`; use a newer release")]
     UnknownEntry {
         /// Name of the tree.
         tree: String,
@@ -134,18 +144,17 @@ fn is_locked(error: &sled::Error) -> bool {
 fn hint(error: &sled::Error) -> &'static str {
     match error {
         error if is_locked(error) => {
-            "; a registry runs on this directory: stop it, or give this one another DATA_DIR"
+            "; another registry is using this directory: stop it, or give this one another DATA_DIR"
         }
         sled::Error::Io(error) => match error.kind() {
             io::ErrorKind::StorageFull => "; free some space and start again",
             io::ErrorKind::PermissionDenied => {
-                "; the directory must belong to the user of this program"
+                "; the directory must belong to the user running this program"
             }
             _ => "",
         },
         sled::Error::Corruption { .. } => {
-            "; the store is damaged: restore the directory from its back-up, or make a new store with \
-             `axolotl-registry adopt`"
+            "; the store is corrupt: restore the directory from a backup, or create a new store with `axolotl registry adopt`"
         }
         _ => "",
     }
@@ -160,8 +169,7 @@ pub fn directory(data_dir: &Path) -> PathBuf {
 #[derive(Debug)]
 pub struct Store {
     path: PathBuf,
-    db: sled::Db,
-    file: File,
+    syncer: Syncer,
     meta: sled::Tree,
     nodes: sled::Tree,
     managed: sled::Tree,
@@ -204,6 +212,7 @@ impl Store {
                 self.sync()?;
             }
             Some(FORMAT) => {}
+            Some(FIRST_FORMAT) => migration::migrate(&self)?,
             Some(UNFINISHED) => return Err(StoreError::Unfinished { path: self.path }),
             Some(found) => return Err(StoreError::Format { found }),
         }
@@ -237,18 +246,19 @@ impl Store {
             path: dir.to_owned(),
             source,
         };
-        let db = sled::Config::new()
-            .path(dir)
-            .cache_capacity(CACHE_BYTES)
-            .mode(sled::Mode::LowSpace)
-            .flush_every_ms(Some(500))
-            .open()
-            .map_err(db_error)?;
         let io_error = |source| StoreError::Io {
             path: dir.to_owned(),
             source,
         };
-        let file = File::open(dir.join("db")).map_err(io_error)?;
+        durability::discard_unfinished_creation(dir).map_err(io_error)?;
+        durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
+        let db = sled::Config::new()
+            .path(dir)
+            .cache_capacity(CACHE_BYTES)
+            .mode(sled::Mode::LowSpace)
+            .flush_every_ms(None)
+            .open()
+            .map_err(db_error)?;
         let tree = |name| db.open_tree(name).map_err(db_error);
         Ok(Self {
             path: dir.to_owned(),
@@ -262,8 +272,7 @@ impl Store {
             kept: tree("kept")?,
             equivocations: tree("equivocations")?,
             events: tree("events")?,
-            db,
-            file,
+            syncer: Syncer::start(db, dir).map_err(io_error)?,
             writes: 0,
             fail_at: None,
         })
@@ -319,11 +328,7 @@ impl Store {
     /// # Errors
     /// When the disk fails.
     pub fn sync(&self) -> Result<(), StoreError> {
-        self.db.flush().map_err(|e| self.db_error(e))?;
-        self.file.sync_all().map_err(|source| StoreError::Io {
-            path: self.path.clone(),
-            source,
-        })
+        self.syncer.sync().map_err(|e| self.db_error(e))
     }
 
     fn get_meta<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
@@ -417,7 +422,20 @@ impl Store {
         self.get_meta("authority")
     }
 
-    /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. Not synced by itself.
+    /// Returns the last join token that was imported, even if it was rotated since.
+    pub(crate) fn imported_join_token(&self) -> Result<Option<Token>, StoreError> {
+        let line: Option<String> = self.get_meta(IMPORTED_TOKEN)?;
+        Ok(line.and_then(|line| line.parse().ok()))
+    }
+
+    /// Makes a token whose secret cannot be derived the join token.
+    pub(crate) fn import_join_token(&self, token: &Token) -> Result<(), StoreError> {
+        let (id, line) = (token.id().to_string(), token.reveal());
+        self.put_all(&self.meta, [("join_token", &id), (IMPORTED_TOKEN, &*line)])?;
+        self.sync()
+    }
+
+    /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. Does not wait for the disk.
     ///
     /// # Errors
     /// When the store fails.
@@ -428,7 +446,7 @@ impl Store {
         while self.events.len() > MAX_EVENTS {
             self.events.pop_min().map_err(|e| self.db_error(e))?;
         }
-        Ok(())
+        self.syncer.sync_soon().map_err(|e| self.db_error(e))
     }
 
     /// Returns events after `id`, oldest first, at most `limit`.

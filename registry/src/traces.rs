@@ -154,7 +154,7 @@ pub(crate) async fn run(registry: Registry, collector: Url) {
     let exporter = match Exporter::new(&collector, spans.clone(), "axolotl-registry", label) {
         Ok(exporter) => exporter,
         Err(error) => {
-            tracing::error!(%error, "no traces are sent: the HTTP client cannot be made");
+            tracing::error!(%error, "tracing is disabled: cannot create the HTTP client");
             registry.ending().cancelled().await;
             return;
         }

@@ -1,7 +1,4 @@
 //! A registry is backed up while it runs. Its back-up takes the place of no registry that lives.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::{
     fs,
@@ -10,13 +7,13 @@ use std::{
     path::Path,
 };
 
+use crate::support::{TestRegistry, wait_for};
 use axolotl_registry::{
     backup,
     config::{BackUpArgs, Cli, Command},
     store::{self, Store},
 };
 use clap::Parser;
-use support::{TestRegistry, wait_for};
 
 /// A port at which no registry can answer.
 const NO_PORT: u16 = 1;
@@ -67,7 +64,13 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
     assert!(!file.windows(5).any(|part| part == b"node1"));
 
     refused(dir, "new", port, "is alive at").await;
-    refused(dir, "data", NO_PORT, "a registry runs on this directory").await;
+    refused(
+        dir,
+        "data",
+        NO_PORT,
+        "another registry is using this directory",
+    )
+    .await;
     registry.stop().await;
     fs::write(dir.join("password"), "another\n").unwrap();
     refused(dir, "new/data", NO_PORT, "password is wrong").await;
@@ -110,7 +113,7 @@ async fn a_stopped_registry_is_backed_up_from_its_directory() {
     fs::write(dir.join("password"), "a password\n").unwrap();
     let nothing = backup::back_up(&args("backup", dir, "data", NO_PORT)).await;
     let nothing = nothing.unwrap_err().to_string();
-    assert!(nothing.contains("there is no registry"), "{nothing}");
+    assert!(nothing.contains("no registry found"), "{nothing}");
     TestRegistry::start(dir, &[]).await.stop().await;
     // The store is closed a moment after the end.
     wait_for("a back-up", || async {

@@ -1,12 +1,9 @@
 //! One genesis, whenever the registry is killed while it forms.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
+use crate::support::{Calls, key, request, wait_for};
 use axolotl_common::{genesis::GenesisDocument, registry_api::RegisterResponse};
-use support::{Calls, key, request, wait_for};
 
 const ROUNDS: u64 = 6;
 
@@ -35,14 +32,14 @@ async fn one_round(round: u64) -> usize {
         .collect();
     let mut kills = 0;
     let spawn = || {
-        tokio::process::Command::new(support::program::axolotl())
+        tokio::process::Command::new(crate::support::program::axolotl())
             .args([
                 "registry",
                 "serve",
                 "--port",
                 &port.to_string(),
                 "--approved-keys",
-                &support::approved_keys(),
+                &crate::support::approved_keys(),
                 "--data-dir",
             ])
             .arg(&data)

@@ -1,9 +1,7 @@
 //! What strangers on the registry's port may try: nodes are heard meanwhile.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
 
 #[path = "../../axolotl/tests/program/open_files.rs"]
 mod open_files;
-mod support;
 
 use std::{
     io::ErrorKind,
@@ -11,6 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::support::{
+    Calls, DEADLINE, TestRegistry, beat, key, next_counter, now_ms, request, wait_for,
+};
 use axolotl_common::{
     NodeId,
     registry_api::{ControlAnswer, NodeState, Notice},
@@ -19,7 +20,6 @@ use axolotl_common::{
 use open_files::raise_open_files;
 use reqwest::Method;
 use serde_json::json;
-use support::{Calls, DEADLINE, TestRegistry, beat, key, next_counter, now_ms, request, wait_for};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, Interest},
     net::TcpStream,

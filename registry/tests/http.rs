@@ -1,8 +1,8 @@
 //! The HTTP contract, against a real server.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
 
-mod support;
-
+use crate::support::{
+    Calls, TestRegistry, beat, key, next_counter, now_ms, request, unhealthy_after, wait_for,
+};
 use axolotl_common::{
     Epoch, Hash, Height, NodeId, VolumeId,
     genesis::GenesisDocument,
@@ -15,9 +15,6 @@ use axolotl_common::{
     tokens::{HEADER_TOKEN, Token, TokenKey},
 };
 use reqwest::Method;
-use support::{
-    Calls, TestRegistry, beat, key, next_counter, now_ms, request, unhealthy_after, wait_for,
-};
 
 async fn registry() -> (tempfile::TempDir, TestRegistry, Calls) {
     let dir = tempfile::tempdir().unwrap();
@@ -546,7 +543,7 @@ async fn events_are_posted_to_the_receiver_of_alerts() {
         }
         codes
     };
-    let codes = tokio::time::timeout(support::DEADLINE, formed).await;
+    let codes = tokio::time::timeout(crate::support::DEADLINE, formed).await;
     let codes = codes.unwrap();
     assert_eq!(codes[0], "started_forming", "{codes:?}");
     registry.stop().await;

@@ -1,10 +1,8 @@
 //! A genesis with too many accounts for the registry's store.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::fs;
 
+use crate::support::{TestRegistry, key, request};
 use axolotl_common::{
     KeyPair, Member,
     genesis::{AxolotlGenesis, GenesisDocument, MAX_TEMPLATE_BYTES, dev_genesis},
@@ -12,7 +10,6 @@ use axolotl_common::{
 };
 use axolotl_registry::{adopt::adopt, authority::write_key, http::MAX_EVENT_STREAMS};
 use axolotl_storage::genesis_file::GenesisSummary;
-use support::{TestRegistry, key, request};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_get_the_accounts_from_a_file() {

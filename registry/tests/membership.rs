@@ -1,10 +1,8 @@
 //! Who votes, over HTTP: nodes that only send heartbeats play the chain.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::{fs, os::unix::fs::symlink};
 
+use crate::support::{Answer, Calls, TestRegistry, beat, key, request, wait_for};
 use axolotl_common::{
     Epoch, Fork, Height, SignedRecord, Versions,
     registry_api::{
@@ -13,7 +11,6 @@ use axolotl_common::{
 };
 use axolotl_registry::authority::write_key;
 use reqwest::{Method, StatusCode};
-use support::{Answer, Calls, TestRegistry, beat, key, request, wait_for};
 
 /// The chain as the registry hears of it: which nodes beat, and under which epoch.
 struct Nodes {
@@ -51,7 +48,7 @@ impl Nodes {
                 return records[0].clone();
             }
             assert!(
-                begin.elapsed() < support::DEADLINE,
+                begin.elapsed() < crate::support::DEADLINE,
                 "no record was signed: {:#?}",
                 self.api.status().await
             );
@@ -260,7 +257,7 @@ async fn a_drained_node_leaves_and_is_stopped() {
             text.push_str(&String::from_utf8_lossy(&chunk));
         }
     };
-    let reported = tokio::time::timeout(support::DEADLINE, reported).await;
+    let reported = tokio::time::timeout(crate::support::DEADLINE, reported).await;
     assert!(reported.is_ok(), "no order to stop: {text}");
     // Three of three are needed: nobody else may go.
     let refused = nodes.admin(Method::DELETE, "/nodes/node3", "").await;
@@ -375,7 +372,7 @@ async fn a_member_whose_votes_do_not_arrive_is_shown_until_they_do() {
             text.push_str(&String::from_utf8_lossy(&chunk));
         }
     };
-    let reported = tokio::time::timeout(support::DEADLINE, reported).await;
+    let reported = tokio::time::timeout(crate::support::DEADLINE, reported).await;
     assert!(reported.is_ok(), "no end of it: {text}");
     assert!(text.contains("\"code\":\"not_voting\""), "{text}");
     registry.stop().await;
@@ -396,7 +393,7 @@ async fn a_change_waits_until_the_machine_with_the_authority_key_signs() {
     let script = format!(
         "if [ -e {} ]; then echo closed >&2; exit 1; fi\nexec {} authority sign --key {}\n",
         closed.display(),
-        support::program::axolotl().display(),
+        crate::support::program::axolotl().display(),
         key_file.display()
     );
     fs::write(dir.join("script"), script).unwrap();

@@ -15,7 +15,7 @@ fn the_document_is_checked_in() {
     assert!(
         checked_in == served,
         "docs/openapi.json is not what the handlers say (first difference in line {:?}); write it \
-         with `axolotl-registry openapi > docs/openapi.json`",
+         with `axolotl registry openapi > docs/openapi.json`",
         differs.map(|line| line + 1)
     );
 }

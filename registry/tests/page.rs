@@ -1,12 +1,9 @@
 //! The files of the dashboard, and the stream that it reads.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::collections::BTreeSet;
 
+use crate::support::{Calls, DEADLINE, TestRegistry, beat, key};
 use reqwest::{Response, StatusCode, header};
-use support::{Calls, DEADLINE, TestRegistry, beat, key};
 
 async fn registry() -> (tempfile::TempDir, TestRegistry, Calls) {
     let dir = tempfile::tempdir().unwrap();

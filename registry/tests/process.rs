@@ -1,7 +1,4 @@
 //! The process runtime with real processes: a small script plays the node.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::{
     collections::BTreeMap,
@@ -9,12 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::support::{TestRegistry, wait_for};
 use axolotl_common::{
     NodeId,
     registry_api::{NodeState, RuntimeInfo},
 };
 use rustix::process::{Pid, Signal, kill_process};
-use support::{TestRegistry, wait_for};
 
 /// Processes whose data directory lies in `dir`, by node. Ends them all on drop.
 struct Machine {
@@ -146,13 +143,13 @@ async fn both_run(machine: &Machine) {
 #[tokio::test(flavor = "multi_thread")]
 async fn crashed_nodes_come_back_stopped_ones_do_not() {
     let machine = Machine::new();
-    let registry = start(&machine, 21_000).await;
+    let registry = start(&machine, 9_400).await;
     let api = registry.api();
     both_run(&machine).await;
     let settings = fs::read_to_string(machine.data("node2").join("settings")).unwrap();
-    assert!(settings.starts_with("false 210"), "{settings}");
+    assert!(settings.starts_with("false 94"), "{settings}");
     let settings = fs::read_to_string(machine.data("node1").join("settings")).unwrap();
-    assert!(settings.starts_with("true 210"), "{settings}");
+    assert!(settings.starts_with("true 94"), "{settings}");
     let status = api.status().await;
     let node = &status.nodes[&NodeId::numbered(1)];
     assert_eq!(
@@ -229,7 +226,7 @@ async fn crashed_nodes_come_back_stopped_ones_do_not() {
     registry.stop().await;
 
     // After a shutdown a start of the registry brings back what was to run, but not node2.
-    let registry = start(&machine, 21_000).await;
+    let registry = start(&machine, 9_400).await;
     wait_for("node1 after the shutdown", || async {
         let pids = machine.pids();
         if pids.contains_key("node1") {
@@ -250,7 +247,7 @@ async fn crashed_nodes_come_back_stopped_ones_do_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_outlive_the_registry_and_are_adopted() {
     let machine = Machine::new();
-    let registry = start(&machine, 21_200).await;
+    let registry = start(&machine, 9_600).await;
     both_run(&machine).await;
     let before = machine.pids();
     registry.stop().await;
@@ -260,7 +257,7 @@ async fn nodes_outlive_the_registry_and_are_adopted() {
         "a registry that ends leaves its nodes"
     );
 
-    let registry = start(&machine, 21_200).await;
+    let registry = start(&machine, 9_600).await;
     let api = registry.api();
     wait_for("both adopted", || async {
         let status = api.status().await;
@@ -298,7 +295,7 @@ async fn nodes_outlive_the_registry_and_are_adopted() {
         }
     })
     .await;
-    let registry = start(&machine, 21_200).await;
+    let registry = start(&machine, 9_600).await;
     let api = registry.api();
     wait_for("node1 stopped", || async {
         let node = api.status().await.nodes[&NodeId::numbered(1)].clone();
@@ -316,15 +313,14 @@ async fn nodes_outlive_the_registry_and_are_adopted() {
 async fn a_registry_killed_at_any_moment_leaves_no_orphan_and_no_double() {
     let machine = Machine::new();
     let data = machine.dir.path().join("data");
-    let flags = flags(21_400);
+    let flags = flags(9_800);
     let spawn = |port: u16| {
-        tokio::process::Command::new(support::program::axolotl())
+        tokio::process::Command::new(crate::support::program::axolotl())
             .args(["registry", "serve"])
             .args(&flags)
             .args(["--port", &port.to_string()])
             .arg("--data-dir")
             .arg(&data)
-            .stderr(std::process::Stdio::null())
             .kill_on_drop(true)
             .spawn()
             .unwrap()

@@ -1,8 +1,9 @@
 //! `POST /recover` and what nodes say of recoveries, against a real server.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
 
-mod support;
-
+use crate::support::{
+    Answer, Calls, TestRegistry, beat, key, next_counter, now_ms, request, unhealthy_after,
+    wait_for,
+};
 use axolotl_common::{
     NodeId, ProcessId,
     recovery::{Ballot, RegistryStart, StartId},
@@ -12,10 +13,6 @@ use axolotl_common::{
     },
 };
 use reqwest::Method;
-use support::{
-    Answer, Calls, TestRegistry, beat, key, next_counter, now_ms, request, unhealthy_after,
-    wait_for,
-};
 
 async fn recover(api: &Calls, body: &str) -> Answer {
     let token = std::fs::read_to_string(&api.admin_token).unwrap();

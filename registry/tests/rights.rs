@@ -1,10 +1,8 @@
 //! Who may join, and who may become a validator.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::{fs, path::Path};
 
+use crate::support::{Answer, Calls, TestRegistry, key, request};
 use axolotl_common::{
     NodeId,
     genesis::GenesisDocument,
@@ -17,7 +15,6 @@ use axolotl_common::{
 use axolotl_registry::authority::read_key;
 use reqwest::Method;
 use serde::Serialize;
-use support::{Answer, Calls, TestRegistry, key, request};
 
 /// Seeds of nodes whose keys are not among those that the setting approves.
 const STRANGER: u8 = 50;

@@ -1,8 +1,6 @@
 //! The settings of the program as it is started.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
 
-#[path = "support/program.rs"]
-mod program;
+use crate::support::program;
 
 use std::{
     path::Path,
@@ -54,7 +52,7 @@ fn wrong_settings_end_it_with_all_faults_named() {
         .unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{said}");
-    for words in ["MIN_NODES=9", "RUNTIME", "axolotl-registry serve --help"] {
+    for words in ["MIN_NODES=9", "RUNTIME", "axolotl registry serve --help"] {
         assert!(said.contains(words), "{said}");
     }
     assert!(!dir.path().join("data").exists(), "nothing was touched");

@@ -1,10 +1,8 @@
 //! Streams: events that resume, directives to nodes, and deadlines as they are reported.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Calls, TestRegistry, beat, key, now_ms, request, unhealthy_after, wait_for};
 use axolotl_common::{
     NodeId,
     registry_api::{
@@ -13,7 +11,6 @@ use axolotl_common::{
     },
 };
 use reqwest::Method;
-use support::{Calls, TestRegistry, beat, key, now_ms, request, unhealthy_after, wait_for};
 
 async fn registry() -> (tempfile::TempDir, TestRegistry, Calls) {
     let dir = tempfile::tempdir().unwrap();

@@ -1,13 +1,10 @@
 //! Other machines recognise the registry by what they were given: a join token, or the certificate of its CA.
-#![allow(clippy::unwrap_used, reason = "a test that fails should say where")]
-
-mod support;
 
 use std::{fs, path::Path};
 
+use crate::support::{DEADLINE, TestRegistry};
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::http_client::{ServerFault, Trust, trusting};
-use support::{DEADLINE, TestRegistry};
 
 const TLS: [&str; 4] = ["--tls-port", "0", "--tls-bind-addr", "127.0.0.1"];
 

@@ -64,30 +64,42 @@ need_docker() {
         "Start it (systemctl start docker), and be root or a member of the group docker."
 }
 
-# Docker Compose, whichever there is.
-compose() {
-    if [[ -z ${compose_program:-} ]]; then
-        if have docker-compose; then
-            compose_program=docker-compose
-        elif docker compose version >/dev/null 2>&1; then
-            compose_program='docker compose'
-        else
-            die "docker-compose is missing; on Debian or Ubuntu: apt-get install docker-compose; or use --local"
-        fi
-    fi
-    # shellcheck disable=SC2086 # two words
-    (cd "$repository" && $compose_program -f docker-compose.registry.yml "$@")
+# Builds the program with the Cargo profile AXOLOTL_PROFILE. --workspace resolves features as a test build does, so
+# both share their artefacts.
+build_program() {
+    (cd "$repository" && cargo build --profile "${AXOLOTL_PROFILE:-release}" --workspace --bin axolotl --locked)
 }
 
 # Directory of the built program. AXOLOTL_BIN names one with a program built elsewhere.
 binaries() {
     if [[ -n ${AXOLOTL_BIN:-} ]]; then
         say "$AXOLOTL_BIN"
+    elif ! find_cargo; then
+        say "$CARGO_TARGET_DIR/from-docker"
     else
         local triple
         triple=$(cd "$repository" && rustc -vV | sed -n 's/^host: //p')
-        say "$CARGO_TARGET_DIR/$triple/release"
+        say "$CARGO_TARGET_DIR/$triple/${AXOLOTL_PROFILE:-release}"
     fi
+}
+
+# Sets `program`, after building it if need be: with cargo, or else inside Docker.
+need_program() {
+    if [[ -z ${AXOLOTL_BIN:-} ]] && ! find_cargo && docker_answers; then
+        say "Rust is not installed; building inside Docker (the first time takes 10 to 20 minutes on two cores) …"
+        local image container
+        image=$(docker build --quiet --target node -f "$repository/docker/Dockerfile" "$repository")
+        container=$(docker create "$image")
+        mkdir -p "$(binaries)"
+        docker cp "$container:/bin/axolotl" "$(binaries)/axolotl"
+        docker rm "$container" >/dev/null
+    elif [[ -z ${AXOLOTL_BIN:-} ]]; then
+        need_cargo
+        [[ -x $(binaries)/axolotl ]] || say "Building (the first time takes 10 to 20 minutes on two cores) …"
+        build_program
+    fi
+    program=$(binaries)/axolotl
+    [[ -x $program ]] || die "$program is missing; check AXOLOTL_BIN"
 }
 
 # GET of the registry; prints the body, fails when it does not answer with 2xx. Where the registry wants to see a read
@@ -97,9 +109,4 @@ registry_get() {
     [[ ! -r ${READ_TOKEN_FILE:-} ]] || config="header = \"Authorization: Bearer $(<"$READ_TOKEN_FILE")\""
     # Not as an argument: other users see those.
     curl --noproxy '*' -sSf --max-time 5 --config - "$registry_url$1" <<<"$config" 2>/dev/null
-}
-
-# The value of a top-level number or text of JSON on standard input, without needing jq.
-json_field() {
-    grep -o "\"$1\":\("'"[^"]*"'"\|[0-9]*\|true\|false\|null\)" | sed -n 1p | sed 's/^[^:]*://; s/^"//; s/"$//'
 }

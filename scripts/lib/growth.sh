@@ -11,7 +11,7 @@ prepare_filled() {
     have curl || die "curl is missing; on Debian or Ubuntu: apt-get install curl"
     if [[ -z ${AXOLOTL_BIN:-} ]]; then
         need_cargo
-        (cd "$repository" && cargo build --release --workspace --bins --locked)
+        build_program
     fi
     bin=$(binaries)
     scratch=$(mktemp -d)

@@ -1,5 +1,13 @@
-# What test.sh and soak.sh share. To be sourced after common.sh.
+# What test.sh, lint.sh and soak.sh share. To be sourced after common.sh.
 # shellcheck shell=bash disable=SC2154
+
+# shellcheck source=scripts/lib/conda.sh
+. "$repository/scripts/lib/conda.sh"
+
+# Any other selection resolves other features, and compiles dependencies again.
+workspace=(--release --workspace --locked)
+# Tests run the program that is built with them.
+unset AXOLOTL_BIN AXOLOTL_PROFILE
 
 step_name=
 step_began=$SECONDS
@@ -23,21 +31,70 @@ done_all() {
     say "All passed in $SECONDS s."
 }
 
-# Prints each failed test of these outputs of `cargo test` with its seed, its last steps and its error, which lie thousands of
-# lines further up. The logs of its nodes, between the steps and the error, are left out.
-list_failures() {
-    awk '/^---- .* stdout ----$/ { print; in_steps = 1; count = left = 0; next }
-        in_steps && /AXOLOTL_SEED=/ { print; next }
-        in_steps && /^the test did not end well|^Error: | panicked at / {
-            for (i = (count > 12 ? count - 12 : 0); i < count; i++) print substr(steps[i], 1, 300)
-            in_steps = 0
-        }
-        in_steps { steps[count++] = $0 }
-        /^Error: | panicked at / { left = 6 }
-        left-- > 0 { print substr($0, 1, 1500) }' "$@"
+build_tests() {
+    step "build"
+    cargo build "${workspace[@]}" --bins --tests
 }
 
-# Installs what is missing, where this user may.
+build_test_images() {
+    step "images"
+    AXOLOTL_BIN=$(binaries) "$repository/scripts/build-images.sh" --tag test
+}
+
+# Runs the tests of a profile in .config/nextest.toml.
+run_tests() { # PROFILE [ARGUMENT...]
+    cargo nextest run "${workspace[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log" && return
+    step "failures"
+    list_failures "$TMPDIR/tests.log"
+    return 1
+}
+
+# Repeats each failure with its seed, last steps and error, without the node logs that bury them.
+list_failures() {
+    awk '/^ +Summary / { summary = $0 }
+        !summary { next }
+        /^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[/ { print; count = left = 0; next }
+        /AXOLOTL_SEED=/ { print; next }
+        /^ +test .* FAILED$/ { for (i = (count > 12 ? count - 12 : 0); i < count; i++) print substr(steps[i], 1, 300) }
+        { steps[count++] = $0 }
+        /^ +Error: | panicked at / { left = 6 }
+        left-- > 0 { print substr($0, 1, 1500) }
+        END { print summary }' "$1"
+}
+
+# Fails unless every test function in the sources is run by a tier. This also catches a file without its `mod` line.
+check_tiers() {
+    step "every test is in a tier"
+    local profile missing
+    for profile in default system; do
+        cargo nextest list "${workspace[@]}" --cargo-quiet --profile "$profile" --message-format oneline
+    done | sort -u | sed 's/.*[ :]//' | sort >"$TMPDIR/listed"
+    git grep --untracked -hE -A8 '^ *#\[(tokio::)?test' -- '*.rs' |
+        awk '/^ *#\[(tokio::)?test/ { is_test = 1 }
+            is_test && /fn / { if (match($0, /fn [a-z0-9_]+/)) print substr($0, RSTART + 3, RLENGTH - 3); is_test = 0 }' |
+        sort >"$TMPDIR/written"
+    missing=$(comm -13 "$TMPDIR/listed" "$TMPDIR/written")
+    [[ -z $missing ]] || die_listing "$missing" "no tier runs these tests:"
+    say "$(wc -l <"$TMPDIR/listed") tests"
+}
+
+# Installs and starts what the system tier needs.
+prepare_system() {
+    ((EUID == 0)) || die "the system tier needs root, for network namespaces, mounts and packet captures" \
+        "./scripts/test.sh runs the quick tier, which does not."
+    install_tools
+    step "Compose, nextest and Kubernetes"
+    local prefix
+    prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
+    export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
+    PATH=$prefix/bin:$PATH
+    "$repository/tests/kubernetes/install.sh"
+    need_engine
+    uses_system=yes
+    remove_ownerless
+}
+
+# Installs the Debian packages that are missing.
 install_tools() {
     local missing=()
     have curl || missing+=(curl)
@@ -48,6 +105,7 @@ install_tools() {
     have docker || missing+=(docker.io)
     have docker-compose || missing+=(docker-compose)
     have ip || missing+=(iproute2)
+    have strace || missing+=(strace)
     have openssl || missing+=(openssl)
     have chromium || missing+=(chromium)
     have debootstrap || missing+=(debootstrap)
@@ -56,30 +114,25 @@ install_tools() {
     have prometheus-alertmanager || missing+=(prometheus-alertmanager)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv python3-pip)
     ((${#missing[@]})) || return 0
-    local sudo=
-    if ((EUID != 0)); then
-        sudo=sudo
-        have sudo || die "missing: ${missing[*]}. Install them and run this script again."
-    fi
     have apt-get || die "missing: ${missing[*]}. Install them and run this script again."
     step "apt-get install ${missing[*]}"
-    $sudo apt-get update -q
-    DEBIAN_FRONTEND=noninteractive $sudo apt-get install -y -q "${missing[@]}"
+    apt-get update -q
+    DEBIAN_FRONTEND=noninteractive apt-get install -y -q "${missing[@]}"
     # The tests start these themselves. As services they would take the port of a registry, 9090.
     local package
     for package in "${missing[@]}"; do
         [[ $package == prometheus* && -d /run/systemd/system ]] || continue
-        $sudo systemctl disable --now "$package" || true
+        systemctl disable --now "$package" || true
     done
 }
 
-# The tests with containers need an engine; starts one where this user may.
+# The tests with containers need an engine; starts one if none answers.
 need_engine() {
     docker_answers && return
-    if ((EUID == 0)) && have dockerd; then
+    if have dockerd; then
         step "dockerd"
         # Outlives this script, as an engine does that the machine starts.
-        setsid dockerd </dev/null >"${TMPDIR:-/tmp}/axolotl-dockerd.log" 2>&1 &
+        setsid dockerd </dev/null >"/var/log/axolotl-dockerd.log" 2>&1 &
         disown
         local deadline=$((SECONDS + 60))
         while ((SECONDS < deadline)); do
@@ -87,7 +140,7 @@ need_engine() {
             sleep 0.5
         done
         warn "dockerd did not come up; the end of its log:"
-        tail -n 15 "${TMPDIR:-/tmp}/axolotl-dockerd.log" >&2 || true
+        tail -n 15 "/var/log/axolotl-dockerd.log" >&2 || true
     fi
     need_docker
 }
@@ -100,7 +153,6 @@ own_temporary_directory() {
     chmod 711 "$TMPDIR"
     export TMPDIR
     trap leave_nothing EXIT
-    remove_ownerless
 }
 
 # Removes containers, volumes and networks of tests that were killed: their names hold the number of the
@@ -115,7 +167,7 @@ remove_ownerless() {
         pid=${BASH_REMATCH[1]}
         [[ ! -d /proc/$pid ]] || continue
         # The registry first: it would replace what is removed before it.
-        docker rm -f "axt$pid-registry" >/dev/null 2>&1 || true
+        docker rm -f "axt$pid-registry" "axt$pid-settings" >/dev/null 2>&1 || true
         docker ps -aq --filter "label=org.axolotl.network=axt$pid-net" | xargs -r docker rm -f >/dev/null || true
         docker volume ls -q --filter "name=axolotl_axt$pid-" | xargs -r docker volume rm -f >/dev/null || true
         docker network rm "axt$pid-net" >/dev/null 2>&1 || true
@@ -148,7 +200,7 @@ leave_nothing() {
         [[ $found == yes ]] || break
         sleep 0.1
     done
-    remove_ownerless
+    [[ -z ${uses_system:-} ]] || remove_ownerless
     rm -rf -- "${TMPDIR:?}"
     exit "$code"
 }

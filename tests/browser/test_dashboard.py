@@ -100,10 +100,23 @@ def height(page):
     return int(re.sub(r"\D", "", text) or 0)
 
 
+def test_queued_transactions_are_counted_apart(open_page):
+    page = open_page()
+    figures = """async () => {
+        const { showFigures } = await import("/dashboard/modules/overview.js");
+        const status = await (await fetch("/status")).json();
+        Object.assign(status.nodes.node1, { tx_pool_size: 900, tx_pool_queued: 200 });
+        showFigures(status, 1, null);
+        return ["pool", "queued"].map((key) => document.querySelector(`[data-figure=${key}] dd`).textContent);
+    }"""
+    expect(page.locator("[data-figure=queued] dd")).to_have_text("0")
+    assert page.evaluate(figures) == ["700", "200"]
+
+
 def test_blocks_rise(open_page):
     page = open_page()
     expect(page.locator("[data-figure=voting] dd")).to_have_text("4 of 4")
-    expect(page.locator("#quorum")).to_contain_text("4 of 4 vote, quorum 3")
+    expect(page.locator("#quorum")).to_contain_text("4 of 4 voting, quorum 3")
     expect(page.locator("#network .link:not(.cut)")).to_have_count(6, timeout=30_000)
     first = height(page)
     wait_until(f"no block after {first}", lambda: height(page) >= first + 2)
@@ -142,7 +155,7 @@ def test_a_killed_validator_fails_and_its_replacement_votes(open_page):
         return set(rows) - before
 
     wait_until("no replacement votes", voting, REPLACED_MS / 1000)
-    expect(page.locator("#quorum")).to_contain_text("4 of 4 vote, quorum 3", timeout=REPLACED_MS)
+    expect(page.locator("#quorum")).to_contain_text("4 of 4 voting, quorum 3", timeout=REPLACED_MS)
     picture(page, "replaced")
     # The picture of both READMEs.
     page.screenshot(path=PICTURES / "dashboard.png")
@@ -162,7 +175,7 @@ def test_an_event_has_a_link(open_page):
     other.locator("#search").fill(f"node_added {VICTIM}")
     other.locator("#timeline li[data-code=node_added]").first.get_by_role("link").click()
     chosen = other.locator("#timeline li.chosen[data-code=node_added]")
-    expect(chosen.locator(".more")).to_contain_text(f"{VICTIM} is failed")
+    expect(chosen.locator(".more")).to_contain_text(f"{VICTIM} failed")
     picture(other, "event")
 
 
@@ -223,8 +236,8 @@ def test_of_three_zones_the_larger_one_is_a_recovery(open_page):
     ]
     page = open_page(answers=answers_with(seen | {"zones": {"tolerated": 0, "zones": shown}}))
     heads = page.locator("#nodes tr.zone")
-    expect(heads.filter(has_text="Zone a")).to_contain_text("stands still until it is recovered")
-    expect(heads.filter(has_text="Zone b")).to_contain_text("blocks go on")
+    expect(heads.filter(has_text="Zone a")).to_contain_text("halts until it is recovered")
+    expect(heads.filter(has_text="Zone b")).to_contain_text("the chain keeps running")
 
 
 def test_no_text_of_a_node_is_read_as_markup(open_page):
@@ -263,7 +276,7 @@ def test_scaling_needs_the_token_and_is_seen(open_page):
     expect(page.locator("#answer")).to_contain_text("Accepted")
     page.keyboard.press("Escape")
     page.locator("#views a").first.click()
-    expect(page.locator("#quorum")).to_contain_text("5 of 5 vote, quorum 4", timeout=REPLACED_MS)
+    expect(page.locator("#quorum")).to_contain_text("5 of 5 voting, quorum 4", timeout=REPLACED_MS)
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

@@ -10,7 +10,9 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/control-plane.sh"
 # shellcheck source=tests/kubernetes/machine.sh
 . "$here/machine.sh"
-export PATH=$kubernetes_home/bin:$PATH KUBECONFIG=$kubeconfig
+export PATH=$kubernetes_home/bin:$PATH KUBECONFIG=$kubeconfig KUBECACHEDIR=$cluster/kubectl-cache
+# Trades memory for CPU time in every Go program of the cluster.
+export GOGC=400
 
 # Users are made for so many.
 most_machines=9
@@ -19,16 +21,17 @@ usage() {
     cat <<'TEXT'
 Usage: ./tests/kubernetes/cluster.sh COMMAND
 
-  up MACHINES [IMAGE ...]  starts a control plane and so many machines, which hold these images of the Docker engine
-  down                     ends all of it
-  off N | on N             pulls the plug of machine N, and starts it again
-  cut N | heal N           unplugs its network cable, and plugs it in again
-  api-off | api-on         ends the API server, and starts it again
-  volumes COUNT            makes volumes of the class `moving`, which follow their pod to any machine
-  kubectl ARGUMENTS        asks the cluster, as its administrator
+  up MACHINES [IMAGE ...]  start a control plane and MACHINES machines, preloaded with these Docker images
+  down                     stop and remove the cluster
+  off N | on N             power machine N off or on
+  cut N | heal N           disconnect or reconnect its network
+  api-off | api-on         stop or start the API server
+  volumes COUNT            create volumes of the class `moving`, which any machine can mount
+  kubectl ARGUMENTS        run kubectl as the cluster's administrator
+  helm ARGUMENTS           run helm as the cluster's administrator
 
 Each machine has a network, a mount and a process namespace of its own, with containerd, kubelet and kube-proxy. This
-machine reaches the API server and every pod. Needs root, and Kubernetes as ./tests/kubernetes/build.sh makes it.
+machine reaches the API server and every pod. Needs root, Docker and cgroup v1; run ./tests/kubernetes/install.sh first.
 TEXT
 }
 
@@ -45,14 +48,12 @@ need_machine() {
 }
 
 check() {
-    local tool
-    kubernetes_is_built || die "Kubernetes is not built; run ./tests/kubernetes/build.sh"
-    ((EUID == 0)) || die "a cluster needs network namespaces, which only root may make"
-    for tool in containerd ctr runc gcc openssl ip iptables nsenter curl; do
-        have "$tool" || die "$tool is missing"
-    done
-    # What Kubernetes 1.20 can do with the unified hierarchy does not suffice for a kubelet in a group of its own.
-    [[ -e /sys/fs/cgroup/cpuset/cpuset.cpus ]] || die "the kubelet of Kubernetes 1.20 needs cgroup v1 with cpuset"
+    ((EUID == 0)) || die "the cluster needs root to create network namespaces"
+    if ! conda_is_installed "$kubernetes_home" || [[ -n $(missing_system_packages) ]]; then
+        die "Kubernetes or a tool that it needs is not installed; run ./tests/kubernetes/install.sh"
+    fi
+    # machine_on creates each machine's cgroup in the v1 hierarchies.
+    [[ -e /sys/fs/cgroup/cpuset/cpuset.cpus ]] || die "the cluster needs cgroup v1 with the cpuset controller"
     need_docker
 }
 
@@ -119,6 +120,7 @@ up() { # machines, images
     done
     kubectl wait --for=condition=Ready node --all --timeout=90s >/dev/null
     wait_for "the default service account" 30 kubectl get serviceaccount default
+    wait_for "the list proxy" 30 curl --noproxy '*' -sf "http://$control_plane:8001/api/v1/namespaces/axolotl/pods"
     say "$machines machines are ready after $SECONDS s"
 }
 
@@ -128,7 +130,7 @@ down() {
     for directory in "$cluster"/machine*/; do
         [[ ! -d $directory ]] || machine_off "$(basename "$directory" | tr -dc 0-9)"
     done
-    for name in scheduler controllers api-server etcd; do stop_service "$name"; done
+    for name in list-proxy scheduler controllers api-server etcd; do stop_service "$name"; done
     # A mount is busy until the last process is gone.
     for _ in {1..50}; do
         while IFS= read -r place; do umount "$place" 2>/dev/null || true; done \
@@ -145,7 +147,7 @@ down() {
     rm -rf "${cluster:?}"
 }
 
-# The provisioners of 1.20 make directories that only root may write to: these are there before.
+# Static local volumes: unlike hostPath volumes they honour fsGroup, so unprivileged pods can write to them.
 make_volumes() { # count
     [[ ${1:-} =~ ^[1-9][0-9]?$ ]] || die "volumes: expected a number, 1 to 99"
     local number
@@ -202,6 +204,7 @@ api-on)
     ;;
 volumes) make_volumes "${2:-}" ;;
 kubectl) exec kubectl "${@:2}" ;;
+helm) exec "$here/helm.sh" "${@:2}" ;;
 run-machine) run_machine "$2" ;;
 -h | --help) usage ;;
 *)

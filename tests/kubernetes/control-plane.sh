@@ -56,14 +56,14 @@ start_service() { # name, command
 start_api_server() {
     local keys=$cluster/keys
     start_service api-server kube-apiserver --etcd-servers http://127.0.0.1:2379 \
-        --bind-address 0.0.0.0 --advertise-address "$control_plane" --secure-port 6443 --insecure-port 0 \
+        --bind-address 0.0.0.0 --advertise-address "$control_plane" --secure-port 6443 \
         --tls-cert-file "$keys/api.crt" --tls-private-key-file "$keys/api.key" --client-ca-file "$keys/ca.crt" \
         --token-auth-file "$keys/tokens.csv" --authorization-mode Node,RBAC \
         --enable-admission-plugins NodeRestriction --allow-privileged=true \
         --service-cluster-ip-range "$services.0/24" --service-account-issuer https://kubernetes.default.svc \
         --service-account-key-file "$keys/accounts.pub" --service-account-signing-key-file "$keys/accounts.key" \
         --kubelet-client-certificate "$keys/kubelet-client.crt" --kubelet-client-key "$keys/kubelet-client.key" \
-        --kubelet-preferred-address-types InternalIP
+        --kubelet-preferred-address-types InternalIP --enable-priority-and-fairness=false
     wait_for "the API server (its log is $cluster/log/api-server)" 60 \
         curl --noproxy '*' -sfk "https://$control_plane:6443/readyz"
 }
@@ -76,16 +76,25 @@ start_control_plane() {
         --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 \
         --initial-cluster default=http://127.0.0.1:2380
     start_api_server
-    # A machine is not ready after 40 s of silence, as by default.
+    # Only the controllers that the manifests and the faults depend on.
+    local controllers=deployment,replicaset,disruption,garbagecollector,podgc,namespace,resourcequota,endpointslice
+    controllers+=,serviceaccount,root-ca-cert-publisher,nodelifecycle,taint-eviction-controller
+    controllers+=,persistentvolume-binder,pvc-protection,pv-protection
+    # Streaming lists (WatchListClient) need a newer etcd than conda-forge has.
     start_service controllers kube-controller-manager --kubeconfig "$keys/controllers.conf" \
         --service-account-private-key-file "$keys/accounts.key" --root-ca-file "$keys/ca.crt" \
-        --use-service-account-credentials --leader-elect=false --bind-address 127.0.0.1
+        --use-service-account-credentials --leader-elect=false --secure-port 0 \
+        --controllers "$controllers" --node-monitor-grace-period 40s --feature-gates WatchListClient=false
     start_scheduler
+    # The tests poll these lists several times a second, and each start of kubectl costs 0.1 s of CPU time.
+    # The proxy has no authentication, so it is read-only and serves nothing else.
+    start_service list-proxy kubectl proxy --address "$control_plane" --port 8001 --accept-hosts "^$control_plane\$" \
+        --accept-paths '^/api/v1/namespaces/axolotl/(pods|persistentvolumeclaims)$' --reject-methods '^[^G]'
 }
 
 start_scheduler() {
     start_service scheduler kube-scheduler --kubeconfig "$cluster/keys/scheduler.conf" --leader-elect=false \
-        --bind-address 127.0.0.1
+        --secure-port 0
 }
 
 stop_service() { # name

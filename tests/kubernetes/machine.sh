@@ -40,7 +40,7 @@ disabled_plugins = ["io.containerd.internal.v1.opt", "io.containerd.snapshotter.
   [plugins."io.containerd.grpc.v1.cri".containerd]
     snapshotter = "overlayfs"
   [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "$kubernetes_home/cni"
+    bin_dir = "$kubernetes_home/lib/cni"
     conf_dir = "$home/cni"
 TOML
     cat >"$home/kubelet.yaml" <<YAML
@@ -51,7 +51,13 @@ authentication: {anonymous: {enabled: false}, webhook: {enabled: true}, x509: {c
 authorization: {mode: Webhook}
 cgroupDriver: cgroupfs
 cgroupRoot: /$name
+containerRuntimeEndpoint: unix://$home/run/containerd.sock
+volumePluginDir: $home/lib/volume-plugins
 failSwapOn: false
+oomScoreAdj: 0
+resolvConf: ""
+# Images cannot be pulled again, so keep them however full the host's disk is.
+imageGCHighThresholdPercent: 100
 nodeStatusUpdateFrequency: 2s
 evictionHard: {memory.available: 100Mi, nodefs.available: "1%", imagefs.available: "1%"}
 healthzBindAddress: 127.0.0.1
@@ -60,11 +66,15 @@ YAML
 
 # What runs inside of a machine: its first process, with which everything in it ends.
 run_machine() { # number
-    local number=$1 name=axk$1 home=$cluster/machine$1 setting file image socket
+    local number=$1 name=axk$1 home=$cluster/machine$1 directory setting file image socket
     socket=$home/run/containerd.sock
     hostname "$name"
     mkdir -p /var/log/pods /var/log/containers
-    mount -t tmpfs none /run/netns
+    # Hard-coded paths, which the machines would otherwise share with each other and with the host's Docker engine.
+    for directory in /run/netns /run/containerd /var/lib/kubelet /var/lib/cni; do
+        mkdir -p "$directory"
+        mount -t tmpfs none "$directory"
+    done
     # The kubelet would set these for the whole machine: it sees files of its own.
     for setting in vm/overcommit_memory=1 kernel/panic=10 kernel/panic_on_oops=1; do
         file=$home/run/$(basename "${setting%=*}")
@@ -84,8 +94,7 @@ run_machine() { # number
         --conntrack-tcp-timeout-close-wait 0s --healthz-bind-address 127.0.0.1 >"$home/log/proxy" 2>&1 &
     exec kubelet --config "$home/kubelet.yaml" --kubeconfig "$cluster/keys/machine$number.conf" \
         --hostname-override "$name" --node-ip "$network.$number" --root-dir "$home/kubelet" --cert-dir "$home/lib/pki" \
-        --container-runtime remote --container-runtime-endpoint "unix://$socket" \
-        --pod-infra-container-image axolotl/pause:1 \
+        --housekeeping-interval 1m \
         --node-labels "topology.kubernetes.io/zone=zone$number,topology.kubernetes.io/region=here" \
         >"$home/log/kubelet" 2>&1
 }

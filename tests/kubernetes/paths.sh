@@ -1,10 +1,20 @@
-# Where the Kubernetes for tests and its clusters are. To be sourced; the caller has `set -euo pipefail`.
+# Packages, paths and addresses of the test cluster. To be sourced; the caller has `set -euo pipefail`.
 # shellcheck shell=bash disable=SC2034
 
-# One directory a version: a new version is built beside the old one.
-kubernetes_home=${AXOLOTL_KUBERNETES:-$HOME/.cache/axolotl/kubernetes}/1.20.2
+# shellcheck source=scripts/lib/conda.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../../scripts/lib/conda.sh"
 
-kubernetes_is_built() { [[ -e $kubernetes_home/complete ]]; }
+kubernetes_packages=(kubernetes-{server,node,client}"=1.34.3" "etcd=3.4.16" "cni-plugins=1.3.0")
+kubernetes_home=$(conda_prefix kubernetes "${kubernetes_packages[@]}")
+helm_packages=("kubernetes-helm=4.2.0")
+
+# Prints the Debian package of each required tool that is missing.
+missing_system_packages() {
+    local entry
+    for entry in containerd ctr:containerd runc gcc openssl curl iptables ip:iproute2 nsenter:util-linux sysctl:procps; do
+        command -v "${entry%:*}" >/dev/null || echo "${entry#*:}"
+    done | sort -u
+}
 
 # Of the running cluster. A fixed place, so that one whose test was killed can be found and ended.
 cluster=/var/tmp/kubernetes-of-tests

@@ -169,6 +169,13 @@ def test_nodes_run_the_image_of_the_gateway(overlay):
     assert environment(templates["registry"])["KUBERNETES_IMAGE"] == image
 
 
+@each_overlay
+def test_the_gateway_keeps_its_pin_on_a_volume(overlay):
+    template = pod_templates(render(overlay))["gateway"]
+    mounts = template["spec"]["containers"][0]["volumeMounts"]
+    assert environment(template)["GATEWAY_DATA_DIR"] in {mount["mountPath"] for mount in mounts}
+
+
 def test_the_pod_monitor_reads_all_pods(tmp_path):
     places = [os.path.relpath(DEPLOY / place, tmp_path.resolve()) for place in ("base", "components/pod-monitor")]
     text = yaml.safe_dump({"resources": places[:1], "components": places[1:]})

@@ -16,7 +16,7 @@ pub fn axolotl() -> anyhow::Result<PathBuf> {
     let path = directory()?.join("axolotl");
     ensure!(
         path.is_file(),
-        "{} is not built; run scripts/test.sh, or `cargo build --release --workspace` with the \
+        "{} is not built; run scripts/test.sh, or `cargo build --release` with the \
          same CARGO_TARGET_DIR",
         path.display()
     );

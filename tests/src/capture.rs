@@ -11,14 +11,14 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, anyhow};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use crate::ports::{OF_PROCESSES, SINGLE};
+use crate::ports::{SINGLE, SPANS};
 
 /// `ETH_P_IP` (linux/if_ether.h): packets of IPv4.
 const IPV4: u16 = 0x0800;
@@ -28,6 +28,8 @@ const EVERYTHING: u16 = 0x0003;
 const TCP: u8 = 6;
 /// Longest packet, bytes: the kernel joins segments of one connection up to this.
 const MAX_PACKET_BYTES: usize = 64 << 10;
+/// How long a stopped capture still reads, if the traffic never pauses.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes that wait to be read; the system may allow fewer.
 const BUFFER_BYTES: usize = 64 << 20;
 /// How often the reader looks whether it should stop.
@@ -140,7 +142,12 @@ fn read(
 ) -> anyhow::Result<Flows> {
     let mut flows = Flows::new();
     let mut packet = vec![0; MAX_PACKET_BYTES];
-    while !is_over.load(Ordering::Relaxed) {
+    let mut end = None;
+    // What was sent before the end may still be in the socket's buffer.
+    while end.is_none_or(|end| Instant::now() < end) {
+        if end.is_none() && is_over.load(Ordering::Relaxed) {
+            end = Some(Instant::now() + DRAIN_TIMEOUT);
+        }
         match socket.read(&mut packet) {
             Ok(length) => {
                 if let Some((flow, sequence, payload)) = segment(&packet[..length])
@@ -150,6 +157,7 @@ fn read(
                     segments.entry(sequence).or_insert_with(|| payload.to_vec());
                 }
             }
+            Err(error) if error.kind() == ErrorKind::WouldBlock && end.is_some() => break,
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error).context("reading packets"),
         }
@@ -159,7 +167,7 @@ fn read(
 
 /// Whether processes under test send this to each other: on the loopback interface others send, too.
 fn is_tested(flow: &Flow) -> bool {
-    let is_theirs = |port: &u16| OF_PROCESSES.contains(port) || SINGLE.contains(port);
+    let is_theirs = |port: &u16| SPANS.contains(port) || SINGLE.contains(port);
     flow.addresses[1][0] == 127 && flow.ports.iter().any(is_theirs)
 }
 

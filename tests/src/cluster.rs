@@ -19,12 +19,12 @@ use tokio::process::{Child, Command};
 use axolotl_tools::json_rpc::JsonRpc;
 
 use crate::{
-    binaries, calls,
+    Timers, binaries, calls,
     clock::{Clock, TRACER},
     events,
-    ports::{self, Ports, free_port},
+    ports::{Ports, free_port},
     processes::{self, Process, Signal},
-    setup::{HandNode, Options, states, take_turn},
+    setup::{HandNode, Options, states},
     wait,
 };
 
@@ -46,7 +46,6 @@ pub struct Cluster {
     /// The last status that the registry gave: where nodes are does not change while it is away.
     known: Option<StatusResponse>,
     finished: bool,
-    _turn: File,
 }
 
 impl Cluster {
@@ -55,23 +54,30 @@ impl Cluster {
     /// # Errors
     /// When it does not come up.
     pub async fn start(nodes: usize) -> anyhow::Result<Self> {
+        Self::start_with(nodes, Timers::Production).await
+    }
+
+    /// As [`Self::start`], with these timers.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub async fn start_with(nodes: usize, timers: Timers) -> anyhow::Result<Self> {
         let options = Options {
             nodes,
-            ..Options::default()
+            registry_env: vec![timers.variable()],
         };
-        let mut cluster = Self::prepare(options).await?;
+        let mut cluster = Self::prepare(options)?;
         cluster.start_registry()?;
         cluster.wait_healthy(nodes, START).await?;
         cluster.wait_rpc(nodes, START).await?;
         Ok(cluster)
     }
 
-    /// A cluster of which nothing runs yet. Waits for other clusters of this machine to end.
+    /// A cluster of which nothing runs yet.
     ///
     /// # Errors
     /// When there is no room on disk or no free port.
-    pub async fn prepare(options: Options) -> anyhow::Result<Self> {
-        let turn = take_turn("processes").await?;
+    pub fn prepare(options: Options) -> anyhow::Result<Self> {
         let home = tempfile::Builder::new().prefix("axolotl-test-").tempdir()?;
         let http = axolotl_service::http_client::builder()
             .no_proxy()
@@ -80,13 +86,12 @@ impl Cluster {
         Ok(Self {
             home,
             options,
-            ports: Ports::find(ports::OF_PROCESSES)?,
+            ports: Ports::reserve()?,
             http,
             registry: None,
             hands: Vec::new(),
             known: None,
             finished: false,
-            _turn: turn,
         })
     }
 
@@ -187,11 +192,36 @@ impl Cluster {
     /// # Errors
     /// When its program is missing, or no node answers.
     pub async fn start_gateway_at(&mut self, port: u16) -> anyhow::Result<JsonRpc> {
-        let env = [
+        self.start_gateway_with(port, &[]).await
+    }
+
+    /// As [`Self::start_gateway`], without the development signer: it serves the methods of a node, and no others.
+    ///
+    /// # Errors
+    /// When its program is missing, or no node answers.
+    pub async fn start_gateway_without_signer(&mut self) -> anyhow::Result<JsonRpc> {
+        self.start_gateway_with(free_port()?, &[("DEV_ACCOUNTS", "never")])
+            .await
+    }
+
+    /// As [`Self::start_gateway_at`], with further variables, which win over the usual ones.
+    ///
+    /// # Errors
+    /// When its program is missing, or no node answers.
+    pub async fn start_gateway_with(
+        &mut self,
+        port: u16,
+        more: &[(&str, &str)],
+    ) -> anyhow::Result<JsonRpc> {
+        let mut env = vec![
             ("GATEWAY_PORT".to_owned(), port.to_string()),
             ("REGISTRY_URL".to_owned(), self.registry_url()),
             ("AXOLOTL_HOME".to_owned(), self.home().display().to_string()),
         ];
+        env.extend(
+            more.iter()
+                .map(|&(name, value)| (name.into(), value.into())),
+        );
         let child = self.spawn(&binaries::axolotl()?, &["gateway"], &env, "gateway.log")?;
         self.hands.push(child);
         let client = JsonRpc::new(&format!("http://127.0.0.1:{port}"), CALL)?;

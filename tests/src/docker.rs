@@ -6,7 +6,6 @@ mod faults;
 pub mod loss;
 
 use std::{
-    fs::File,
     process::Stdio,
     time::{Duration, Instant},
 };
@@ -18,15 +17,17 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::{process::Command, sync::OnceCell};
 
 use crate::{
-    binaries, calls,
+    Timers, binaries, calls,
     cluster::CALL,
-    ports::{self, Ports, SPAN},
-    setup::{states, take_turn},
+    ports::{Ports, SPAN},
+    setup::states,
     wait,
 };
 
 /// Most time for a command of Docker.
 const COMMAND: Duration = Duration::from_secs(60);
+/// The overlay that puts a filter before the engine's socket.
+const FILTER: &str = "docker-compose.filter.yml";
 /// Tag of the images of the programs under test.
 const TAG: &str = "test";
 /// Nodes of the compose file.
@@ -100,10 +101,11 @@ pub struct DockerCluster {
     /// What the scripts keep beside the containers.
     home: TempDir,
     http: reqwest::Client,
-    /// Whether a filter stands before the engine's socket.
-    is_filtered: bool,
+    /// The Compose program.
+    program: String,
+    /// A Compose file on top of `docker-compose.registry.yml`.
+    overlay: Option<&'static str>,
     finished: bool,
-    _turn: File,
 }
 
 impl DockerCluster {
@@ -121,7 +123,28 @@ impl DockerCluster {
     /// When it does not come up.
     pub async fn start_behind_filter() -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(&[]).await?;
-        cluster.is_filtered = true;
+        cluster.overlay = Some(FILTER);
+        cluster.started().await
+    }
+
+    /// As [`Self::start`], with these timers.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub async fn start_with(timers: Timers) -> anyhow::Result<Self> {
+        let mut cluster = Self::prepare(&[]).await?;
+        cluster.environment.push(timers.variable());
+        cluster.overlay = Some("tests/compose.timers.yml");
+        cluster.started().await
+    }
+
+    /// As [`Self::start`], with another Compose than the one on the `PATH`.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub async fn start_by(program: String) -> anyhow::Result<Self> {
+        let mut cluster = Self::prepare(&[]).await?;
+        cluster.program = program;
         cluster.started().await
     }
 
@@ -132,18 +155,14 @@ impl DockerCluster {
         Ok(self)
     }
 
-    /// A cluster of which nothing runs yet; `more` are further variables of the compose file. Waits for
-    /// other clusters of this machine to end.
+    /// A cluster of which nothing runs yet; `more` are further variables of the compose file.
     ///
     /// # Errors
     /// When there is no image, socket or free port.
     pub async fn prepare(more: &[(&str, &str)]) -> anyhow::Result<Self> {
-        let turn = take_turn("containers").await?;
         images().await?;
         let prefix = format!("axt{}-", std::process::id());
-        let ports = Ports::find(ports::OF_CONTAINERS)?;
-        let socket = std::fs::metadata("/var/run/docker.sock").context("the engine's socket")?;
-        let group = std::os::unix::fs::MetadataExt::gid(&socket);
+        let ports = Ports::reserve()?;
         let mut environment: Vec<(String, String)> = [
             (
                 "COMPOSE_PROJECT_NAME",
@@ -153,7 +172,6 @@ impl DockerCluster {
             ("DOCKER_NETWORK", format!("{prefix}net")),
             ("DOCKER_IMAGE", node_image()),
             ("REGISTRY_IMAGE", format!("axolotl-registry:{TAG}")),
-            ("DOCKER_GID", group.to_string()),
             ("REGISTRY_PORT", ports.registry.to_string()),
             ("PORT_START", ports.p2p.to_string()),
             ("RPC_PORT_START", (ports.rpc + COMPOSE_NODES).to_string()),
@@ -179,19 +197,20 @@ impl DockerCluster {
             no_settings: NamedTempFile::new()?,
             home: tempfile::tempdir()?,
             http,
-            is_filtered: false,
+            program: "docker-compose".to_owned(),
+            overlay: None,
             finished: false,
-            _turn: turn,
         })
     }
 
     /// `docker-compose` for this cluster.
     fn compose_command(&self, arguments: &[&str]) -> Command {
         let repository = binaries::repository();
-        let filter = self.is_filtered.then_some("docker-compose.filter.yml");
-        let files = ["docker-compose.registry.yml"].into_iter().chain(filter);
+        let files = ["docker-compose.registry.yml"]
+            .into_iter()
+            .chain(self.overlay);
         let files = files.flat_map(|file| ["-f".into(), repository.join(file)]);
-        let mut command = Command::new("docker-compose");
+        let mut command = Command::new(&self.program);
         // No .env of the repository counts here.
         command
             .arg("--env-file")
@@ -525,7 +544,8 @@ impl DockerCluster {
         };
         // The registry first: it would replace what is removed before it.
         remove(&["rm", "-f"], self.container("registry"));
-        if self.is_filtered {
+        remove(&["rm", "-f"], self.container("settings"));
+        if self.overlay == Some(FILTER) {
             remove(&["rm", "-f"], self.container("docker-filter"));
         }
         let network = format!("label=org.axolotl.network={}net", self.prefix);

@@ -21,11 +21,11 @@ use crate::{
 /// The first contract of a filled chain. A transaction that writes to one of its slots logs the slot as a topic.
 pub const CONTRACT: &str = "0xfc00000000000000000000000000000000000000";
 /// What a node logs when it begins to copy a state, with the key of the peer.
-pub const COPY_BEGINS: &str = "it copies the state of a peer";
+pub const COPY_BEGINS: &str = "starting state sync";
 /// What it logs when it gives up that peer, with the key and the reason.
-pub const COPY_FAILS: &str = "the state of a peer could not be copied";
+pub const COPY_FAILS: &str = "state sync from a peer failed";
 /// What it logs when it has the state, with the key of the peer.
-pub const COPIED: &str = "the state of the peer is copied";
+pub const COPIED: &str = "state sync from the peer finished";
 /// Validators of the chain.
 const VALIDATORS: usize = 4;
 /// Timeout for the command that makes the chain: a million blocks take five minutes on an idle machine.

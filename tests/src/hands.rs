@@ -33,7 +33,7 @@ impl Hands {
             nodes,
             registry_env: vec![("RUNTIME".to_owned(), "none".to_owned())],
         };
-        let mut cluster = Cluster::prepare(options).await?;
+        let mut cluster = Cluster::prepare(options)?;
         // It answers once the tokens are there.
         cluster.restart_registry().await?;
         let mut hands = Self {

@@ -71,7 +71,7 @@ impl Chain {
     /// # Errors
     /// When it does not come up.
     pub async fn start(rules: Rules) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::prepare(Options::default()).await?;
+        let mut cluster = Cluster::prepare(Options::default())?;
         let mut hands = Vec::new();
         let mut members: Vec<Member> = Vec::new();
         let mut peers = Vec::new();

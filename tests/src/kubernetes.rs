@@ -3,8 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::Write,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
     time::Duration,
@@ -14,15 +12,14 @@ use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{MembershipResponse, StatusResponse};
 use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::Value;
-use tempfile::NamedTempFile;
 use tokio::process::Command;
 
 use crate::{
-    Load, calls, checks,
+    Load, binaries, calls, checks,
     cluster::CALL,
     docker::{docker, images, run},
     membership, processes, python,
-    setup::{states, take_turn},
+    setup::states,
     soak, wait,
 };
 
@@ -30,20 +27,26 @@ use crate::{
 pub const RELEASE: &str = "axolotl-node:test";
 /// The same under another name, for upgrades.
 pub const NEXT_RELEASE: &str = "axolotl-node:test-next";
-/// Most time to build Kubernetes, where no run has done so: 9 minutes of a core at the lowest priority.
-const BUILD: Duration = Duration::from_secs(45 * 60);
-/// Most time for the cluster to come up: 23 s on an idle machine.
+/// Timeout for installing Kubernetes, which downloads it on the first run.
+const INSTALL: Duration = Duration::from_secs(10 * 60);
+/// Timeout for the cluster to start.
 const UP: Duration = Duration::from_secs(240);
-/// How often the chain is looked at: each look may start a program.
+/// Polling interval.
 const POLL: Duration = Duration::from_millis(250);
 /// Timeout for a validator to go on in another pod.
 const MOVED: Duration = Duration::from_secs(120);
 /// Namespace of the manifests.
 const NAMESPACE: &str = "axolotl";
+/// Name of the Helm release.
+const CHART_RELEASE: &str = "axolotl";
+/// Read-only proxy for the lists of pods and volume claims, started by `control-plane.sh`.
+const LIST_PROXY: &str = "http://10.213.8.250:8001";
+/// Timeout for a list request; generous, because the API server competes with other tests for the CPU.
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Volumes for registry and nodes, those of replaced ones included: none is used twice. A long run has more faults.
 fn volumes() -> &'static str {
-    if soak() { "99" } else { "40" }
+    if soak() { "99" } else { "46" }
 }
 
 /// A pod of the chain.
@@ -94,7 +97,6 @@ pub struct KubernetesCluster {
     /// Where the registry was found last.
     registry: Mutex<Option<String>>,
     finished: bool,
-    _turn: File,
 }
 
 /// A label of an object; empty when it has none.
@@ -108,15 +110,13 @@ fn script(name: &str) -> PathBuf {
 }
 
 impl KubernetesCluster {
-    /// Starts so many machines; the chain is not yet on them. Builds Kubernetes where that was not done, and
-    /// waits for other clusters of containers to end.
+    /// Starts a cluster without a chain, installing Kubernetes if necessary. A host can run one cluster at a time.
     ///
     /// # Errors
-    /// When Kubernetes cannot be built or does not come up.
+    /// When Kubernetes cannot be installed or does not start.
     pub async fn start(machines: usize) -> anyhow::Result<Self> {
-        let mut build = Command::new(script("build.sh"));
-        python::run("building Kubernetes", &mut build, BUILD).await?;
-        let turn = take_turn("containers").await?;
+        let mut install = Command::new(script("install.sh"));
+        python::run("installing Kubernetes", &mut install, INSTALL).await?;
         images().await?;
         docker(&["tag", RELEASE, NEXT_RELEASE]).await?;
         let http = axolotl_service::http_client::builder()
@@ -127,7 +127,6 @@ impl KubernetesCluster {
             http,
             registry: Mutex::new(None),
             finished: false,
-            _turn: turn,
         };
         let mut up = Command::new(script("cluster.sh"));
         up.args(["up", &machines.to_string()]).args([
@@ -157,15 +156,11 @@ impl KubernetesCluster {
         self.command(&[&base, arguments].concat()).await
     }
 
-    /// Renders manifests with a present kubectl, and applies or deletes them with the one of this cluster.
+    /// Applies or deletes a kustomization.
     async fn manifests(&self, verb: &str, directory: &str) -> anyhow::Result<()> {
-        let kubectl = python::kubernetes_environment().await?.join("bin/kubectl");
-        let mut render = Command::new(kubectl);
-        render.arg("kustomize").arg(script(directory));
-        let mut file = NamedTempFile::new()?;
-        file.write_all(run(&mut render).await?.as_bytes())?;
-        let path = file.path().to_str().context("a path is text")?;
-        println!("{}", self.kubectl(&[verb, "-f", path]).await?);
+        let directory = script(directory);
+        let path = directory.to_str().context("a path is text")?;
+        println!("{}", self.kubectl(&[verb, "-k", path]).await?);
         Ok(())
     }
 
@@ -186,6 +181,61 @@ impl KubernetesCluster {
         self.manifests("delete", "overlay").await
     }
 
+    /// Creates the chain's namespace, which enforces the restricted profile.
+    ///
+    /// # Errors
+    /// When it exists.
+    pub async fn create_namespace(&self) -> anyhow::Result<()> {
+        let file = binaries::repository().join("deploy/kubernetes/data/namespace.yaml");
+        let path = file.to_str().context("a path is text")?;
+        self.kubectl(&["create", "-f", path]).await.map(drop)
+    }
+
+    /// Deletes the namespace with its chain, and waits until it is gone.
+    ///
+    /// # Errors
+    /// After the deadline.
+    pub async fn delete_namespace(&self, deadline: Duration) -> anyhow::Result<()> {
+        *self.registry.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        let delete = [
+            "delete",
+            "namespace",
+            NAMESPACE,
+            "--ignore-not-found",
+            "--timeout=50s",
+        ];
+        wait::until_polling("the namespace to go", deadline, POLL, async || {
+            self.kubectl(&delete).await.map(drop)
+        })
+        .await
+    }
+
+    /// Runs `helm` in the chain's namespace.
+    async fn helm(&self, arguments: &[&str]) -> anyhow::Result<()> {
+        let base = ["helm", "--namespace", NAMESPACE];
+        println!("{}", self.command(&[&base, arguments].concat()).await?);
+        Ok(())
+    }
+
+    /// `helm install` with `tests/kubernetes/helm-values.yaml`.
+    ///
+    /// # Errors
+    /// When Helm or the cluster refuses the chart.
+    pub async fn install_chart(&self) -> anyhow::Result<()> {
+        let chart = binaries::repository().join("deploy/helm/axolotl");
+        let chart = chart.to_str().context("a path is text")?;
+        let values = format!("--values={}", script("helm-values.yaml").display());
+        self.helm(&["install", CHART_RELEASE, chart, &values]).await
+    }
+
+    /// `helm uninstall`.
+    ///
+    /// # Errors
+    /// When an object stays.
+    pub async fn uninstall_chart(&self) -> anyhow::Result<()> {
+        self.helm(&["uninstall", CHART_RELEASE]).await
+    }
+
     /// Runs a command of the operator in the registry's pod.
     ///
     /// # Errors
@@ -193,15 +243,21 @@ impl KubernetesCluster {
     pub async fn operate(&self, arguments: &[&str]) -> anyhow::Result<String> {
         // Not by the name of the deployment, which a pod on a machine that is off has, too.
         let pod = self.registry_pod().await?.name;
-        let exec = ["exec", &pod, "--", "axolotl-registry"];
+        let exec = ["exec", &pod, "--", "axolotl", "registry"];
         self.kubectl(&[&exec, arguments].concat()).await
+    }
+
+    /// Lists pods or volume claims without the cost of starting `kubectl`. `resource` may include a query.
+    async fn list(&self, resource: &str) -> anyhow::Result<Vec<Value>> {
+        let url = format!("{LIST_PROXY}/api/v1/namespaces/{NAMESPACE}/{resource}");
+        let response = self.http.get(url).timeout(LIST_TIMEOUT).send().await?;
+        let list: Value = serde_json::from_slice(&response.error_for_status()?.bytes().await?)?;
+        Ok(list["items"].as_array().context("no list")?.clone())
     }
 
     /// Objects of one kind that belong to nodes.
     async fn of_nodes(&self, kind: &str) -> anyhow::Result<Vec<Value>> {
-        let get = ["get", kind, "--selector=node", "--output=json"];
-        let list: Value = serde_json::from_str(&self.kubectl(&get).await?)?;
-        Ok(list["items"].as_array().context("no list")?.clone())
+        self.list(&format!("{kind}?labelSelector=node")).await
     }
 
     /// Labels of nodes that have several processes, or several pods whose process may run: they would write into one volume.
@@ -270,9 +326,7 @@ impl KubernetesCluster {
     /// # Errors
     /// When the API server does not answer.
     pub async fn pods(&self) -> anyhow::Result<Vec<Pod>> {
-        let text = self.kubectl(&["get", "pods", "--output", "json"]).await?;
-        let list: Value = serde_json::from_str(&text)?;
-        let items = list["items"].as_array().context("no list of pods")?;
+        let items = self.list("pods").await?;
         Ok(items.iter().filter_map(Pod::read).collect())
     }
 

@@ -3,8 +3,7 @@
 //! A test starts a [`Cluster`] of real processes from the built binaries, in a directory of its own
 //! and on ports of its own, waits for conditions with deadlines ([`wait::until`]), and ends with
 //! [`Cluster::finish`]. A cluster that is dropped before that prints the ends of its logs; either
-//! way every process is killed. Clusters of processes take turns, also between test programs, and so do
-//! those of containers: what they measure would be worth nothing otherwise.
+//! way every process is killed. How many clusters run at once is set in `.config/nextest.toml`.
 
 pub mod binaries;
 mod calls;
@@ -37,8 +36,10 @@ pub mod posts;
 pub mod processes;
 pub mod python;
 pub mod rogue;
+pub mod settings;
 pub mod setup;
 pub mod strangers;
+mod timers;
 pub mod times;
 pub mod wait;
 
@@ -50,6 +51,7 @@ pub use hands::Hands;
 pub use kubernetes::KubernetesCluster;
 pub use load::{Acknowledged, Load};
 pub use setup::{HandNode, Options};
+pub use timers::Timers;
 
 /// How often a scenario is repeated: `full` with `AXOLOTL_SOAK=1` (scripts/soak.sh), else `short`.
 pub fn rounds(short: usize, full: usize) -> usize {

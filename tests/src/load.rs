@@ -25,6 +25,10 @@ pub const FEES: Fees = Fees {
 };
 /// Without a receipt for this long, a transfer is handed to the next node as well.
 const RESEND: Duration = Duration::from_millis(500);
+/// Senders run flat out for this long after a test last waited for them, which is when tests inject faults.
+const BURST: Duration = Duration::from_secs(1);
+/// Pause between a sender's transfers otherwise. Flat out, a cluster takes most of a core, and several run at once.
+const PAUSE: Duration = Duration::from_millis(400);
 /// Timeout for one transfer, faults included; a long run stops validators for ten minutes.
 fn deadline() -> Duration {
     Duration::from_secs(if crate::soak() { 900 } else { 180 })
@@ -47,6 +51,8 @@ pub struct Load {
     count: Arc<AtomicUsize>,
     nodes: watch::Sender<Vec<JsonRpc>>,
     stop: watch::Sender<bool>,
+    /// When the current burst ends; `None` if it never does.
+    burst: watch::Sender<Option<Instant>>,
     senders: JoinSet<anyhow::Result<()>>,
 }
 
@@ -60,6 +66,7 @@ impl Load {
         let first = nodes.first().context("no node to send to")?;
         let chain_id = first.chain_id().await?;
         let (stop, stopped) = watch::channel(false);
+        let burst = watch::Sender::new((!crate::soak()).then(|| Instant::now() + BURST));
         let (present, receiver) = watch::channel(nodes.to_vec());
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let count = Arc::new(AtomicUsize::new(0));
@@ -69,6 +76,7 @@ impl Load {
                 account: Account::dev(index),
                 chain_id,
                 nodes: receiver.clone(),
+                burst: burst.subscribe(),
                 place: index,
                 acknowledged: acknowledged.clone(),
                 count: count.clone(),
@@ -81,8 +89,14 @@ impl Load {
             count,
             nodes: present,
             stop,
+            burst,
             senders: tasks,
         })
+    }
+
+    /// Keeps the senders running flat out, as they always do in a soak run.
+    pub fn unthrottle(&self) {
+        self.burst.send_replace(None);
     }
 
     /// From now on transfers are handed to these nodes.
@@ -102,6 +116,8 @@ impl Load {
     pub async fn wait_for_more(&self, more: usize, deadline: Duration) -> anyhow::Result<()> {
         let goal = self.count() + more;
         wait::until("acknowledged transfers", deadline, async || {
+            self.burst
+                .send_modify(|end| *end = end.map(|_| Instant::now() + BURST));
             let count = self.count();
             ensure!(count >= goal, "{count} of {goal}");
             Ok(())
@@ -130,6 +146,7 @@ struct Sender {
     account: Account,
     chain_id: u64,
     nodes: watch::Receiver<Vec<JsonRpc>>,
+    burst: watch::Receiver<Option<Instant>>,
     place: usize,
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
     count: Arc<AtomicUsize>,
@@ -138,6 +155,7 @@ struct Sender {
 impl Sender {
     async fn run(mut self, mut nonce: u64, stop: watch::Receiver<bool>) -> anyhow::Result<()> {
         while !*stop.borrow() {
+            self.pace().await;
             let to = Account::dev((self.place + 1) % DEV_SECRETS.len()).address();
             let signed = self
                 .account
@@ -152,6 +170,11 @@ impl Sender {
             nonce += 1;
         }
         Ok(())
+    }
+
+    async fn pace(&mut self) {
+        let is_bursting = |end: &Option<Instant>| end.is_none_or(|end| Instant::now() < end);
+        let _ = tokio::time::timeout(PAUSE, self.burst.wait_for(is_bursting)).await;
     }
 
     async fn send(&mut self, signed: &Signed) -> anyhow::Result<Acknowledged> {

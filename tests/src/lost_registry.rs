@@ -116,3 +116,72 @@ pub async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
     processes::signal(cluster.pid(&gone[0])?, Signal::TERM)?;
     loss::recovered(cluster, &gone, 4, &mut Timeline::begin()).await
 }
+
+/// Runs `axolotl registry ARGUMENTS` for the registry of a cluster.
+///
+/// # Errors
+/// When the command fails, with what it printed.
+pub async fn operate(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<()> {
+    let url = cluster.registry_url();
+    let port = url.rsplit(':').next().context("no port")?;
+    let mut command = tokio::process::Command::new(binaries::axolotl()?);
+    command
+        .arg("registry")
+        .args(arguments)
+        .args(["--data-dir", "registry"])
+        .env("PORT", port);
+    let output = command.current_dir(cluster.home()).output().await?;
+    ensure!(
+        output.status.success(),
+        "{arguments:?}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(())
+}
+
+/// Runs `axolotl registry backup` or `restore`.
+///
+/// # Errors
+/// As [`operate`].
+pub async fn back_up(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
+    fs::write(cluster.home().join("password"), "a password\n")?;
+    operate(
+        cluster,
+        &[what, "registry.backup", "--password-file", "password"],
+    )
+    .await
+}
+
+/// Kills the registry, and deletes its store and its key. The nodes' data stays.
+///
+/// # Errors
+/// When it does not run.
+pub async fn lose_store(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.kill_registry().await?;
+    fs::remove_dir_all(cluster.registry_data().join("store"))?;
+    Ok(fs::remove_file(
+        cluster.registry_data().join("authority_key"),
+    )?)
+}
+
+/// Repeats `axolotl registry take-over` until it is accepted, and waits until it is complete.
+///
+/// # Errors
+/// After the deadline.
+pub async fn take_over(cluster: &Cluster) -> anyhow::Result<()> {
+    wait::until("the take-over", AGAIN, async || {
+        operate(cluster, &["take-over"]).await
+    })
+    .await?;
+    wait::until("the nodes to obey", AGAIN, async || {
+        let status: StatusResponse = cluster.get("/status").await?;
+        ensure!(
+            status.recovery.is_none() && status.warnings.is_empty(),
+            "{:?} {:?}",
+            status.recovery,
+            status.warnings
+        );
+        Ok(())
+    })
+    .await
+}

@@ -25,7 +25,6 @@ use crate::{
     binaries,
     capture::Capture,
     processes::{self, Signal},
-    setup::take_turn,
     wait,
 };
 
@@ -91,16 +90,14 @@ pub struct Machines {
     cables: Vec<Child>,
     engines: Vec<Child>,
     finished: bool,
-    _turn: File,
 }
 
 impl Machines {
-    /// Connects machines with these numbers. Waits for clusters of other tests to end.
+    /// Connects machines with these numbers.
     ///
     /// # Errors
     /// When this user may not do that.
     pub async fn connect(numbers: &[u8]) -> anyhow::Result<Self> {
-        let turn = take_turn("processes").await?;
         ensure!(
             rustix::process::geteuid().is_root(),
             "machines are network namespaces, and only root makes those: run the tests as root"
@@ -114,7 +111,6 @@ impl Machines {
             cables: Vec::new(),
             engines: Vec::new(),
             finished: false,
-            _turn: turn,
         };
         let tools = machines.home.path().join("tools");
         fs::create_dir(&tools)?;

@@ -1,21 +1,21 @@
-//! Ports that nobody uses.
+//! Ports for tests that run concurrently, in one process or in many.
+//!
+//! Probing is not enough, because a port is also free while its node is down. A test therefore reserves a TCP port by
+//! binding the UDP port with the same number: a machine-wide lock that the kernel releases when the process exits.
 
 use std::{
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     ops::Range,
-    sync::atomic::{AtomicU32, Ordering},
 };
 
 use anyhow::Context;
 
 /// Ports kept free after each base, so that nodes numbered from 1 find theirs.
 pub const SPAN: u16 = 24;
-/// Where clusters of processes look. Above the well-known services, and below what Linux gives to outgoing
+/// Where spans are reserved. Above the well-known services, and below what Linux gives to outgoing
 /// connections by default, so that no connection takes the port of a node that is down.
-pub const OF_PROCESSES: Range<u16> = 12_000..22_000;
-/// Where clusters of containers look, which run beside those of processes.
-pub const OF_CONTAINERS: Range<u16> = 22_000..32_000;
-/// Where single ports are looked for.
+pub const SPANS: Range<u16> = 12_000..32_000;
+/// Where single ports are reserved.
 pub const SINGLE: Range<u16> = 10_000..12_000;
 
 /// The ports of one cluster.
@@ -32,52 +32,47 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Finds ports in a range by binding them.
+    /// Reserves the ports of a cluster until this process exits.
     ///
     /// # Errors
     /// When none are free.
-    pub fn find(range: Range<u16>) -> anyhow::Result<Self> {
-        let places = (range.end - range.start) / SPAN;
-        // Spread by process id, so that two test programs rarely look at the same ports.
-        let mut place = std::process::id().wrapping_mul(7) % u32::from(places);
-        let mut next = || -> anyhow::Result<u16> {
-            for _ in 0..places {
-                let base = range.start + u16::try_from(place)? * SPAN;
-                place = (place + 1) % u32::from(places);
-                if is_free(base) {
-                    return Ok(base);
-                }
-            }
-            None.context("no range of free ports was found")
-        };
+    pub fn reserve() -> anyhow::Result<Self> {
         Ok(Self {
-            registry: next()?,
-            p2p: next()?,
-            http: next()?,
-            rpc: next()?,
+            registry: reserve_span()?,
+            p2p: reserve_span()?,
+            http: reserve_span()?,
+            rpc: reserve_span()?,
         })
     }
 }
 
-/// Finds one free port. This process gets no port twice: the system may, once it is closed again.
+/// Reserves [`SPAN`] consecutive ports until this process exits; returns the first.
+///
+/// # Errors
+/// When none are free.
+pub fn reserve_span() -> anyhow::Result<u16> {
+    reserve(SPANS, SPAN)
+}
+
+/// Reserves one port until this process exits.
 ///
 /// # Errors
 /// When none is free.
 pub fn free_port() -> anyhow::Result<u16> {
-    static GIVEN: AtomicU32 = AtomicU32::new(0);
-    let ports = u32::from(SINGLE.end - SINGLE.start);
-    // Spread by process id, as above.
-    let first = std::process::id().wrapping_mul(61);
-    for _ in 0..ports {
-        let place = first.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed)) % ports;
-        let port = SINGLE.start + u16::try_from(place)?;
-        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
-            return Ok(port);
-        }
-    }
-    None.context("no free port was found")
+    reserve(SINGLE, 1)
 }
 
-fn is_free(base: u16) -> bool {
-    (base..base + SPAN).all(|port| TcpListener::bind(("0.0.0.0", port)).is_ok())
+fn reserve(range: Range<u16>, width: u16) -> anyhow::Result<u16> {
+    let slots = (range.end - range.start) / width;
+    // Spread by process id, so that the stragglers of a killed test rarely reach the next one.
+    let first = u16::try_from(std::process::id().wrapping_mul(61) % u32::from(slots))?;
+    let mut bases = (0..slots).map(|slot| range.start + (first + slot) % slots * width);
+    let reserved = bases.find_map(|base| {
+        let lock = UdpSocket::bind(("127.0.0.1", base)).ok()?;
+        let is_free = |port| TcpListener::bind(("0.0.0.0", port)).is_ok();
+        (base..base + width).all(is_free).then_some((base, lock))
+    });
+    let (base, lock) = reserved.with_context(|| format!("no free ports in {range:?}"))?;
+    std::mem::forget(lock);
+    Ok(base)
 }

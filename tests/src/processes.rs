@@ -76,6 +76,7 @@ fn program(pid: u32) -> String {
         _ if !name.starts_with("axolotl") => name.into_owned(),
         Some(b"registry") => "axolotl-registry".to_owned(),
         Some(b"gateway") => "axolotl-gateway".to_owned(),
+        Some(b"supervise") => "axolotl-supervisor".to_owned(),
         // A command on its way belongs to no chain yet.
         Some(b"up" | b"down") => "command".to_owned(),
         _ if is_link => "axolotl-registry".to_owned(),

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, ensure};
 use tokio::{process::Command, sync::OnceCell};
 
-use crate::{binaries, setup::take_turn};
+use crate::{binaries, setup::lock};
 
 /// Timeout for the installation of packages.
 const INSTALL: Duration = Duration::from_secs(600);
@@ -117,7 +117,7 @@ fn path_with(environment: &Path) -> OsString {
 
 async fn make(name: &str, tests: PathBuf) -> anyhow::Result<PathBuf> {
     // Test programs run side by side, and one would clear what the other installs.
-    let _turn = take_turn(name).await?;
+    let _lock = lock(name).await?;
     let directory = binaries::directory()?.join(name);
     let requirements = tests.join("requirements.txt");
     let wanted = std::fs::read_to_string(&requirements)

@@ -1,4 +1,4 @@
-//! What a cluster is made of, and the turns that clusters take.
+//! What a cluster is made of.
 
 use std::{fs::File, path::PathBuf};
 
@@ -56,9 +56,8 @@ pub(crate) fn states(status: &StatusResponse) -> String {
     format!("[{}] {:?}", nodes.join(", "), status.forming)
 }
 
-/// Holds a lock on a file until it is dropped, so that one cluster of a kind (`processes`, `containers`)
-/// runs at a time.
-pub(crate) async fn take_turn(kind: &str) -> anyhow::Result<File> {
+/// Takes a machine-wide lock, which is held until the file is dropped.
+pub(crate) async fn lock(kind: &str) -> anyhow::Result<File> {
     let path = std::env::temp_dir().join(format!("axolotl-tests-{kind}.lock"));
     let file = File::options()
         .create(true)

@@ -8,7 +8,7 @@ use alloy_primitives::{
 };
 
 /// Known units with their decimals.
-pub const UNITS: [(&str, usize); 3] = [("ether", 18), ("gwei", 9), ("wei", 0)];
+pub const UNITS: [(&str, usize); 4] = [("ether", 18), ("eth", 18), ("gwei", 9), ("wei", 0)];
 
 /// An amount, wei.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Amount(pub U256);
 pub enum AmountError {
     /// The text is not a number with at most one point.
     #[error(
-        "{text:?} is no amount: expected a number and a unit, such as 1.5ether, 20gwei or 100wei"
+        "{text:?} is not a valid amount: expected a number and a unit, such as 1.5ether, 20gwei or 100wei"
     )]
     NoNumber {
         /// The text.
@@ -48,9 +48,19 @@ pub enum AmountError {
 impl FromStr for Amount {
     type Err = AmountError;
 
-    /// Parses a number with a unit; without a unit it is wei.
+    /// Parses a number with a unit in any letter case; without a unit, or in hexadecimal, it is wei.
     fn from_str(text: &str) -> Result<Self, AmountError> {
-        let given = text.trim();
+        let lower = text.trim().to_ascii_lowercase();
+        let given = lower.as_str();
+        // Forty digits are an address in the wrong place.
+        let is_hex = |digits: &&str| {
+            ![0, 40].contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+        };
+        if let Some(digits) = given.strip_prefix("0x").filter(is_hex) {
+            let text = text.to_owned();
+            let wei = U256::from_str_radix(digits, 16);
+            return wei.map(Self).map_err(|_| AmountError::TooLarge { text });
+        }
         let with_unit = UNITS.iter().find_map(|(unit, decimals)| {
             let number = given.strip_suffix(unit)?;
             // "gwei" ends in "wei" too, but stands before it in the list.
@@ -126,6 +136,10 @@ mod tests {
             ("2.50gwei", "2500000000"),
             ("1.000", "1"),
             ("007wei", "7"),
+            ("1ETH", "1000000000000000000"),
+            ("2 Ether", "2000000000000000000"),
+            ("3Gwei", "3000000000"),
+            ("0x1A", "26"),
         ] {
             assert_eq!(wei(text).unwrap().to_string(), expected, "{text}");
         }
@@ -141,12 +155,13 @@ mod tests {
             "-1ether",
             "+1",
             "1e3",
-            "0x10",
+            "0x",
+            "0x10ether",
+            "0x70997970C51812dc3A010C7d01b50e0d17dc79C8",
             "1,5ether",
             "1..5ether",
             "1.5.5",
             "one",
-            "1eth",
             "1 000",
             "١ether",
         ] {
@@ -180,7 +195,7 @@ mod tests {
 
         #[test]
         fn an_amount_is_its_digits_at_the_place_of_its_unit(
-            whole in 0u64..1_000_000_000, part in 0u32..1_000_000, unit in 0usize..2,
+            whole in 0u64..1_000_000_000, part in 0u32..1_000_000, unit in 0usize..3,
         ) {
             let (name, decimals) = UNITS[unit];
             let read = wei(&format!("{whole}.{part:06}{name}")).unwrap();

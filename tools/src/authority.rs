@@ -18,6 +18,7 @@ use axolotl_common::{
     membership::RecordKind,
     registry_api::{ChangeReport, NodeSelfStatus},
 };
+use axolotl_service::user_file;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -42,11 +43,11 @@ pub struct AuthorityArgs {
 /// What can be decided with offline keys.
 #[derive(Subcommand, Clone, Debug)]
 pub enum AuthorityCommand {
-    /// Make an offline key. Keep the file on a machine that is not online; the genesis takes the public half.
+    /// Create an offline key. Keep the file on an offline machine; the public key goes into the genesis.
     NewKey(NewKeyArgs),
-    /// List the changes of the validators that wait, and what each waits for.
+    /// List pending validator set changes and what each is waiting for.
     Changes(ChangesArgs),
-    /// Approve a change of the validators, so that it takes force at once.
+    /// Approve a validator set change so that it takes effect immediately.
     #[command(after_help = "Example:
   axolotl authority changes                 # shows epochs and records
   axolotl authority approve 12 --key offline1.key")]
@@ -68,7 +69,7 @@ pub enum AuthorityCommand {
     ApproveRestart(ApproveRestartArgs),
     /// Sign for a registry on another machine: the message on standard input, the signature on standard output.
     #[command(
-        after_help = "Example: a program for the registry's AUTHORITY_COMMAND, where `vault` is the machine with the key:
+        after_help = "Example: a script for the registry's AUTHORITY_COMMAND, where `vault` is the machine with the key:
   #!/bin/sh
   exec ssh signer@vault axolotl authority sign --key authority.key"
     )]
@@ -97,10 +98,10 @@ pub struct ChangesArgs {
 /// Arguments of `approve`.
 #[derive(Args, Clone, Debug)]
 pub struct ApproveArgs {
-    /// Epoch that the change begins.
+    /// Epoch that the change starts.
     #[arg(value_name = "EPOCH")]
     pub epoch: u64,
-    /// File with an offline key, or `node.key` of a validator that gives its seat up.
+    /// File with an offline key, or `node.key` of a validator that is leaving the validator set.
     #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
     #[command(flatten)]
@@ -118,7 +119,7 @@ pub struct HolderArgs {
     /// File with an offline key.
     #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
-    /// File of the decision: made by the first holder, completed by the others.
+    /// Decision file: created by the first key holder, completed by the others.
     #[arg(long, value_name = "FILE")]
     pub file: PathBuf,
     #[command(flatten)]
@@ -128,10 +129,10 @@ pub struct HolderArgs {
 /// Arguments of `appoint`.
 #[derive(Args, Clone, Debug)]
 pub struct AppointArgs {
-    /// Public half of the new authority key.
+    /// New authority public key.
     #[arg(value_name = "PUBLIC_KEY")]
     pub authority: PublicKey,
-    /// Generation of the authority: above that of the last one, which is 0 for the key in the genesis.
+    /// Authority generation; must exceed the previous one. The genesis key is generation 0.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub generation: u64,
     #[command(flatten)]
@@ -198,7 +199,7 @@ pub(crate) fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
 /// As [`read_key`]; the password may lie in a file.
 fn read_key_with(path: &Path, password: &PasswordArgs) -> anyhow::Result<KeyPair> {
     let name = || path.display().to_string();
-    let text = Zeroizing::new(fs::read_to_string(path).with_context(name)?);
+    let text = Zeroizing::new(user_file::read(path).with_context(name)?);
     // An encrypted key is asked for its password: its holder sits at the terminal.
     let password = match key_file::is_encrypted(&text) {
         true => Some(password.existing(&name())?),
@@ -268,7 +269,7 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     };
     let epoch = Epoch(args.epoch);
     let Some(change) = status.changes.iter().find(|change| change.epoch == epoch) else {
-        bail!("no change to epoch {epoch} waits there; `axolotl authority changes` lists them");
+        bail!("no change to epoch {epoch} is pending; `axolotl authority changes` lists them");
     };
     let decision = Decision::Record {
         hash: change.record,
@@ -279,7 +280,7 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     let taken = client.call("axolotl_approveChange", params).await;
     if taken.map_err(advise)? != true {
         bail!(
-            "approval of epoch {epoch}: the node is busy; try again, or name another one with --rpc"
+            "approval of epoch {epoch}: the node is busy; try again, or specify another with --rpc"
         );
     }
     match args.output.json {
@@ -303,7 +304,9 @@ struct Holder {
 impl Holder {
     fn new(args: &HolderArgs) -> anyhow::Result<Self> {
         let name = || args.genesis.display().to_string();
-        let text = fs::read(&args.genesis).with_context(name)?;
+        let text = user_file::read_up_to(&args.genesis, u64::MAX)
+            .with_context(name)?
+            .into_bytes();
         let document = GenesisDocument::parse(&text).with_context(name)?;
         let authorities = document.axolotl().authorities();
         let key = read_key(&args.key)?;
@@ -356,7 +359,7 @@ impl Holder {
 /// Reads what an earlier holder wrote.
 fn read_decision<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
     let name = || path.display().to_string();
-    match fs::read(path) {
+    match user_file::read(path).map(String::into_bytes) {
         Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(name),
@@ -379,7 +382,7 @@ fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
     let mut appointment = read_decision(file)?.unwrap_or_else(|| blank.clone());
     ensure!(
         appointment.decision() == blank.decision(),
-        "{}: it appoints {} with generation {}; name another file",
+        "{}: it appoints {} with generation {}; specify another file",
         file.display(),
         appointment.key,
         appointment.generation
@@ -414,7 +417,7 @@ pub(crate) fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let signed = signed.filter(|signed| signed.record.kind == RecordKind::Restart);
     let mut signed = signed.with_context(|| {
         format!(
-            "{name}: it holds no restart; name the file that `axolotl snapshot restart sign` made"
+            "{name}: it is not a restart record; specify the file that `axolotl snapshot restart sign` wrote"
         )
     })?;
     records.reserve_epoch(&args.key, &holder.chain, &signed.record)?;

@@ -17,7 +17,7 @@ use super::{
 /// Arguments of `axolotl balance`.
 #[derive(Args, Clone, Debug)]
 pub struct BalanceArgs {
-    /// Addresses or names of the wallet; without any, every account of the wallet.
+    /// Addresses or wallet account names; by default all accounts in the wallet.
     #[arg(value_name = "ADDRESS|NAME")]
     pub accounts: Vec<String>,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub async fn run(args: BalanceArgs) -> anyhow::Result<ExitCode> {
         }
         if rows.is_empty() && !args.output.json {
             output::note(&format!(
-                "The wallet {} is empty: name an address, or make an account with `axolotl wallet \
+                "The wallet {} is empty: specify an address, or create an account with `axolotl wallet \
                  create NAME`.",
                 wallet.dir().display()
             ));

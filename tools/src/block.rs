@@ -42,7 +42,7 @@ enum Which {
 fn which(text: &str) -> Result<Which, Usage> {
     let wrong = || {
         Usage(format!(
-            "{text:?} is no block: expected `latest`, a height, or a hash of 0x and 64 hexadecimal \
+            "{text:?} is not a valid block: expected `latest`, a height, or a hash of 0x and 64 hexadecimal \
              digits"
         ))
     };

@@ -24,9 +24,9 @@ pub struct ConflictArgs {
 /// What can be done with the note.
 #[derive(Subcommand, Clone, Debug)]
 pub enum ConflictCommand {
-    /// Show why the node of a data directory votes no more.
+    /// Show the conflict that stopped a node from voting.
     Show(DirArgs),
-    /// Remove the note, so that the node votes again. If the contradiction persists, the node finds it again.
+    /// Clear the conflict so that the node votes again. If it persists, the node detects it again.
     Clear(DirArgs),
 }
 

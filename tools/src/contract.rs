@@ -9,12 +9,12 @@ use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt, Specifier};
 use alloy_json_abi::{Function, JsonAbi, Param};
 use alloy_primitives::{Address, Bytes, TxKind, U256, hex};
 use anyhow::{Context, bail, ensure};
-use axolotl_storage::files::read_if_there;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::{
     amount::Amount,
+    json_rpc::JsonRpc,
     options::{OutputArgs, RpcArgs, advise},
     output::{self, Usage},
     transact::{Act, Sender, TransactArgs, transact},
@@ -58,7 +58,7 @@ struct PayArgs {
     /// Account of the wallet that signs, by name or address; or --dev.
     #[arg(long, value_name = "ACCOUNT", required_unless_present = "dev")]
     from: Option<String>,
-    /// Send this amount with it, such as 1ether.
+    /// Amount to send, such as 1ether.
     #[arg(long, default_value = "0", value_name = "AMOUNT")]
     value: Amount,
     #[command(flatten)]
@@ -71,7 +71,7 @@ struct DeployArgs {
     abi: PathBuf,
     /// Arguments of the constructor.
     arguments: Vec<String>,
-    /// File with the creation code in hexadecimal, where the first file has none.
+    /// File with the creation code in hex, if the ABI file has none.
     #[arg(long, value_name = "FILE")]
     code: Option<PathBuf>,
     #[command(flatten)]
@@ -85,7 +85,7 @@ struct FunctionArgs {
     abi: PathBuf,
     /// Address of the contract.
     contract: String,
-    /// Function, by name or, where several have it, by signature: transfer(address,uint256).
+    /// Function name, or its signature if overloaded: transfer(address,uint256).
     function: String,
     /// Arguments; lists and tuples as in Solidity: [1,2] and (1,true).
     arguments: Vec<String>,
@@ -122,9 +122,42 @@ pub async fn run(args: ContractArgs) -> anyhow::Result<ExitCode> {
         ContractCommand::Call(args) => call(&args).await,
         ContractCommand::Send(args) => {
             let (contract, _, data) = args.function.read()?;
+            need_code(&args.pay.how.rpc.client()?, contract).await?;
             args.pay.pay(TxKind::Call(contract), data).await
         }
     }
+}
+
+/// Refuses an account without code, at which every call succeeds and does nothing.
+async fn need_code(node: &JsonRpc, contract: Address) -> anyhow::Result<()> {
+    let code = node
+        .call("eth_getCode", json!([contract, "latest"]))
+        .await
+        .map_err(advise)?;
+    ensure!(
+        code != "0x",
+        "there is no contract at {contract}; check the address, and that {} is the right chain",
+        node.url()
+    );
+    Ok(())
+}
+
+/// Checks the EIP-55 checksum of each address in a value, as it is spelled in `argument`.
+fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), Usage> {
+    if let Some(address) = value.as_address() {
+        let digits = hex::encode(address);
+        let spellings = argument.split(|c: char| !c.is_ascii_hexdigit());
+        for spelling in spellings.filter(|spelling| spelling.eq_ignore_ascii_case(&digits)) {
+            read_address(&format!("0x{spelling}"))?;
+        }
+    }
+    let parts = value
+        .as_array()
+        .or(value.as_fixed_seq())
+        .unwrap_or_default();
+    parts
+        .iter()
+        .try_for_each(|part| check_addresses(part, argument))
 }
 
 impl PayArgs {
@@ -132,7 +165,7 @@ impl PayArgs {
         let sender = match (&self.from, self.how.dev) {
             (None, Some(index)) => Sender::Dev(index),
             (Some(name), None) => Sender::of_wallet(&self.how, name)?,
-            _ => bail!(Usage("name one signer: --from or --dev".to_owned())),
+            _ => bail!(Usage("specify one signer: --from or --dev".to_owned())),
         };
         let amount = self.value.0;
         transact(&self.how, &sender, Act { to, amount, data }).await
@@ -142,10 +175,13 @@ impl PayArgs {
 /// Reads a file of a compiler: its ABI, and the creation code if it has one.
 fn read(path: &Path) -> anyhow::Result<(JsonAbi, Option<Bytes>)> {
     let name = || path.display().to_string();
-    let text = read_if_there(path, MAX_FILE_BYTES)?;
-    let text = text.with_context(|| format!("{} is not there", path.display()))?;
-    let mut artifact: Value = serde_json::from_slice(&text).with_context(name)?;
-    let code = match &artifact["bytecode"] {
+    let text = crate::read_file(path, MAX_FILE_BYTES)?;
+    let output = serde_json::from_str(&text).with_context(name)?;
+    let mut artifact = only_contract(output).with_context(name)?;
+    // `evm` is solc's standard JSON, `bin` its --combined-json.
+    let places = ["/bytecode", "/evm/bytecode", "/data/bytecode", "/bin"];
+    let code = places.iter().find_map(|place| artifact.pointer(place));
+    let code = match code.unwrap_or(&Value::Null) {
         // Foundry has an object, Hardhat and Vyper have text.
         Value::Object(code) => code.get("object").and_then(Value::as_str),
         code => code.as_str(),
@@ -155,11 +191,36 @@ fn read(path: &Path) -> anyhow::Result<(JsonAbi, Option<Bytes>)> {
         .transpose()
         .with_context(|| format!("{}: `bytecode`; were its libraries linked?", path.display()))?;
     let abi = match artifact.get_mut("abi") {
+        // Older versions of solc nest it as text.
+        Some(Value::String(text)) => serde_json::from_str(text).with_context(name)?,
         Some(abi) => abi.take(),
         None => artifact,
     };
     let abi = serde_json::from_value(abi).with_context(|| format!("{}: no ABI", path.display()))?;
     Ok((abi, code))
+}
+
+/// Returns the contract in solc's whole output, where it must be the only one; other files are returned as they are.
+fn only_contract(mut output: Value) -> anyhow::Result<Value> {
+    let Some(Value::Object(listed)) = output.get_mut("contracts").map(Value::take) else {
+        return Ok(output);
+    };
+    let mut contracts = Vec::new();
+    for (name, entry) in listed {
+        match entry {
+            // The standard JSON groups contracts by source file.
+            Value::Object(file) if !file.contains_key("abi") => contracts.extend(file),
+            contract => contracts.push((name, contract)),
+        }
+    }
+    let names: Vec<&str> = contracts.iter().map(|(name, _)| name.as_str()).collect();
+    ensure!(
+        names.len() == 1,
+        "it holds {} contracts ({}); save the one that you mean to a separate file",
+        names.len(),
+        names.join(", ")
+    );
+    Ok(contracts.swap_remove(0).1)
 }
 
 /// Reads arguments by their types.
@@ -182,7 +243,10 @@ fn values(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec<DynSolVa
     let read = |(input, argument): (&Param, &String)| {
         let kind: DynSolType = input.resolve().with_context(|| input.ty.clone())?;
         let value = kind.coerce_str(argument);
-        value.map_err(|error| Usage(format!("{argument:?} is no {}: {error}", input.ty)).into())
+        let value = value
+            .map_err(|error| Usage(format!("{argument:?} is not a valid {}: {error}", input.ty)))?;
+        check_addresses(&value, argument)?;
+        Ok(value)
     };
     inputs.iter().zip(arguments).map(read).collect()
 }
@@ -192,9 +256,7 @@ fn creation(args: &DeployArgs) -> anyhow::Result<Bytes> {
     let code = match &args.code {
         None => code,
         Some(path) => {
-            let text = read_if_there(path, MAX_FILE_BYTES)?;
-            let text = text.with_context(|| format!("{} is not there", path.display()))?;
-            let text = String::from_utf8_lossy(&text);
+            let text = crate::read_file(path, MAX_FILE_BYTES)?;
             Some(
                 hex::decode(text.trim())
                     .with_context(|| path.display().to_string())?
@@ -204,7 +266,7 @@ fn creation(args: &DeployArgs) -> anyhow::Result<Bytes> {
     };
     let code = code.filter(|code| !code.is_empty()).with_context(|| {
         format!(
-            "{} has no `bytecode`: name a file with the creation code with --code",
+            "{} has no `bytecode`: specify a file with the creation code with --code",
             args.abi.display()
         )
     })?;
@@ -243,7 +305,7 @@ impl FunctionArgs {
             _ => {
                 let all: Vec<String> = found.iter().map(|function| function.signature()).collect();
                 bail!(Usage(format!(
-                    "several functions {:?}: name one of {}",
+                    "several functions {:?}: specify one of {}",
                     self.function,
                     all.join(", ")
                 )))
@@ -264,12 +326,11 @@ async fn call(args: &CallArgs) -> anyhow::Result<ExitCode> {
     let params = json!([{ "to": contract, "data": data }, "latest"]);
     let answer = node.call("eth_call", params).await.map_err(advise)?;
     let answer: Bytes = serde_json::from_value(answer).context("the answer of eth_call")?;
-    ensure!(
-        !answer.is_empty() || function.outputs.is_empty(),
-        "{contract} returned nothing: is there such a contract on this chain?"
-    );
+    if answer.is_empty() {
+        need_code(&node, contract).await?;
+    }
     let alloy = alloy_dyn_abi::FunctionExt::abi_decode_output(&function, &answer);
-    let values = alloy.context("the contract returned something else than its ABI says")?;
+    let values = alloy.context("the contract's return data does not match its ABI")?;
     if args.output.json {
         let values: Vec<Value> = values.iter().map(to_json).collect();
         output::print_json(&values)?;
@@ -358,8 +419,12 @@ mod tests {
         assert!(function(&path, "get(bool)", &["true"]).is_ok());
         for (name, arguments, part) in [
             ("set", &["1"][..], "expected 2: (address to, uint8[] list)"),
-            ("set", &[address.as_str(), "[256]"], "is no uint8[]"),
-            ("get", &[], "name one of get(), get(bool)"),
+            (
+                "set",
+                &[address.as_str(), "[256]"],
+                "is not a valid uint8[]",
+            ),
+            ("get", &[], "specify one of get(), get(bool)"),
             ("put", &[], "there are"),
         ] {
             let error = function(&path, name, arguments).unwrap_err().to_string();

@@ -13,7 +13,7 @@ use std::{
 };
 
 use alloy_primitives::U256;
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use axolotl_common::{
     Member, NodeId, PublicKey, QuorumRule, VolumeId,
     genesis::{
@@ -26,10 +26,10 @@ use axolotl_common::{
         SLOWEST_GAS_PER_MS, check_time, executable_gas,
     },
 };
-use axolotl_ledger::ChainSpec;
+use axolotl_ledger::{ChainSpec, Finding, TemplateFile, findings_in};
+use axolotl_service::user_file;
 use axolotl_storage::{
     data_dir::MAX_GENESIS_BYTES,
-    files::read_if_there,
     genesis_file::{Funds, read_genesis},
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -63,9 +63,9 @@ pub enum GenesisCommand {
   axolotl genesis make --dev --validator node1,0xKEY,0xVOLUME   # development accounts, chain 7777"
     )]
     Make(Box<MakeArgs>),
-    /// Write the genesis of a chain of your own whose validators a registry will name.
+    /// Write a genesis template for a custom chain; a registry fills in the validators.
     ///
-    /// Without a chain id the command asks for what it needs.
+    /// Without a chain ID, the command prompts for its settings.
     #[command(after_help = "Examples:
   axolotl genesis template --chain-id 4242 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=1000ether \\
     --out chain.json
@@ -75,15 +75,14 @@ pub enum GenesisCommand {
   axolotl genesis template --chain-id 4245 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=10ether \\
     --administrator 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 --sender 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
     Template(Box<TemplateArgs>),
-    /// Show what a genesis document says.
+    /// Summarize a genesis document.
     #[command(after_help = "Example:
   axolotl genesis show genesis.json")]
     Show(FileArgs),
-    /// Check a genesis document: print its hash and how its limits fit together, or everything that is
-    /// wrong with it.
+    /// Validate a genesis document or template: print its hash and limits, or all errors.
     ///
-    /// A gas limit of which the slowest block takes longer than a round has for it is a warning; one with
-    /// which a block could be decided that no node can store is a fault.
+    /// Fields without effect are warnings, as is a gas limit that a round may be too short for. A gas limit that allows a
+    /// block too large to store is an error.
     #[command(after_help = "Example, before every machine gets its copy:
   axolotl genesis check genesis.json && sha256sum genesis.json")]
     Check(FileArgs),
@@ -92,14 +91,14 @@ pub enum GenesisCommand {
 /// Keys that people hold.
 #[derive(Args, Clone, Debug)]
 pub struct OfflineArgs {
-    /// Public key that a person keeps offline (`axolotl authority new-key`); repeat it for each. Together they appoint
-    /// another authority key, approve changes of the validators, and accept losses of data.
+    /// Offline public key (`axolotl authority new-key`); repeat for each key. Together they can appoint a new authority
+    /// key, approve validator set changes and accept data loss.
     #[arg(long = "offline-key", value_name = "KEY")]
     offline_keys: Vec<PublicKey>,
     /// How many of the offline keys must agree; by default the smallest majority.
     #[arg(long, value_name = "COUNT", requires = "offline_keys")]
     offline_threshold: Option<usize>,
-    /// How long a change must be known before the validators vote for it, unless it only replaces silent ones; by
+    /// Delay before validators vote for a validator set change, unless it only replaces unresponsive validators; by
     /// default 10 minutes.
     #[arg(long, value_name = "TIME", value_parser = time, requires = "offline_keys")]
     change_delay: Option<Duration>,
@@ -124,36 +123,35 @@ impl OfflineArgs {
 /// Arguments of `axolotl genesis make`.
 #[derive(Args, Clone, Debug)]
 pub struct MakeArgs {
-    /// A validator: label, public key (or peer id) and volume id. Repeat it for each; the first one
-    /// leads first.
+    /// A validator: label, public key (or peer ID) and volume ID. Repeat for each; the first is the initial leader.
     #[arg(long = "validator", required = true, value_name = "LABEL,KEY,VOLUME", value_parser = read_validator)]
     validators: Vec<Member>,
-    /// Id of the chain (EIP-155), which wallets ask for; with --dev it is 7777 if not given.
-    #[arg(long, value_name = "ID", required_unless_present = "dev")]
+    /// Chain ID (EIP-155); 7777 by default with --dev.
+    #[arg(long, value_name = "ID", required_unless_present = "dev", value_parser = user_file::value::number)]
     chain_id: Option<u64>,
-    /// How many must agree: `byzantine` bears that fewer than a third lie, `majority` crashes only.
+    /// Quorum rule: `byzantine` tolerates fewer than a third of the validators being malicious, `majority` tolerates
+    /// only crashes.
     #[arg(long, default_value = "byzantine", value_name = "RULE")]
     quorum: Rule,
     #[command(flatten)]
     alloc: AllocArgs,
-    /// Public key that may change the validators (that of a registry). Without one they are fixed for
-    /// ever.
+    /// Public key (a registry's) that may change the validator set. Without one, the set is fixed permanently.
     #[arg(long, value_name = "KEY")]
     authority_key: Option<PublicKey>,
     #[command(flatten)]
     offline: OfflineArgs,
     #[command(flatten)]
     permissions: PermissionArgs,
-    /// Take transactions without a chain id (before EIP-155), by which tools deploy contracts without a key at the same
-    /// address on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. One that was signed
-    /// for another chain can be sent here by anybody. Always on with --dev.
+    /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
+    /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
+    /// a transaction from another chain. Always on with --dev.
     #[arg(long)]
     unprotected_transactions: bool,
-    /// Most gas of a block. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
-    #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS")]
+    /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
+    #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
     gas_limit: u64,
-    /// Time of block 0, seconds since 1970; by default now.
-    #[arg(long, value_name = "SECONDS")]
+    /// Unix timestamp of block 0, in seconds; by default now.
+    #[arg(long, value_name = "SECONDS", value_parser = user_file::value::number)]
     timestamp: Option<u64>,
     /// Write to this new file instead of standard output.
     #[arg(long, value_name = "FILE")]
@@ -179,7 +177,7 @@ impl Rule {
 }
 
 /// Returns the time, seconds since 1970.
-fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default().as_secs()
 }
@@ -187,7 +185,7 @@ fn now() -> u64 {
 /// Arguments of `axolotl genesis show` and `check`.
 #[derive(Args, Clone, Debug)]
 pub struct FileArgs {
-    /// The document.
+    /// Genesis file.
     #[arg(env = "GENESIS_FILE")]
     pub file: PathBuf,
     #[command(flatten)]
@@ -209,43 +207,106 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
                 false => output::print(&render(&spec, &funds))?,
             }
         }
+        GenesisCommand::Check(args) if is_template(&args.file) => {
+            let template = read_template(&args.file)?;
+            let warnings = template
+                .for_new_chain()
+                .with_context(|| args.file.display().to_string())?;
+            check(
+                &template.spec,
+                true,
+                warnings.iter().map(ToString::to_string).collect(),
+                &args,
+            )?;
+        }
         GenesisCommand::Check(args) => {
             let (spec, _) = read(&args.file)?;
-            check(&spec, &args)?;
+            let findings = findings_in(spec.genesis.value());
+            let slow = check_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
+            let warnings = findings.iter().map(ToString::to_string);
+            check(
+                &spec,
+                false,
+                warnings.chain(slow.map(|slow| slow.to_string())).collect(),
+                &args,
+            )?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn check(spec: &ChainSpec, args: &FileArgs) -> anyhow::Result<()> {
+/// Whether a file names no validators.
+fn is_template(path: &Path) -> bool {
+    let text = crate::read_file(path, MAX_TEMPLATE_BYTES as u64).unwrap_or_default();
+    let document = serde_json::from_str::<Value>(&text);
+    document.is_ok_and(|document| document.pointer("/axolotl/validators").is_none())
+}
+
+/// Reads a template that the user named.
+pub(crate) fn read_template(path: &Path) -> anyhow::Result<TemplateFile> {
+    let text = crate::read_file(path, MAX_TEMPLATE_BYTES as u64)?;
+    ensure!(
+        !text.trim().is_empty(),
+        "{} is empty; `axolotl genesis template` writes a genesis. For a development chain, name none",
+        path.display()
+    );
+    TemplateFile::read(&text, now()).with_context(|| path.display().to_string())
+}
+
+/// Prints findings as warnings.
+pub(crate) fn warn_of(findings: &[Finding]) {
+    for finding in findings {
+        output::note(&format!("warning: {finding}"));
+    }
+}
+
+/// Prints the result of a check. A template has no hashes yet.
+fn check(
+    spec: &ChainSpec,
+    is_template: bool,
+    warnings: Vec<String>,
+    args: &FileArgs,
+) -> anyhow::Result<()> {
     let timing = &spec.genesis.axolotl().timing;
-    let hash = spec.chain.genesis;
-    let (executable, time) = (executable_gas(timing), check_time(spec.gas_limit, timing));
+    let hash = (!is_template).then_some(spec.chain.genesis);
+    let block_hash = (!is_template).then(|| spec.genesis_block.header.hash_slow());
+    let executable = executable_gas(timing);
     let record = spec.block_limits().largest_record();
     if args.output.json {
         output::print_json(&json!({
             "file": args.file,
             "chain_id": spec.chain.id,
             "genesis_hash": hash,
-            "block_hash": spec.genesis_block.header.hash_slow(),
+            "block_hash": block_hash,
+            "template": is_template,
             "osaka_time": spec.osaka_time,
             "gas_limit": spec.gas_limit,
             "executable_gas": executable,
             "largest_record": record.total(),
             "max_record": MAX_BLOCK_RECORD_BYTES,
-            "warnings": time.err().map(|slow| slow.to_string()).into_iter().collect::<Vec<_>>(),
+            "warnings": warnings,
         }))?;
     } else {
         let rules = match spec.osaka_time {
-            None => "Prague, for ever".to_owned(),
+            None => "Prague, no later fork scheduled".to_owned(),
             Some(from) if from <= spec.genesis_block.header.timestamp => "Osaka".to_owned(),
-            Some(from) => format!("Prague, Osaka from time stamp {from} on"),
+            Some(from) => format!("Prague, Osaka from timestamp {from}"),
         };
+        let pending = || "known once the validators are".to_owned();
         output::print(&table::facts(&[
-            ("Genesis", format!("{} is well-formed", args.file.display())),
+            (
+                if is_template { "Template" } else { "Genesis" },
+                format!("{} is well-formed", args.file.display()),
+            ),
             ("Chain id", spec.chain.id.to_string()),
-            ("Genesis hash", hash.to_string()),
-            ("Block 0", spec.genesis_block.header.hash_slow().to_string()),
+            (
+                "Genesis hash",
+                hash.map_or_else(pending, |hash| hash.to_string()),
+            ),
+            (
+                "Block 0",
+                block_hash.map_or_else(pending, |hash| hash.to_string()),
+            ),
             ("Rules", rules),
             ("Gas limit", spec.gas_limit.to_string()),
             (
@@ -271,7 +332,9 @@ fn check(spec: &ChainSpec, args: &FileArgs) -> anyhow::Result<()> {
                 ),
             ),
         ]))?;
-        warn_of_slow_blocks(spec);
+        for warning in warnings {
+            output::note(&format!("warning: {warning}"));
+        }
     }
     Ok(())
 }
@@ -320,9 +383,15 @@ fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
         let spec = ChainSpec::with_state_root(head.document, head.state_root);
         return Ok((spec.with_context(name)?, head.funds));
     }
-    let bytes = read_if_there(path, MAX_GENESIS_BYTES)?
-        .with_context(|| format!("{} is not there", path.display()))?;
-    let spec = spec_of(GenesisDocument::parse(&bytes).with_context(name)?).with_context(name)?;
+    let text = crate::read_file(path, MAX_GENESIS_BYTES)?;
+    let spec =
+        spec_of(GenesisDocument::parse(text.as_bytes()).with_context(name)?).with_context(name)?;
+    if let Some(field) = axolotl_common::json::repeated_key(&text)? {
+        anyhow::bail!(
+            "{}: genesis field `{field}` appears twice; keep one",
+            name()
+        );
+    }
     let funds = funded(&spec);
     Ok((spec, funds))
 }
@@ -346,7 +415,8 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         axolotl["authorityKey"] = json!(key);
     }
     args.offline.add_to(&mut axolotl);
-    args.permissions.add_to(&mut alloc, &mut axolotl)?;
+    args.permissions
+        .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
     // Read and written once, so that the document contains the defaults and no later version of a program can
     // read it differently.
     let mut value = json!({
@@ -374,18 +444,17 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     }
     if args.alloc.dev {
         output::note(
-            "warning: everybody has the keys of the development accounts; never put value on this chain",
+            "warning: the keys of the development accounts are public; never put value on this chain",
         );
     }
     warn_of_slow_blocks(&spec);
     if args.authority_key.is_none() {
         output::note(
-            "warning: without --authority-key the validators are fixed for ever: none can be replaced",
+            "warning: without --authority-key the validators are fixed permanently: none can be replaced",
         );
     } else if args.offline.offline_keys.is_empty() {
         output::note(
-            "warning: without --offline-key a thief of the authority key controls the validators, and nobody can \
-             take it back",
+            "warning: without --offline-key a stolen authority key controls the validator set and cannot be revoked",
         );
     }
     Ok(())
@@ -446,11 +515,11 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
     let Funds { accounts, wei, .. } = *funds;
     let time = UNIX_EPOCH.checked_add(std::time::Duration::from_secs(header.timestamp));
     let rule = match axolotl.quorum {
-        QuorumRule::Byzantine => format!("{} may lie", (n - 1) / 3),
-        QuorumRule::Majority => "none may lie".to_owned(),
+        QuorumRule::Byzantine => format!("{} may be Byzantine", (n - 1) / 3),
+        QuorumRule::Majority => "none may be Byzantine".to_owned(),
     };
     let authority = axolotl.authority_key.map_or(
-        "none: the validators are fixed for ever".to_owned(),
+        "none: the validators are fixed permanently".to_owned(),
         |key| key.to_string(),
     );
     let offline = axolotl.offline_keys.as_ref();

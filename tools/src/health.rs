@@ -30,10 +30,10 @@ pub struct HealthArgs {
     /// HTTP port of the node on this machine.
     #[arg(long, env = "HTTP_PORT", default_value_t = 8080, value_name = "PORT")]
     pub http_port: u16,
-    /// Ask whether the node can do its job (/readyz), not only whether it lives (/livez).
+    /// Check readiness (/readyz) instead of liveness (/livez).
     #[arg(long)]
     pub ready: bool,
-    /// Give up after this long.
+    /// Request timeout.
     #[arg(long, default_value = "3s", value_parser = options::time, value_name = "TIME")]
     pub timeout: Duration,
     #[command(flatten)]
@@ -61,6 +61,8 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
         output::print_json(&json!({
             "url": url,
             "healthy": healthy,
+            // Deprecated alias.
+            "well": healthy,
             "status": status.map(|code| code.as_u16()),
             "detail": detail,
         }))?;
@@ -68,11 +70,11 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
         let words = if detail.is_empty() { "ok" } else { &detail };
         output::print(&format!("{words}\n"))?;
     } else if let Some(code) = status {
-        output::note(&format!("{url} answered {code}: {detail}"));
+        output::note(&format!("{url} returned {code}: {detail}"));
     } else {
         output::note(&format!(
-            "no node answers at {url}: {detail}\nIs it running, does it listen on BIND_ADDR, and is HTTP_PORT its \
-             port?"
+            "no node is reachable at {url}: {detail}\nIs it running, does it listen on BIND_ADDR, and is \
+             HTTP_PORT its port?"
         ));
     }
     Ok(if healthy {

@@ -17,7 +17,10 @@ use axolotl_common::{
     head_mark::{HEAD_HEADER, HeadMark},
     text::printable,
 };
-use axolotl_service::{bearer::BearerToken, http_client::Trust};
+use axolotl_service::{
+    bearer::BearerToken,
+    http_client::{ServerFault, Trust},
+};
 use reqwest::header::HeaderValue;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json, value::RawValue};
@@ -49,7 +52,7 @@ pub struct JsonRpc {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RpcError {
     /// No answer: connection refused, timeout, not HTTP 200.
-    #[error("{url} does not answer: {why}")]
+    #[error("{url} is unreachable: {why}")]
     Unreachable {
         /// Address of the node.
         url: String,
@@ -69,7 +72,7 @@ pub enum RpcError {
         reason: Option<String>,
     },
     /// The answer does not have the form that the method requires.
-    #[error("{method} answered something else than expected: {answer}")]
+    #[error("{method} returned an unexpected response: {answer}")]
     Unexpected {
         /// Name of the method.
         method: String,
@@ -154,6 +157,10 @@ impl JsonRpc {
             Fault::DeserError { text, .. } => return unexpected(method, &text),
             Fault::Transport(TransportErrorKind::Custom(cause)) => {
                 match cause.downcast_ref::<reqwest::Error>() {
+                    Some(http) if ServerFault::behind(http) == Some(ServerFault::OtherCa) => {
+                        let why = "its certificate comes from a CA that is not trusted here; for a private CA, set SSL_CERT_FILE";
+                        (why.to_owned(), false)
+                    }
                     Some(http) => (super::cause(http), http.is_connect() || http.is_timeout()),
                     None => (cause.to_string(), false),
                 }

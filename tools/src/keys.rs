@@ -1,7 +1,6 @@
 //! `axolotl keys`: the identity in a node's data directory.
 
 use std::{
-    fs,
     io::ErrorKind,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -9,7 +8,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_common::{NodeId, key_file};
-use axolotl_service::password::of_keys;
+use axolotl_service::{password::of_keys, user_file};
 use axolotl_storage::{
     DataDir,
     data_dir::{CONFLICT_RECORD, VolumeIdentity},
@@ -32,14 +31,12 @@ pub struct KeysArgs {
 /// What can be done with a node's key.
 #[derive(Subcommand, Clone, Debug)]
 pub enum KeysCommand {
-    /// Make a data directory with a new key, before its node is started for the first time.
-    #[command(
-        after_help = "Example, on each machine of a chain that is made by hand:
+    /// Create a data directory with a new key, before the node's first start.
+    #[command(after_help = "Example, on each machine of a manually configured chain:
   axolotl keys init --data-dir /var/lib/axolotl
-and `axolotl genesis make` takes the lines that it prints."
-    )]
+Pass the printed lines to `axolotl genesis make`.")]
     Init(DirArgs),
-    /// Show the public half of a data directory: key, peer id and volume id.
+    /// Show a data directory's public key, peer ID and volume ID.
     #[command(after_help = "Examples:
   axolotl keys show --data-dir /var/lib/axolotl
   docker exec node1 axolotl keys show      # DATA_DIR is set there")]
@@ -50,14 +47,14 @@ and `axolotl genesis make` takes the lines that it prints."
   axolotl keys encrypt --key-file .axolotl/registry/authority_key
 The node or registry then reads the password from the file in KEY_PASSWORD_FILE.")]
     Encrypt(ChangeArgs),
-    /// Write an encrypted key in clear again, while its node or registry is stopped.
+    /// Decrypt a key, while its node or registry is stopped.
     #[command(after_help = "Example:
   axolotl keys decrypt --data-dir /var/lib/axolotl --password-file /etc/axolotl/key.pass")]
     Decrypt(ChangeArgs),
-    /// Move the chain of a stopped node to a new data directory, which has a new key.
+    /// Move a stopped node's chain to a new data directory with a new key.
     ///
-    /// Started there, the node joins with the new key, and the registry gives it the seat of the old one. The old directory
-    /// keeps the old key, and what it has signed. Rotate one validator at a time.
+    /// When started from the new directory, the node joins with the new key, and the registry replaces the old key in
+    /// the validator set. The old directory keeps the old key and its signing history. Rotate one validator at a time.
     #[command(after_help = "Example, with a registry:
   systemctl stop axolotl-node
   axolotl keys rotate --data-dir /var/lib/axolotl/data /var/lib/axolotl/data2
@@ -70,7 +67,7 @@ Remove the old directory when the new key votes.")]
 /// Arguments of `rotate`.
 #[derive(Args, Clone, Debug)]
 pub struct RotateArgs {
-    /// Data directory to make, on the same file system as the old one.
+    /// Data directory to create, on the same file system as the old one.
     #[arg(value_name = "NEW_DIR")]
     pub new_dir: PathBuf,
     /// Data directory of the stopped node.
@@ -88,7 +85,7 @@ pub struct ChangeArgs {
     /// Data directory of the node.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// File of another key, in place of the node's: the authority key of a registry, or an offline key.
+    /// Key file to use instead of the node's: a registry's authority key or an offline key.
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
     #[command(flatten)]
@@ -159,7 +156,7 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
     check_data_dir(&args.data_dir)?;
     if is_data_dir(&args.new_dir)? {
         bail!(
-            "{}: it is a data directory already; name one that is not there yet",
+            "{}: it is already a data directory; specify a new one",
             args.new_dir.display()
         );
     }
@@ -206,7 +203,7 @@ fn change(args: &ChangeArgs, change: Change) -> anyhow::Result<()> {
         }
     };
     let name = || path.display().to_string();
-    let text = Zeroizing::new(fs::read_to_string(&path).with_context(name)?);
+    let text = Zeroizing::new(user_file::read(&path).with_context(name)?);
     match (key_file::is_encrypted(&text), change) {
         (true, Change::Encrypt) => bail!(
             "{}: the key is encrypted already; decrypt it first to change its password",
@@ -244,7 +241,7 @@ fn change(args: &ChangeArgs, change: Change) -> anyhow::Result<()> {
 pub(crate) fn check_data_dir(dir: &Path) -> anyhow::Result<()> {
     if !is_data_dir(dir)? {
         bail!(
-            "{} is no data directory of a node: name one with --data-dir, or make one with `axolotl keys init`",
+            "{} is not a node's data directory: specify one with --data-dir, or create one with `axolotl keys init`",
             dir.display()
         );
     }
@@ -256,7 +253,7 @@ fn is_data_dir(dir: &Path) -> anyhow::Result<bool> {
     let version = dir.join("version");
     match version.try_exists() {
         Err(error) if error.kind() != ErrorKind::NotADirectory => {
-            Err(error).with_context(|| format!("cannot look at {}", version.display()))
+            Err(error).with_context(|| format!("cannot inspect {}", version.display()))
         }
         there => Ok(there.unwrap_or(false)),
     }

@@ -19,6 +19,7 @@ pub mod authority;
 pub mod balance;
 pub mod bench;
 pub mod block;
+pub mod config;
 pub mod conflict;
 pub mod contract;
 pub mod doctor;
@@ -47,16 +48,26 @@ pub use health::HealthArgs;
 pub use output::{Closed, Usage};
 pub use status::StatusArgs;
 
-use std::{net::SocketAddr, time::Duration};
+use std::{io::ErrorKind, net::SocketAddr, path::Path, time::Duration};
 
+use anyhow::anyhow;
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{ServerFault, Trust, trusting},
+    user_file,
 };
 use reqwest::{
     Client, Response, StatusCode,
     header::{AUTHORIZATION, HeaderMap},
 };
+
+/// Returns the text of a file that the user named.
+pub(crate) fn read_file(path: &Path, max_bytes: u64) -> anyhow::Result<String> {
+    user_file::read_up_to(path, max_bytes).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => anyhow!("{} does not exist", path.display()),
+        _ => anyhow!("{}: {error}", path.display()),
+    })
+}
 
 /// Returns an HTTP client for addresses of this system, which ignores the proxy of the environment.
 pub(crate) fn http_client(timeout: Duration) -> reqwest::Result<Client> {

@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `axolotl log-level`.
 #[derive(Args, Clone, Debug)]
 pub struct LogLevelArgs {
-    /// What is logged from now on until the next start, as in RUST_LOG: `debug`, or `info,axolotl_engine=debug`.
+    /// Log filter in RUST_LOG syntax, effective until the next restart: `debug` or `info,axolotl_engine=debug`.
     #[arg(value_name = "FILTER")]
     pub filter: String,
     /// Data directory of the node or the registry.
@@ -37,7 +37,7 @@ pub async fn run(args: LogLevelArgs) -> anyhow::Result<ExitCode> {
             if [ErrorKind::NotFound, ErrorKind::ConnectionRefused].contains(&error.kind()) =>
         {
             bail!(
-                "{directory}: no node or registry runs on this directory; name its own with --data-dir"
+                "{directory}: no node or registry is running in this directory; specify the right one with --data-dir"
             )
         }
         Err(error) => return Err(error).with_context(|| directory.to_string()),
@@ -45,7 +45,7 @@ pub async fn run(args: LogLevelArgs) -> anyhow::Result<ExitCode> {
     let http = builder().unix_socket(socket).timeout(TIMEOUT).build()?;
     let put = http.put(format!("http://localhost{LOG_LEVEL}"));
     let answer = put.body(args.filter.clone()).send().await;
-    let answer = answer.context("the process did not answer in time")?;
+    let answer = answer.context("the process did not respond in time")?;
     if !answer.status().is_success() {
         bail!("{:?}: {}", args.filter, answer.text().await?);
     }

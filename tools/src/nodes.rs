@@ -49,13 +49,13 @@ pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Memb
         .await
         .map_err(advise)?;
     let status = serde_json::from_value(status)
-        .with_context(|| format!("the status of {} is not understood", node.url()))?;
+        .with_context(|| format!("cannot parse the status of {}", node.url()))?;
     let membership = node
         .call("axolotl_getMembership", json!([]))
         .await
         .map_err(advise)?;
     let membership = serde_json::from_value(membership)
-        .with_context(|| format!("the membership of {} is not understood", node.url()))?;
+        .with_context(|| format!("cannot parse the membership of {}", node.url()))?;
     Ok((status, membership))
 }
 
@@ -86,9 +86,9 @@ pub async fn run(args: NodesArgs) -> anyhow::Result<ExitCode> {
     let node = args.rpc.client()?;
     let (own, membership) = view(&node)
         .await
-        .with_context(|| format!("{away:#}\nNor can a node be asked"))?;
+        .with_context(|| format!("{away:#}\nNo node is reachable either"))?;
     output::note(&format!(
-        "No registry answers at {}; this is what the node at {} sees.",
+        "No registry is reachable at {}; this is what the node at {} sees.",
         args.registry.url(),
         node.url()
     ));

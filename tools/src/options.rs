@@ -2,22 +2,25 @@
 
 use std::{
     ffi::OsString,
-    fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     num::NonZeroUsize,
     path::PathBuf,
     time::Duration,
 };
 
+use alloy_primitives::Address;
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
-use axolotl_service::{bearer::BearerToken, http_client::Trust, rpc_access::Unauthorized};
+use axolotl_service::{
+    bearer::BearerToken, http_client::Trust, rpc_access::Unauthorized, user_file,
+};
 use clap::Args;
 
 use super::{
     json_rpc::{Endpoint, JsonRpc, RpcError},
     output::Usage,
     registry::DEFAULT_REGISTRY_URL,
+    wallet::{Wallet, read_address},
 };
 
 /// Timeout of one call to a node or registry.
@@ -28,7 +31,7 @@ pub const DEFAULT_RPC_URL: &str = "http://127.0.0.1:8545";
 /// Which node is asked.
 #[derive(Args, Clone, Debug)]
 pub struct RpcArgs {
-    /// JSON-RPC of the node to ask.
+    /// JSON-RPC URL of a node or gateway.
     #[arg(long, env = "AXOLOTL_RPC", default_value = DEFAULT_RPC_URL, value_name = "URL")]
     pub rpc: String,
     #[command(flatten)]
@@ -38,7 +41,7 @@ pub struct RpcArgs {
 /// What nodes ask for.
 #[derive(Args, Clone, Debug)]
 pub struct RpcTokenArgs {
-    /// File with the token of JSON-RPC, where the node or the gateway wants to see one.
+    /// File with the JSON-RPC token, if the node or gateway requires one.
     #[arg(long, env = "RPC_TOKEN_FILE", value_name = "FILE")]
     rpc_token_file: Option<PathBuf>,
 }
@@ -52,7 +55,7 @@ impl RpcTokenArgs {
         let Some(file) = &self.rpc_token_file else {
             return Ok(None);
         };
-        let read = || anyhow::Ok(fs::read_to_string(file)?.parse::<BearerToken>()?);
+        let read = || anyhow::Ok(user_file::read(file)?.parse::<BearerToken>()?);
         let token = read().with_context(|| format!("--rpc-token-file {}", file.display()));
         token.map(Some)
     }
@@ -75,7 +78,7 @@ impl RpcArgs {
 /// # Errors
 /// The expected form.
 pub fn time(text: &str) -> Result<Duration, &'static str> {
-    humantime::parse_duration(text)
+    user_file::value::duration(text)
         .map_err(|_| "expected a time with its unit, such as 5s or 250ms")
 }
 
@@ -100,9 +103,12 @@ pub fn asked_at(listens: IpAddr) -> IpAddr {
 /// Turns a failed call into an error for the user: what happened, and what to do.
 pub fn advise(error: RpcError) -> anyhow::Error {
     match &error {
+        RpcError::Unreachable {
+            is_silent: false, ..
+        } => anyhow::anyhow!("{error}\nCheck the address in --rpc or AXOLOTL_RPC."),
         RpcError::Unreachable { .. } => anyhow::anyhow!(
-            "{error}\nDoes a chain run there? Start one with `axolotl up` or \
-             ./scripts/start-auto-scaling.sh, or name another address with --rpc or AXOLOTL_RPC: \
+            "{error}\nIs a chain running there? Start one with `axolotl up` or \
+             ./scripts/start-auto-scaling.sh, or specify another address with --rpc or AXOLOTL_RPC: \
              `axolotl status` shows those of all nodes."
         ),
         RpcError::Unexpected { .. } => anyhow::anyhow!(
@@ -126,17 +132,17 @@ fn wants_token(reason: &str) -> bool {
 /// Which registry is asked.
 #[derive(Args, Clone, Debug)]
 pub struct RegistryArgs {
-    /// Registry to ask; REGISTRY_URL is read too [default: http://127.0.0.1:9090].
+    /// Registry URL; also read from REGISTRY_URL [default: http://127.0.0.1:9090].
     #[arg(long, env = "AXOLOTL_REGISTRY", value_name = "URL")]
     pub registry: Option<String>,
-    /// The same under the name that nodes have for it.
+    /// Alias of --registry, under the name that nodes use.
     #[arg(long, env = "REGISTRY_URL", hide = true, value_name = "URL")]
     pub registry_url: Option<String>,
-    /// File with the registry's read token or admin token, where it wants to see one.
+    /// File with the registry's read token or admin token, if it requires one.
     #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE")]
     pub read_token_file: Option<PathBuf>,
-    /// For https: file with the registry's CA (its `ca.pem`), or with a join token, which names it [default: the CAs of the
-    /// system].
+    /// For HTTPS: file with the registry's CA (its `ca.pem`), or with a join token, which pins it [default: the
+    /// system's CAs].
     #[arg(long, env = "CA_FILE", value_name = "FILE")]
     pub ca: Option<OsString>,
 }
@@ -192,6 +198,18 @@ pub struct WalletArgs {
     /// Directory of the keystore files [default: ~/.axolotl/wallet].
     #[arg(long, env = "AXOLOTL_WALLET", value_name = "DIR")]
     pub wallet: Option<PathBuf>,
+}
+
+impl WalletArgs {
+    /// Returns the address that `who` is, or that the wallet has under this name.
+    pub(crate) fn address(&self, who: &str) -> Result<Address, Usage> {
+        match read_address(who) {
+            Err(Usage(fault)) if !who.starts_with("0x") => Wallet::new(self.wallet.as_deref())
+                .and_then(|wallet| wallet.resolve(who))
+                .map_err(|error| Usage(format!("{fault}; {error:#}"))),
+            read => read,
+        }
+    }
 }
 
 /// Checks whether this program can use `url`.

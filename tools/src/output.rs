@@ -53,7 +53,7 @@ pub fn note(text: &str) {
 /// Options of the look of a text.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ColourArgs {
-    /// Never colour the output; it is only coloured on a terminal anyway.
+    /// Disable colour, which is otherwise used on terminals only.
     #[arg(long, env = "NO_COLOR", value_parser = clap::builder::FalseyValueParser::new())]
     pub no_color: bool,
 }

@@ -2,14 +2,13 @@
 //! argument or a variable, which other processes may read.
 
 use std::{
-    fs::File,
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, bail, ensure};
 pub use axolotl_service::password::Password;
-use axolotl_service::password::first_line;
+use axolotl_service::{password::first_line, user_file};
 use clap::Args;
 use zeroize::Zeroizing;
 
@@ -103,21 +102,12 @@ fn ask(prompt: &str) -> anyhow::Result<Password> {
 /// # Errors
 /// When the file cannot be read, is too long or no text.
 pub fn secret_text(path: &Path) -> anyhow::Result<Zeroizing<String>> {
-    let mut text = Zeroizing::new(String::new());
-    let limit = MAX_SECRET_BYTES + 1;
-    if path == Path::new("-") {
-        io::stdin().lock().take(limit).read_to_string(&mut text)?;
-    } else {
-        let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
-        let read = file.take(limit).read_to_string(&mut text);
-        read.with_context(|| format!("cannot read {}", path.display()))?;
-    }
-    ensure!(
-        text.len() as u64 <= MAX_SECRET_BYTES,
-        "{} is larger than {MAX_SECRET_BYTES} bytes: it is no key",
-        path.display()
-    );
-    Ok(text)
+    let text = match path == Path::new("-") {
+        true => user_file::read_from(io::stdin().lock(), MAX_SECRET_BYTES),
+        false => user_file::read_up_to(path, MAX_SECRET_BYTES),
+    };
+    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(Zeroizing::new(text))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow, bail};
 use axolotl_common::registry_api::{Problem, StatusResponse};
+use axolotl_service::user_file;
 use serde_json::Value;
 
 use super::options::{RegistryArgs, check_url};
@@ -31,14 +32,14 @@ pub async fn status_and_date(
     check_url("--registry", base)?;
     let mut request = registry.client(timeout)?.get(format!("{base}/status"));
     if let Some(file) = &registry.read_token_file {
-        let token = std::fs::read_to_string(file);
+        let token = user_file::read(file);
         let token = token.with_context(|| format!("--read-token-file {}", file.display()))?;
         request = request.bearer_auth(token.trim());
     }
     let response = request.send().await.map_err(|error| {
         anyhow!(
-            "no registry answers at {base}: {}\n\
-                 Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or name another \
+            "no registry is reachable at {base}: {}\n\
+                 Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another \
                  registry with --registry or REGISTRY_URL.",
             super::cause(&error)
         )
@@ -52,18 +53,19 @@ pub async fn status_and_date(
     let body = response
         .bytes()
         .await
-        .with_context(|| format!("the answer of {base} broke off; try again"))?;
+        .with_context(|| format!("the response from {base} was truncated; try again"))?;
     if !code.is_success() {
         let detail = serde_json::from_slice::<Problem>(&body).map(|problem| problem.detail);
-        bail!(
-            "the registry at {base} answered {code}: {}",
-            detail.unwrap_or_else(
-                |_| "is it a registry? Check --registry, or look into its log".to_owned()
-            )
-        );
+        bail!(Refusal {
+            url: base.to_owned(),
+            code,
+            detail: detail.unwrap_or_else(|_| {
+                "is it a registry? Check --registry, or look into its log".to_owned()
+            }),
+        });
     }
     let status = serde_json::from_slice(&body).with_context(|| {
-        format!("what answers at {base} is not an Axolotl registry; check --registry")
+        format!("the server at {base} is not an Axolotl registry; check --registry")
     })?;
     Ok((status, date))
 }
@@ -81,7 +83,15 @@ pub async fn status(registry: &RegistryArgs, timeout: Duration) -> anyhow::Resul
 /// # Errors
 /// When the JSON is not the status of a registry of this version.
 pub fn read_status(value: Value) -> anyhow::Result<StatusResponse> {
-    serde_json::from_value(value).context(
-        "the registry's status is not understood; is it of the same version as this program?",
-    )
+    serde_json::from_value(value)
+        .context("cannot parse the registry's status; is it the same version as this binary?")
+}
+
+/// The registry answered with an error.
+#[derive(Debug, thiserror::Error)]
+#[error("the registry at {url} returned {code}: {detail}")]
+pub(crate) struct Refusal {
+    pub(crate) url: String,
+    pub(crate) code: reqwest::StatusCode,
+    pub(crate) detail: String,
 }

@@ -18,8 +18,8 @@ use super::{
     override_usage = "axolotl send [OPTIONS] FROM TO AMOUNT\n       axolotl send [OPTIONS] --dev N TO AMOUNT"
 )]
 pub struct SendArgs {
-    /// Sender (a name or address of the wallet; left out with --dev), receiver (an address or a
-    /// name), and amount: a number and `ether`, `gwei` or `wei`; without a unit it is wei.
+    /// Sender (a name or address of the wallet; omitted with --dev), recipient (an address or a name), and amount: a
+    /// number and `ether`, `gwei` or `wei`; without a unit it is wei.
     #[arg(num_args = 2..=4, required = true, value_names = ["FROM", "TO", "AMOUNT"])]
     pub words: Vec<String>,
     /// Call data, hexadecimal.

@@ -2,7 +2,7 @@
 //!
 //! The file is made and read by [`axolotl_chain`]; this module finds the chain, and leaves nothing half done.
 
-mod restart;
+pub(crate) mod restart;
 
 use std::{
     env,
@@ -19,8 +19,11 @@ use axolotl_chain::{
     Chain, ExportProgress, GenesisState, SnapshotContents, StateHistory, StorageOptions,
     verify_epochs,
 };
+use axolotl_common::SignedRecord;
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
 use axolotl_storage::{
+    DataDir, DataDirError,
+    data_dir::VolumeIdentity,
     files::{At, FileError, sync_dir},
     genesis_file::{GenesisHead, read_genesis},
 };
@@ -48,21 +51,21 @@ pub struct SnapshotArgs {
 /// What can be done with a snapshot.
 #[derive(Subcommand, Clone, Debug)]
 pub enum SnapshotCommand {
-    /// Write the state of a stopped node's chain to a file, with the proofs of its validators.
+    /// Export a stopped node's state to a snapshot file, with the validators' proofs.
     #[command(after_help = "Examples:
   axolotl snapshot export --data-dir /var/lib/axolotl chain.snapshot
   axolotl snapshot export --data-dir /var/lib/axolotl --blocks chain.snapshot    # with all blocks and receipts")]
     Export(ExportArgs),
-    /// Make the data directory of a new node from a file. The node has a key of its own, and does not vote.
+    /// Create a new node's data directory from a snapshot. The node gets its own key and does not vote.
     #[command(after_help = "Example:
   axolotl snapshot import --genesis genesis.json --data-dir /var/lib/axolotl chain.snapshot")]
     Import(ImportArgs),
-    /// Check that a file holds what the validators of a chain decided. Needs nothing but the genesis document.
+    /// Verify that a snapshot matches what the chain's validators committed. Requires only the genesis document.
     #[command(after_help = "Examples:
   axolotl snapshot verify --genesis genesis.json chain.snapshot
   zstd -dc chain.snapshot.zst | axolotl snapshot verify --genesis genesis.json /dev/stdin")]
     Verify(VerifyArgs),
-    /// Continue a chain whose validators are all lost, with new ones, from a file.
+    /// Restart a chain from a snapshot with new validators, after losing all of the old ones.
     #[command(subcommand)]
     Restart(RestartCommand),
 }
@@ -70,7 +73,7 @@ pub enum SnapshotCommand {
 /// Arguments of `axolotl snapshot export`.
 #[derive(Args, Clone, Debug)]
 pub struct ExportArgs {
-    /// File to write; one that is there is replaced when the new one is complete.
+    /// Output file; an existing one is replaced once the export is complete.
     pub file: PathBuf,
     /// Data directory of the node, which must be stopped.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
@@ -92,7 +95,7 @@ pub struct ImportArgs {
     /// Genesis document of the chain.
     #[arg(long, value_name = "FILE")]
     pub genesis: PathBuf,
-    /// Data directory to make; it must be empty, or not there.
+    /// Data directory to create; it must be empty or not exist.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
     #[command(flatten)]
@@ -126,9 +129,9 @@ pub fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
         SnapshotCommand::Export(args) => export(&args)?,
         SnapshotCommand::Import(args) => import(&args)?,
         SnapshotCommand::Verify(args) => {
-            let (_, spec) = genesis_of(&args.genesis)?;
-            let (contents, records) =
-                read_file(&args.file, |file| Ok(verify_epochs(&spec, file)?))?;
+            let Verified {
+                contents, records, ..
+            } = verify(&args.genesis, &args.file)?;
             if let Some(path) = &args.records {
                 let text = format!("{}\n", serde_json::to_string_pretty(&records)?);
                 write_new(path, text.as_bytes(), 0o644)?;
@@ -140,15 +143,45 @@ pub fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// A snapshot that was checked against a genesis.
+pub(crate) struct Verified {
+    pub(crate) spec: Arc<ChainSpec>,
+    pub(crate) contents: SnapshotContents,
+    /// Records of the epochs since the genesis.
+    records: Vec<SignedRecord>,
+}
+
+impl Verified {
+    /// Returns the size of the last validator set.
+    pub(crate) fn validators(&self) -> usize {
+        match self.records.last() {
+            Some(signed) => signed.record.members.len(),
+            None => self.spec.genesis.axolotl().validators.len(),
+        }
+    }
+}
+
+/// Checks a snapshot against a genesis document.
+pub(crate) fn verify(genesis: &Path, file: &Path) -> anyhow::Result<Verified> {
+    let (_, spec) = genesis_of(genesis)?;
+    let (contents, records) = read_file(file, |file| Ok(verify_epochs(&spec, file)?))?;
+    Ok(Verified {
+        spec,
+        contents,
+        records,
+    })
+}
+
 /// Reads a genesis document: what it says beside its accounts, and the chain's parameters.
 fn genesis_of(path: &Path) -> anyhow::Result<(GenesisHead, Arc<ChainSpec>)> {
     if !path.exists() {
         bail!(
-            "{}: it is not there; name the genesis document of the chain with --genesis",
+            "{}: no such file; specify the genesis document of the chain with --genesis",
             path.display()
         );
     }
-    let head = read_genesis(path, &env::temp_dir())?;
+    let head = read_genesis(path, &env::temp_dir())
+        .context("expected the genesis.json from a node's data directory, not its template")?;
     let spec = parameters_of(&head).with_context(|| path.display().to_string())?;
     Ok((head, spec))
 }
@@ -174,13 +207,32 @@ fn read_file<T>(
     outcome.with_context(|| path.display().to_string())
 }
 
+/// An export was asked of a directory that a node uses.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} is in use by process {pid}: export needs a stopped node. Stop an observer, or the whole chain (`axolotl down`); a \
+     validator that stops alone is replaced",
+    path.display()
+)]
+struct NodeIsRunning {
+    path: PathBuf,
+    pid: String,
+}
+
 fn export(args: &ExportArgs) -> anyhow::Result<()> {
     check_data_dir(&args.data_dir)?;
     if args.file.is_dir() {
-        let why = "it is a directory; name a file in it";
+        let why = "it is a directory; specify a file in it";
         bail!(Usage(format!("{}: {why}", args.file.display())));
     }
-    let dir = args.password.open(&args.data_dir)?;
+    let dir = args.password.open(&args.data_dir);
+    if let Err(error) = &dir
+        && let Some(DataDirError::Locked { pid, .. }) = error.downcast_ref()
+    {
+        let (path, pid) = (args.data_dir.clone(), pid.clone());
+        bail!(NodeIsRunning { path, pid });
+    }
+    let dir = dir?;
     let head = dir.genesis_head()?.with_context(|| {
         format!(
             "{}: it holds no chain yet; start its node first",
@@ -240,24 +292,35 @@ fn open_chain(dir: &Path, spec: Arc<ChainSpec>, accounts: GenesisState) -> anyho
     Ok(chain?)
 }
 
-fn import(args: &ImportArgs) -> anyhow::Result<()> {
-    let (head, spec) = genesis_of(&args.genesis)?;
+/// Creates the data directory of a new node from a snapshot.
+pub(crate) fn import_into(
+    data_dir: &Path,
+    genesis: &Path,
+    file: &Path,
+    password: &KeyPasswordArgs,
+) -> anyhow::Result<(SnapshotContents, VolumeIdentity)> {
+    let (head, spec) = genesis_of(genesis)?;
     // Before a directory is made for it.
-    File::open(&args.file).at("open", &args.file)?;
-    let made = MadeDir::new(&args.data_dir)?;
-    let dir = args.password.open(&args.data_dir)?;
-    dir.take_genesis(&args.genesis, &head)?;
+    File::open(file).at("open", file)?;
+    let made = MadeDir::new(data_dir)?;
+    let dir = password.open(data_dir)?;
+    dir.take_genesis(genesis, &head)?;
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(&args.data_dir, spec, accounts)?;
-    let contents = read_file(&args.file, |file| Ok(chain.import_snapshot(file)?))?;
+    let chain = open_chain(data_dir, spec, accounts)?;
+    let contents = read_file(file, |file| Ok(chain.import_snapshot(file)?))?;
     chain.close()?;
     drop(chain);
     dir.mark_stopped()?;
     made.keep();
+    Ok((contents, DataDir::identity(data_dir)?))
+}
+
+fn import(args: &ImportArgs) -> anyhow::Result<()> {
+    let (contents, node) = import_into(&args.data_dir, &args.genesis, &args.file, &args.password)?;
     let identity = [
         ("data_dir", args.data_dir.display().to_string()),
-        ("public_key", dir.key().public().to_string()),
-        ("volume_id", dir.volume_id().to_string()),
+        ("public_key", node.public_key.to_string()),
+        ("volume_id", node.volume_id.to_string()),
     ];
     print(
         "is imported",
@@ -326,7 +389,7 @@ impl<'a> MadeDir<'a> {
         };
         if entries.as_ref().is_some_and(|entries| !entries.is_empty()) {
             bail!(
-                "{}: it is not empty; name a directory that is not there yet with --data-dir",
+                "{}: it is not empty; specify a new directory with --data-dir",
                 path.display()
             );
         }

@@ -1,4 +1,6 @@
-//! `axolotl status`: shows the state of the network, as the registry sees it, in a table.
+//! `axolotl status`: shows the state of the network, as the registry sees it, and of its gateway.
+
+pub(crate) mod gateway;
 
 use std::{
     process::ExitCode,
@@ -11,6 +13,7 @@ use axolotl_common::{
 };
 use clap::Args;
 
+use self::gateway::GatewayStatus;
 use super::{
     nodes::url_of,
     options::{self, OutputArgs, RegistryArgs},
@@ -24,35 +27,63 @@ use super::{
 pub struct StatusArgs {
     #[command(flatten)]
     registry: RegistryArgs,
+    /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
+    #[arg(long, value_name = "URL")]
+    gateway: Option<String>,
+    /// Exit with 1 if the gateway is not ready, the quorum is lost, or fewer nodes than the target are healthy.
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     colour: ColourArgs,
-    /// Also show what each node uses of its machine, and how long its blocks take to be final.
+    /// Also show each node's resource usage and time to finality.
     #[arg(long)]
     wide: bool,
-    /// Give up after this long.
+    /// Request timeout.
     #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
     pub timeout: Duration,
 }
 
-/// Prints the status; the exit code is 0 whenever the registry answered.
+/// Prints the status. Without `--check`, the exit code is 0 whenever the registry answered.
 ///
 /// # Errors
 /// When the registry cannot be asked; the message says what to do.
 pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
-    let value = registry::status_json(&args.registry, args.timeout).await?;
+    if let Some(url) = &args.gateway {
+        options::check_url("--gateway", url)?;
+    }
+    let mut value = registry::status_json(&args.registry, args.timeout).await?;
+    let gateway = match &args.gateway {
+        Some(url) => Some(GatewayStatus::at(url, args.timeout).await?),
+        None => GatewayStatus::of(&args.registry, args.timeout).await?,
+    };
     if args.output.json {
+        if let Some(fields) = value.as_object_mut() {
+            fields.insert("gateway".to_owned(), serde_json::to_value(&gateway)?);
+        }
         output::print_json(&value)?;
-        return Ok(ExitCode::SUCCESS);
+    } else {
+        let status = registry::read_status(value.clone())?;
+        let mut text = render(
+            &status,
+            gateway.as_ref(),
+            SystemTime::now(),
+            args.colour.on(),
+        );
+        if args.wide && !status.nodes.is_empty() {
+            text.push('\n');
+            text.push_str(&resources(&status, args.colour.on()));
+        }
+        output::print(&text)?;
     }
-    let status = registry::read_status(value)?;
-    let mut text = render(&status, SystemTime::now(), args.colour.on());
-    if args.wide && !status.nodes.is_empty() {
-        text.push('\n');
-        text.push_str(&resources(&status, args.colour.on()));
+    if args.check {
+        let status = registry::read_status(value)?;
+        let is_whole = status.consensus_possible && status.healthy_nodes >= status.target_nodes;
+        if !is_whole || gateway.is_some_and(|gateway| !gateway.is_ready()) {
+            return Ok(ExitCode::FAILURE);
+        }
     }
-    output::print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -73,7 +104,12 @@ const HEADINGS: [&str; 9] = [
 ];
 
 /// Returns the status as text at time `now`.
-pub fn render(status: &StatusResponse, now: SystemTime, colours: bool) -> String {
+pub(crate) fn render(
+    status: &StatusResponse,
+    gateway: Option<&GatewayStatus>,
+    now: SystemTime,
+    colours: bool,
+) -> String {
     let mut text = String::new();
     let line = |text: &mut String, line: &str| {
         text.push_str(line.trim_end());
@@ -123,11 +159,20 @@ pub fn render(status: &StatusResponse, now: SystemTime, colours: bool) -> String
         let words = colour.paint(&words, colours);
         line(&mut text, &format!("Quorum {}: {words}", status.quorum));
     }
+    let (colour, words) = match gateway {
+        Some(gateway) if gateway.is_ready() => (Colour::Plain, gateway.to_string()),
+        Some(gateway) => (Colour::Red, gateway.to_string()),
+        None => (
+            Colour::Faint,
+            "Gateway: not checked; name it with --gateway".to_owned(),
+        ),
+    };
+    line(&mut text, &colour.paint(&words, colours));
     for zone in status.zones.iter().flat_map(|zones| &zones.zones) {
         let name = zone.zone.as_ref().map_or("unknown", Zone::as_str);
         let labels: Vec<&str> = zone.validators.iter().map(NodeId::as_str).collect();
         let (colour, loss) = match zone.loss {
-            ZoneLoss::Replacement => (Colour::Green, "blocks go on"),
+            ZoneLoss::Replacement => (Colour::Green, "the chain stays available"),
             ZoneLoss::Recovery => (Colour::Yellow, "the quorum is lost until it is recovered"),
             ZoneLoss::Stop => (Colour::Red, "the chain stops"),
         };
@@ -149,6 +194,10 @@ pub fn render(status: &StatusResponse, now: SystemTime, colours: bool) -> String
     for warning in &status.warnings {
         let words = Colour::Yellow.paint(&warning.message, colours);
         line(&mut text, &format!("Warning: {words}"));
+    }
+    for warning in gateway.iter().flat_map(|gateway| &gateway.warnings) {
+        let words = Colour::Yellow.paint(&warning.message, colours);
+        line(&mut text, &format!("Gateway warning: {words}"));
     }
     if status.nodes.is_empty() {
         return text;
@@ -263,7 +312,13 @@ fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
         plain(role.to_owned()),
         plain(node.height.to_string()),
         plain(node.peers.to_string()),
-        plain(node.tx_pool_size.to_string()),
+        plain(match node.tx_pool_queued {
+            0 => node.tx_pool_size.to_string(),
+            queued => format!(
+                "{} (+{queued} queued)",
+                node.tx_pool_size.saturating_sub(queued)
+            ),
+        }),
         plain(seen(&node.last_seen, now)),
         plain(url_of(node).to_owned()),
         (runs_as, Colour::Faint),
@@ -305,7 +360,11 @@ fn state(state: NodeState) -> &'static str {
 
 /// Formats how long ago an RFC 3339 time was, in whole units.
 fn seen(time: &str, now: SystemTime) -> String {
-    let Ok(time) = humantime::parse_rfc3339_weak(time) else {
+    // The registry reports 1970 for a node that it has never heard.
+    let Some(time) = humantime::parse_rfc3339_weak(time)
+        .ok()
+        .filter(|time| *time > SystemTime::UNIX_EPOCH)
+    else {
         return "never".to_owned();
     };
     let seconds = now.duration_since(time).unwrap_or_default().as_secs();
@@ -347,12 +406,18 @@ mod tests {
     }
 
     #[test]
+    fn a_node_that_never_reported_was_never_seen() {
+        assert_eq!(seen("1970-01-01T00:00:00Z", SystemTime::now()), "never");
+    }
+
+    #[test]
     fn the_table_is_aligned_and_in_the_order_of_numbers() {
-        let text = render(&status(), now(), false);
+        let text = render(&status(), None, now(), false);
         let expected = "\
 Chain 7777, height 128, epoch 0, leader node2
 2 of 2 nodes healthy; target 4 (from 2 to 10)
 Quorum 3: blocks can be finalised
+Gateway: not checked; name it with --gateway
 
 NODE    STATE    ROLE       HEIGHT  PEERS  POOL  SEEN       RPC                    RUNS AS
 node2   healthy  leader     128     3      0     2 min ago  http://127.0.0.1:8545  pid 1002
@@ -386,12 +451,12 @@ node10  -      -       -          -      -             -       -        -
         let mut status = status();
         let silent: NodeStatus = serde_json::from_value(silent).unwrap();
         status.nodes.insert(silent.id.clone(), silent);
-        let text = render(&status, now(), false);
+        let text = render(&status, None, now(), false);
         assert!(text.contains("\nnode3   not voting  validator"), "{text}");
         let line = "\nnode3: not voting: no vote of it reached node2 for 9 s\n";
         assert!(text.contains(line), "{text}");
         status.consensus_possible = false;
-        let text = render(&status, now(), false);
+        let text = render(&status, None, now(), false);
         assert!(text.contains("2 of 3 validators healthy"), "{text}");
     }
 
@@ -406,7 +471,7 @@ node10  -      -       -          -      -             -       -        -
                 held_by,
             });
         }
-        let text = render(&status, now(), false);
+        let text = render(&status, None, now(), false);
         let expected = "The data of node3 is kept until 2026-01-02T00:00:00Z\n\
              The data of node5 is kept until 2026-01-02T00:00:00Z; a lost quorum is being recovered\n";
         assert!(text.ends_with(expected), "{text}");
@@ -419,9 +484,9 @@ node10  -      -       -          -      -             -       -        -
             {"zone": "a", "validators": ["node1", "node4"], "left": 2, "loss": "recovery"},
             {"zone": null, "validators": ["node2"], "left": 3, "loss": "replacement"}]});
         status.zones = serde_json::from_value(zones).unwrap();
-        let text = render(&status, now(), false);
+        let text = render(&status, None, now(), false);
         let expected = "\nZone a: node1, node4; if it fails, the quorum is lost until it is recovered\n\
-             Zone unknown: node2; if it fails, blocks go on\n";
+             Zone unknown: node2; if it fails, the chain stays available\n";
         assert!(text.contains(expected), "{text}");
     }
 
@@ -434,8 +499,8 @@ node10  -      -       -          -      -             -       -        -
             summary: Notice::new("quorum_missing", "a quorum is missing"),
             ..RecoveryStatus::default()
         });
-        let plain = render(&status, now(), false);
-        let mut painted = render(&status, now(), true);
+        let plain = render(&status, None, now(), false);
+        let mut painted = render(&status, None, now(), true);
         assert!(!plain.contains('\x1b') && painted.contains('\x1b'));
         for code in ["0", "2", "31", "32", "33"] {
             painted = painted.replace(&format!("\x1b[{code}m"), "");
@@ -448,7 +513,7 @@ node10  -      -       -          -      -             -       -        -
     fn a_forming_chain_says_who_is_awaited() {
         let mut status = status();
         status.forming = Some(Notice::new("nodes_awaited", "waiting for 2 more nodes"));
-        let text = render(&status, now(), false);
+        let text = render(&status, None, now(), false);
         assert!(
             text.starts_with("The chain is forming: waiting for 2 more nodes\n"),
             "{text}"

@@ -15,6 +15,7 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_eth::TransactionRequest;
 use anyhow::{Context, bail};
+use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -43,15 +44,15 @@ pub struct TransactArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..10))]
     pub dev: Option<u8>,
     /// Gas limit; by default what the node estimates.
-    #[arg(long, value_name = "GAS")]
+    #[arg(long, value_name = "GAS", value_parser = user_file::value::number)]
     gas: Option<u64>,
-    /// Nonce; by default the next one, transactions in the pool counted.
-    #[arg(long, value_name = "N")]
+    /// Nonce; by default the next one, counting pending transactions.
+    #[arg(long, value_name = "N", value_parser = user_file::value::number)]
     nonce: Option<u64>,
     /// Do not wait for the receipt.
     #[arg(long)]
     no_wait: bool,
-    /// Wait this long for the receipt.
+    /// Timeout for the receipt.
     #[arg(long, default_value = "60s", value_parser = options::time, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
@@ -165,6 +166,10 @@ pub(super) async fn transact(
     document["status"] = json!(if success { "final" } else { "failed" });
     let lines = tx::receipt_facts(&receipt);
     facts.extend(lines.with_context(|| format!("{} gave no receipt: {receipt}", node.url()))?);
+    if let Some(failure) = tx::failure(&node, &receipt).await {
+        document["failure"] = json!(failure);
+        facts.push(("Reason", failure));
+    }
     document["receipt"] = receipt;
     show(&args.output, &facts, &document)?;
     Ok(if success {
@@ -234,7 +239,7 @@ async fn prepare(
             call.to = to.to().map(|to| TxKind::Call(*to));
             node.estimate_gas(call).await.map_err(|error| match error {
                 RpcError::Refused { .. } => anyhow::anyhow!(
-                    "the transaction would fail: {error}. To send it all the same, give --gas."
+                    "the transaction would fail: {error}. To send it anyway, pass --gas."
                 ),
                 other => advise(other),
             })?
@@ -266,22 +271,22 @@ fn refused(error: RpcError, hash: B256) -> anyhow::Error {
         return advise(error).context(format!("transaction {hash} may not have been sent"));
     };
     let hint = match reason.as_deref().unwrap_or_default() {
-        "journal" | "set_aside" => "another node may take it: name one with --rpc",
+        "journal" | "set_aside" => "another node may accept it: specify one with --rpc",
         "nonce_too_low" => {
-            "that nonce is used already; leave out --nonce, or send again if another program sent at the \
+            "that nonce is already used; omit --nonce, or send again if another program sent at the \
              same time"
         }
         "already_known" => {
             "the very same transaction waits in the pool; look with `axolotl tx HASH`"
         }
         "replacement_underpriced" => {
-            "another transaction with this nonce waits in the pool; leave out --nonce"
+            "another transaction with this nonce is pending in the pool; omit --nonce"
         }
         "insufficient_funds" | "overdraft" => {
             "transactions of this account that wait in the pool count too; wait for them, or send less"
         }
         "intrinsic_gas" | "floor_data_gas" | "exceeds_block_gas_limit" | "gas_limit_too_high" => {
-            "check --gas, or leave it out"
+            "check --gas, or omit it"
         }
         _ => "nothing was sent",
     };

@@ -4,12 +4,13 @@ use std::process::ExitCode;
 
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, bail};
+use axolotl_common::text::printable;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::{
     amount::{ether, gwei},
-    json_rpc::quantity,
+    json_rpc::{JsonRpc, quantity},
     options::{OutputArgs, RpcArgs, advise},
     output::{self, Usage},
     table,
@@ -33,7 +34,7 @@ pub struct TxArgs {
 pub async fn run(args: TxArgs) -> anyhow::Result<ExitCode> {
     let hash: B256 = args.hash.parse().map_err(|_| {
         Usage(format!(
-            "{:?} is no hash: expected 0x and 64 hexadecimal digits",
+            "{:?} is not a valid hash: expected 0x and 64 hexadecimal digits",
             args.hash
         ))
     })?;
@@ -54,8 +55,13 @@ pub async fn run(args: TxArgs) -> anyhow::Result<ExitCode> {
             node.url()
         );
     };
+    let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null)).await;
     if args.output.json {
-        output::print_json(&json!({ "transaction": transaction, "receipt": receipt }))?;
+        let mut document = json!({ "transaction": transaction, "receipt": receipt });
+        if let Some(failure) = failure {
+            document["failure"] = json!(failure);
+        }
+        output::print_json(&document)?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut lines = transaction_facts(&transaction)
@@ -67,8 +73,35 @@ pub async fn run(args: TxArgs) -> anyhow::Result<ExitCode> {
                 .with_context(|| format!("{} gave no receipt: {receipt}", node.url()))?,
         ),
     }
+    lines.extend(failure.map(|failure| ("Reason", failure)));
     output::print(&table::facts(&lines))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns why the transaction of a receipt failed, if it did. Receipts do not say, so the node traces it.
+pub(super) async fn failure(node: &JsonRpc, receipt: &Value) -> Option<String> {
+    if quantity(&receipt["status"]) != Some(0) {
+        return None;
+    }
+    let options = json!({ "tracer": "callTracer", "tracerConfig": { "onlyTopCall": true } });
+    let reason = match node
+        .call(
+            "debug_traceTransaction",
+            json!([receipt["transactionHash"], options]),
+        )
+        .await
+    {
+        Err(error) => format!("unknown, because it cannot be traced: {error}"),
+        Ok(trace) => {
+            let error = trace["error"].as_str().unwrap_or("unknown");
+            let output = trace["output"].as_str().filter(|output| *output != "0x");
+            match trace["revertReason"].as_str().or(output) {
+                Some(detail) => format!("{error}: {detail}"),
+                None => error.to_owned(),
+            }
+        }
+    };
+    Some(printable(&reason).into_owned())
 }
 
 fn transaction_facts(transaction: &Value) -> Option<Vec<(&'static str, String)>> {

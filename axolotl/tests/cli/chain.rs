@@ -123,11 +123,11 @@ async fn what_cannot_be_sent_says_what_to_do() {
 
     for (words, part) in [
         ("--dev 0 TO 1.5", "did you mean ether"),
-        ("--dev 0 TO one", "no amount"),
+        ("--dev 0 TO one", "not a valid amount"),
         ("--dev 0 TO 1 2", "no FROM"),
         ("TO 1ether", "FROM TO AMOUNT"),
         ("--dev 10 TO 1", "10"),
-        ("--dev 0 0x12 1", "no address"),
+        ("--dev 0 0x12 1", "not a valid address"),
         ("--dev 0 TO 1 --data xyz", "--data"),
         ("--dev 0 TO 1 --rpc ftp://127.0.0.1", "expected"),
         ("--dev 0", "AMOUNT"),
@@ -135,15 +135,10 @@ async fn what_cannot_be_sent_says_what_to_do() {
         home.fail(&send(words), 2, &[part]).await;
     }
     let low = send("--dev 0 TO 1 --nonce 0");
-    home.fail(&low, 1, &["nonce too low", "leave out --nonce"])
-        .await;
+    home.fail(&low, 1, &["nonce too low", "omit --nonce"]).await;
     fake.set(|faults| faults.refuses = Some(TxPoolError::ReplacementUnderpriced));
-    home.fail(
-        &send("--dev 0 TO 1"),
-        1,
-        &["underpriced", "leave out --nonce"],
-    )
-    .await;
+    home.fail(&send("--dev 0 TO 1"), 1, &["underpriced", "omit --nonce"])
+        .await;
     fake.set(|faults| {
         *faults = Faults {
             reverts: true,
@@ -222,12 +217,12 @@ async fn what_is_not_there_is_named() {
     home.fail(
         "balance 0xF39Fd6e51aad88F6F4ce6aB8827279cffFb92266",
         2,
-        &["check sum"],
+        &["checksum"],
     )
     .await;
     // What answers is no node.
     let registry = format!("block --rpc http://{}", fake.registry);
-    home.fail(&registry, 1, &["does not answer"]).await;
+    home.fail(&registry, 1, &["is unreachable"]).await;
 }
 
 #[tokio::test]
@@ -255,10 +250,17 @@ async fn nodes_come_from_the_registry_or_from_a_node() {
     fake.set(|faults| faults.alone = true);
     let text = home.succeed(away).await;
     assert_eq!(text.stdout.matches("unreachable").count(), 3, "{text:#?}");
-    assert!(text.stderr.contains("No registry answers"), "{text:#?}");
+    assert!(
+        text.stderr.contains("No registry is reachable"),
+        "{text:#?}"
+    );
     let nobody = format!("{away} --rpc http://127.0.0.1:1");
-    home.fail(&nobody, 1, &["no registry answers", "Nor can a node"])
-        .await;
+    home.fail(
+        &nobody,
+        1,
+        &["no registry is reachable", "No node is reachable either"],
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -268,8 +270,12 @@ async fn the_registry_has_two_names_and_the_tools_own_comes_first() {
     home.set("REGISTRY_URL", format!("http://{}", fake.registry));
     assert_eq!(home.json("status").await["healthy_nodes"], 4);
     home.set("AXOLOTL_REGISTRY", "http://127.0.0.1:1");
-    home.fail("status", 1, &["no registry answers at http://127.0.0.1:1"])
-        .await;
+    home.fail(
+        "status",
+        1,
+        &["no registry is reachable at http://127.0.0.1:1"],
+    )
+    .await;
     let named = format!("status --registry http://{}", fake.registry);
     assert!(home.succeed(&named).await.stdout.starts_with("Chain 7777"));
 }

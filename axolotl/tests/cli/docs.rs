@@ -177,7 +177,7 @@ fn commands_below(path: &str) -> Vec<String> {
 fn all_commands(path: &str, found: &mut Vec<(String, bool)>) {
     let below = commands_below(path);
     found.push((path.to_owned(), below.is_empty()));
-    // What the registry's commands print is in docs/configuration.md and docs/operations.md.
+    // What the registry's commands print is in docs/operations.md.
     for inner in below.iter().filter(|_| path != "registry") {
         all_commands(inner, found);
     }
@@ -205,7 +205,9 @@ fn every_command_has_its_help_and_an_example_on_the_page() {
                 .strip_prefix(&path)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
+        // It would replace the images of this machine; the system tier runs it under a tag of its own.
         if is_leaf
+            && path != "build-images"
             && !shown
                 .iter()
                 .any(|words| begins(words) && !words.ends_with("--help"))

@@ -88,7 +88,7 @@ async fn each_fault_shows_in_its_own_line() {
 
     fake.set(|current| *current = Faults::default());
     let away = line(&home, "--registry http://127.0.0.1:1", "registry").await;
-    expect(&away, "fail", "no registry answers");
+    expect(&away, "fail", "no registry is reachable");
     // A name that no resolver knows (RFC 6761).
     let unknown = line(&home, "--registry http://registry.invalid:9090", "dns").await;
     expect(&unknown, "fail", "axolotl_blockchain");

@@ -351,7 +351,8 @@ impl World {
                 U256::ZERO
             };
             *self.balances.entry(from).or_default() -= value + fee;
-            *self.balances.entry(envelope.to().unwrap()).or_default() += value;
+            let to = envelope.to().unwrap_or(from.create(envelope.nonce()));
+            *self.balances.entry(to).or_default() += value;
             self.nonces.insert(from, envelope.nonce() + 1);
             self.blocks.push(vec![hash]);
         }
@@ -378,12 +379,13 @@ impl World {
         if no_blocks || mined.asked < QUESTIONS {
             return Value::Null;
         }
+        let created = (mined.raw.is_create()).then(|| mined.from.create(mined.raw.nonce()));
         json!({"type": "0x2", "transactionHash": hash, "transactionIndex": "0x0",
             "cumulativeGasUsed": format!("{GAS:#x}"), "logsBloom": Bloom::ZERO,
             "blockNumber": format!("{:#x}", mined.block),
             "blockHash": block_hash(mined.block), "from": mined.from, "to": mined.raw.to(),
             "status": if mined.success { "0x1" } else { "0x0" }, "gasUsed": format!("{GAS:#x}"),
-            "effectiveGasPrice": format!("{:#x}", GWEI + GWEI / 10), "contractAddress": null,
+            "effectiveGasPrice": format!("{:#x}", GWEI + GWEI / 10), "contractAddress": created,
             "logs": []})
     }
 

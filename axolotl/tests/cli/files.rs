@@ -126,8 +126,12 @@ async fn a_key_is_encrypted_and_decrypted() {
 #[tokio::test]
 async fn a_conflict_is_cleared_once_the_node_is_stopped() {
     let home = Home::new();
-    home.fail("conflict show --data-dir node", 1, &["no data directory"])
-        .await;
+    home.fail(
+        "conflict show --data-dir node",
+        1,
+        &["not a node's data directory"],
+    )
+    .await;
     home.succeed("keys init --data-dir node").await;
     let none = home.json("conflict clear --data-dir node").await;
     assert_eq!(
@@ -192,7 +196,7 @@ async fn a_genesis_made_here_is_one_that_a_node_reads() {
     );
     assert_eq!(shown["funded_wei"], "2500000000000000005");
     let text = home.succeed("genesis show genesis.json").await.stdout;
-    assert!(text.contains("2 of 3 (none may lie)"), "{text}");
+    assert!(text.contains("2 of 3 (none may be Byzantine)"), "{text}");
 
     let data = DataDir::open(&home.path("node")).unwrap();
     let raw = std::fs::read(home.path("genesis.json")).unwrap();
@@ -204,10 +208,14 @@ async fn a_development_genesis_says_so() {
     let home = Home::new();
     let words = format!("genesis make --dev {}--out g.json", validators(4));
     let made = home.succeed(&words).await;
-    assert!(made.stderr.contains("everybody has the keys"), "{made:#?}");
-    assert!(made.stderr.contains("fixed for ever"), "{made:#?}");
+    assert!(
+        made.stderr
+            .contains("keys of the development accounts are public"),
+        "{made:#?}"
+    );
+    assert!(made.stderr.contains("fixed permanently"), "{made:#?}");
     assert_eq!(home.json("genesis show g.json").await["chain_id"], 7777);
-    home.fail(&words, 1, &["must not be there yet"]).await;
+    home.fail(&words, 1, &["must not exist yet"]).await;
 }
 
 #[tokio::test]
@@ -236,7 +244,10 @@ async fn what_is_no_genesis_is_refused_with_every_fault() {
         ("VALIDATORS", "--chain-id"),
         ("VALIDATORS --chain-id 0", "chainId"),
         ("VALIDATORS --chain-id 1 --gas-limit 1", "gasLimit"),
-        ("VALIDATORS --chain-id 1 --fund 0x12=1", "no address"),
+        (
+            "VALIDATORS --chain-id 1 --fund 0x12=1",
+            "not a valid address",
+        ),
         ("VALIDATORS --chain-id 1 --fund 1ether", "ADDRESS=AMOUNT"),
         ("VALIDATORS VALIDATORS --chain-id 1", "shares its id"),
     ] {
@@ -253,7 +264,7 @@ async fn what_is_no_genesis_is_refused_with_every_fault() {
         .stdout;
     home.write("text.json", "hello");
     home.fail("genesis check text.json", 1, &["not JSON"]).await;
-    home.fail("genesis check gone.json", 1, &["gone.json is not there"])
+    home.fail("genesis check gone.json", 1, &["gone.json does not exist"])
         .await;
     home.write(
         "wrong.json",
@@ -312,12 +323,12 @@ async fn limits_that_do_not_fit_together_are_refused_or_warned_of() {
     document["gasLimit"] = 530_000_000.into();
     home.write("deadly.json", &document.to_string());
     let sum = "logs 66250000 (530000000 gas / 8) + receipts and senders 96 + prefix 21 = 70444494 bytes > 67108864";
-    let words = [sum, "lower gasLimit to 503314967 or less"];
+    let words = [sum, "lower gasLimit to 20400000 or less"];
     home.fail("genesis check deadly.json", 1, &words).await;
     document["gasLimit"] = 503_314_967.into();
     home.write("old.json", &document.to_string());
     let text = home.succeed("genesis check old.json").await.stdout;
-    assert!(text.contains("Prague, for ever"), "{text}");
+    assert!(text.contains("Prague, no later fork scheduled"), "{text}");
 
     document["config"]["amsterdamTime"] = 5.into();
     home.write("later.json", &document.to_string());

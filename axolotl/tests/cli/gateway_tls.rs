@@ -1,8 +1,13 @@
 //! A gateway with a certificate, asked by the commands and by clients that do not fit.
 
-use std::{net::SocketAddr, path::PathBuf, process::Stdio, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    process::Stdio,
+    time::{Duration, SystemTime},
+};
 
-use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+use rcgen::{CertificateParams, KeyPair};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
@@ -15,12 +20,16 @@ use crate::tool::{Home, axolotl};
 /// Longest wait for a line of the log, or for an answer.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Writes a certificate that is valid until the end of a year, and its key. It is for another name than the address at which
+/// Writes a certificate that is valid for so many more days, and its key. It is for another name than the address at which
 /// the gateway listens.
-fn issue(home: &Home, last_year: i32) -> [PathBuf; 2] {
+fn issue(home: &Home, days: i64) -> [PathBuf; 2] {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(["gateway.example".to_owned()]).unwrap();
-    params.not_after = date_time_ymd(last_year, 12, 31);
+    let (now, span) = (
+        SystemTime::now(),
+        Duration::from_secs(days.unsigned_abs() * 86_400),
+    );
+    params.not_after = if days < 0 { now - span } else { now + span }.into();
     let certificate = params.self_signed(&key).unwrap().pem();
     [
         home.write("cert.pem", &certificate),
@@ -35,9 +44,9 @@ struct Gateway {
 }
 
 impl Gateway {
-    /// Starts a gateway whose certificate is valid until the end of a year.
-    fn start(home: &Home, last_year: i32) -> Self {
-        let [certificate, key] = issue(home, last_year);
+    /// Starts a gateway whose certificate is valid for so many more days.
+    fn start(home: &Home, days: i64) -> Self {
+        let [certificate, key] = issue(home, days);
         let mut command = home.command(axolotl());
         command.args(["gateway", "--port", "0", "--nodes", "http://127.0.0.1:1"]);
         command.arg("--tls-cert-file").arg(certificate);
@@ -86,7 +95,7 @@ fn old_hello() -> Vec<u8> {
 #[tokio::test]
 async fn who_does_not_fit_a_certificate_is_refused_in_plain_english() {
     let home = Home::new();
-    let mut gateway = Gateway::start(&home, 4000);
+    let mut gateway = Gateway::start(&home, 365);
     let address = gateway.address().await;
 
     let health = format!("health --http-port {}", address.port());
@@ -95,11 +104,22 @@ async fn who_does_not_fit_a_certificate_is_refused_in_plain_english() {
         format!("https://{address}/livez")
     );
     let plain = format!("block --rpc http://{address}");
-    home.fail(&plain, 1, &["this port speaks TLS; call it with https://"])
-        .await;
+    home.fail(
+        &plain,
+        1,
+        &[
+            "this port speaks TLS; call it with https://",
+            "Check the address in --rpc",
+        ],
+    )
+    .await;
     let stranger = format!("block --rpc https://{address}");
-    home.fail(&stranger, 1, &["a CA that is not trusted here"])
-        .await;
+    home.fail(
+        &stranger,
+        1,
+        &["a CA that is not trusted here", "SSL_CERT_FILE"],
+    )
+    .await;
 
     let mut old = TcpStream::connect(address).await.unwrap();
     old.write_all(&old_hello()).await.unwrap();
@@ -114,15 +134,18 @@ async fn who_does_not_fit_a_certificate_is_refused_in_plain_english() {
 async fn an_expired_certificate_is_named_and_renewed_without_a_restart() {
     let mut home = Home::new();
     home.set("SSL_CERT_FILE", "cert.pem");
-    let mut gateway = Gateway::start(&home, 2020);
+    let mut gateway = Gateway::start(&home, -1);
     let address = gateway.address().await;
     let call = format!("block --rpc https://{address}");
     home.fail(&call, 1, &["its certificate has expired"]).await;
 
-    issue(&home, 4000);
+    gateway.logs("certificate_expired").await;
+
+    issue(&home, 3);
     gateway
         .logs("new connections get another certificate")
         .await;
+    gateway.logs("certificate_expiring").await;
     home.fail(&call, 1, &["its certificate is for another name"])
         .await;
 }

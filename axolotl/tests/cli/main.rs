@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`fake`] | node and registry that answer as the real ones, with faults to choose |
 //! | [`tool`] | runs the program in a directory of its own |
-//! | `wallet`, `chain`, `doctor`, `files` | the commands |
+//! | `wallet`, `chain`, `doctor`, `files`, `settings`, `alerts` | the commands |
+//! | `saved_files` | files as editors and shells save them |
 //! | `gateway_tls` | a gateway with a certificate, and the commands that ask it |
 //! | `docs` | docs/cli.md against the program |
 //! | `metrics` | docs/metrics.md, alerts and board against the metrics |
@@ -14,6 +15,7 @@
     reason = "a test program; clippy knows test functions, but not what they call"
 )]
 
+mod alerts;
 mod chain;
 mod docs;
 mod doctor;
@@ -21,5 +23,7 @@ mod fake;
 mod files;
 mod gateway_tls;
 mod metrics;
+mod saved_files;
+mod settings;
 mod tool;
 mod wallet;

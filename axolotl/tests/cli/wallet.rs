@@ -165,10 +165,18 @@ async fn wrong_input_is_refused_with_the_reason_and_no_secret() {
     assert!(!ended.stderr.contains(&DEV_KEY[..16]), "{ended:#?}");
     home.fail("wallet create a --password-file empty", 1, &["empty"])
         .await;
-    home.fail("wallet create 0xa --password-file pass", 2, &["no name"])
-        .await;
-    home.fail("wallet create ../a --password-file pass", 2, &["no name"])
-        .await;
+    home.fail(
+        "wallet create 0xa --password-file pass",
+        2,
+        &["not a valid account name"],
+    )
+    .await;
+    home.fail(
+        "wallet create ../a --password-file pass",
+        2,
+        &["not a valid account name"],
+    )
+    .await;
     home.fail("wallet create a --password-file gone", 1, &["gone"])
         .await;
     home.fail("wallet import a --password-file pass", 2, &["--key-file"])
@@ -183,7 +191,7 @@ async fn wrong_input_is_refused_with_the_reason_and_no_secret() {
     .await;
     home.write("not.json", "{}");
     let words = "wallet import a --keystore not.json --password-file pass";
-    home.fail(words, 1, &["no keystore of version 3"]).await;
+    home.fail(words, 1, &["not a version 3 keystore"]).await;
     assert!(!home.path(".axolotl").exists(), "something was written");
 }
 
@@ -212,5 +220,21 @@ async fn what_is_no_keystore_is_named_and_the_rest_listed() {
     assert!(listed.stdout.contains(&address.to_string()), "{listed:#?}");
     assert!(listed.stderr.contains("broken.json"), "{listed:#?}");
     home.fail("wallet export broken", 1, &["cannot be used"])
+        .await;
+}
+
+#[tokio::test]
+async fn a_genesis_takes_the_names_of_the_wallet() {
+    let home = Home::new();
+    home.write("pass", "correct horse\n");
+    let made = home.json("wallet create alice --password-file pass").await;
+    let address = made["address"].as_str().unwrap().to_lowercase();
+    let by_name = "genesis template --chain-id 5 --fund alice=7 --administrator alice";
+    let template = home.succeed(by_name).await.stdout;
+    let by_address = home.succeed(&by_name.replace("alice", &address)).await;
+    assert_eq!(template, by_address.stdout);
+    assert!(template.contains(&address), "{template}");
+    let unknown = by_name.replace("alice", "bob");
+    home.fail(&unknown, 2, &["not a valid address", "it holds alice"])
         .await;
 }

@@ -110,8 +110,7 @@ async fn damage_to_the_journal_is_counted_and_costs_what_it_hit() -> anyhow::Res
     fs::write(&journal, bytes)?;
     let node = solo.start().spawn()?;
     node.up().await?;
-    node.says("the journal of accepted transactions was not whole")
-        .await?;
+    node.says("the transaction journal is incomplete").await?;
     let rpc = node.rpc().await?;
     known(&rpc, accepted[0]).await?;
     known(&rpc, accepted[2]).await?;

@@ -185,7 +185,7 @@ async fn only_a_list_that_the_authority_signed_lets_a_stranger_in() -> anyhow::R
         order(&authority, DEV_CHAIN_ID + 1, me, 102, with()),
     ];
     registry.change(|mind| mind.orders = forged);
-    let other_chain = format!("it is of chain {}", DEV_CHAIN_ID + 1);
+    let other_chain = format!("it belongs to chain {}", DEV_CHAIN_ID + 1);
     for said in ["the authority did not sign it", "it is for", &other_chain] {
         node.says(said).await?;
     }

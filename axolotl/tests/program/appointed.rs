@@ -104,7 +104,8 @@ async fn a_stolen_key_stops_no_validator() -> anyhow::Result<()> {
     );
 
     registry.change(|mind| mind.other_process = Some(stolen));
-    node.says("runs on although it is refused").await?;
+    node.says("keeps running although the registry refuses it")
+        .await?;
     node.goes_on(3).await?;
     node.stop(&solo.data).await?;
     Ok(())

@@ -2,9 +2,11 @@
 
 use std::{fs, net::TcpListener};
 
+use axolotl_common::KeyPair;
+
 use crate::{
     chain::{GENESIS_TIME, Solo, genesis_of, with_directory},
-    harness::Start,
+    harness::{Start, free_port},
 };
 
 #[tokio::test]
@@ -114,7 +116,7 @@ async fn a_pinned_genesis_is_the_only_one_that_is_taken() -> anyhow::Result<()> 
     let starts = || fs::read(solo.data.join("incarnation"));
     let begun = starts()?;
     let mistaken = solo.start().env("GENESIS_HASH", wrong);
-    mistaken.refuses(2, &[&file, "name the file of"]).await?;
+    mistaken.refuses(2, &[&file, "specify the file of"]).await?;
     assert!(!solo.data.join("genesis.json").exists(), "it was kept");
     assert_eq!(starts()?, begun, "a wrong configuration leaves no trace");
 
@@ -180,7 +182,7 @@ async fn each_taken_port_is_named() -> anyhow::Result<()> {
     let port = taken.local_addr()?.port();
     for (name, what) in [
         ("PORT", "libp2p"),
-        ("HTTP_PORT", "the node's HTTP"),
+        ("HTTP_PORT", "the node's HTTP server"),
         ("RPC_PORT", "JSON-RPC"),
     ] {
         let said = format!("{what} cannot listen on 127.0.0.1:{port}");
@@ -194,5 +196,27 @@ async fn each_taken_port_is_named() -> anyhow::Result<()> {
     let start = solo.start().env("BIND_ADDR", "192.0.2.1");
     start.refuses(1, &["192.0.2.1", "BIND_ADDR"]).await?;
     drop(taken);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_wrong_peer_id_of_a_bootstrap_peer_is_named() -> anyhow::Result<()> {
+    let (home, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let solo = Solo::new(home.path())?;
+    let port = free_port()?;
+    let validator = solo.start().env("PORT", port).spawn()?;
+    validator.up().await?;
+    let expected = KeyPair::from_seed(&[9; 32]).public().peer_id();
+    let address = format!("/ip4/127.0.0.1/tcp/{port}/p2p/{expected}");
+    let observer = Start::node(other.path())
+        .env("NODE_ID", "observer1")
+        .env("ROLE", "observer")
+        .env("DATA_DIR", other.path().join("data").display())
+        .env("GENESIS_FILE", solo.genesis.display())
+        .env("BOOTSTRAP_PEERS", address)
+        .spawn()?;
+    let line = observer.says("another peer id answers").await?;
+    let both = format!("{}, not {expected}", solo.peer_id());
+    assert!(line.contains(&both), "{line}");
     Ok(())
 }

@@ -87,8 +87,8 @@ async fn a_directory_of_a_newer_version_is_left_alone() -> anyhow::Result<()> {
     let before = fs::read(solo.data.join("incarnation"))?;
     let words = [
         format!("has format version {}", FORMAT_VERSION + 1),
-        format!("knows up to {FORMAT_VERSION}"),
-        "use a newer program".to_owned(),
+        format!("supports up to {FORMAT_VERSION}"),
+        "use a newer release".to_owned(),
     ];
     let words = words.each_ref().map(String::as_str);
     solo.start().refuses(1, &words).await?;
@@ -119,10 +119,13 @@ async fn a_directory_that_cannot_be_written_says_whose_it_must_be() -> anyhow::R
     }
     let words = [
         "Permission denied",
-        "must belong to the user of this program",
+        "must belong to the user running this program",
         "lock",
     ];
-    start.refuses(1, &words).await?;
+    let refused = start.refuses(1, &words).await;
+    // Or only root could remove the temporary directory.
+    fs::set_permissions(&solo.data, fs::Permissions::from_mode(0o700))?;
+    refused?;
 
     // A file where the directory should be.
     let file = home.path().join("file");

@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, File},
-    net::TcpListener,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
@@ -15,6 +14,8 @@ use axolotl_common::registry_api::Problem;
 use axolotl_tools::json_rpc::JsonRpc;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
+
+pub(crate) use crate::ports::free_port;
 
 /// No test waits longer for a single condition.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
@@ -51,11 +52,6 @@ static LOCKS: RwLock<()> = RwLock::new(());
 /// Held while this process has a lock on a data directory.
 pub(crate) fn locks_held() -> RwLockReadGuard<'static, ()> {
     LOCKS.read().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A port that nobody uses.
-pub(crate) fn free_port() -> anyhow::Result<u16> {
-    Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }
 
 /// How a node is to be started.
@@ -260,12 +256,12 @@ impl Node {
 
     /// Port of its JSON-RPC, once that is open.
     pub(crate) async fn rpc_port(&self) -> anyhow::Result<u16> {
-        self.port("JSON-RPC is open").await
+        self.port("JSON-RPC is listening").await
     }
 
     /// Port of its own HTTP.
     pub(crate) async fn http_port(&self) -> anyhow::Result<u16> {
-        self.port("the node's HTTP is open").await
+        self.port("HTTP server is listening").await
     }
 
     /// Status code and body of a path of its own HTTP.

@@ -29,7 +29,7 @@ async fn a_registry_may_come_late_and_go_for_ever() -> anyhow::Result<()> {
     node.ready().await?;
     registry.hears(3).await?;
     drop(registry);
-    node.says("a heartbeat failed, tried again; blocks go on")
+    node.says("heartbeat failed, retrying; block production is unaffected")
         .await?;
     node.goes_on(5).await?;
     node.stop(&data).await?;
@@ -37,7 +37,7 @@ async fn a_registry_may_come_late_and_go_for_ever() -> anyhow::Result<()> {
     // Without a registry from the first moment on.
     let node = start.spawn()?;
     node.ready().await?;
-    node.says("not registered, tried again; blocks go on")
+    node.says("registration failed, retrying; block production is unaffected")
         .await?;
     node.goes_on(5).await?;
     // And it comes back after all.
@@ -79,16 +79,16 @@ async fn clocks_an_hour_apart_are_reported_and_do_not_stop_a_chain() -> anyhow::
         let node = newcomer(home.path(), &registry.url()).spawn()?;
         if ahead_ms > 0 {
             // It has no chain yet, and waits.
-            node.waits_for("set the clock").await?;
+            node.waits_for("synchronise the clock").await?;
             registry.change(|mind| mind.ahead_ms = 0);
             node.ready().await?;
             registry.hears(2).await?;
             registry.change(|mind| mind.ahead_ms = ahead_ms);
-            node.says("a heartbeat failed, tried again; blocks go on")
+            node.says("heartbeat failed, retrying; block production is unaffected")
                 .await?;
         }
         node.ready().await?;
-        node.says("set the clock").await?;
+        node.says("synchronise the clock").await?;
         node.goes_on(3).await?;
         node.stop(&data).await?;
     }
@@ -143,10 +143,7 @@ async fn a_registry_of_another_chain_changes_nothing() -> anyhow::Result<()> {
     // It knows its chain, but not its label: it needs the registry, which refuses for good.
     let nameless =
         newcomer(home.path(), &registry.url()).env("GENESIS_FILE", solo.genesis.display());
-    let words = [
-        "does not take this node",
-        "another chain than this registry",
-    ];
+    let words = ["rejected this node", "another chain than this registry"];
     nameless.refuses(1, &words).await?;
     // It hands out another genesis: refused, and the own one is kept.
     let other = tempfile::tempdir()?;
@@ -164,7 +161,7 @@ async fn a_registry_of_another_chain_changes_nothing() -> anyhow::Result<()> {
     // It runs already: it says so, and goes on.
     registry.change(|mind| mind.other_chain = true);
     let node = solo.start().env("REGISTRY_URL", registry.url()).spawn()?;
-    node.says("the registry does not take this node").await?;
+    node.says("the registry rejected this node").await?;
     node.ready().await?;
     node.goes_on(3).await?;
     node.stop(&solo.data).await?;
@@ -185,7 +182,7 @@ async fn a_node_waits_while_another_process_has_its_key() -> anyhow::Result<()> 
     let start = || solo.start().env("REGISTRY_URL", registry.url()).spawn();
     // Who is not the authority of this chain stops nobody.
     let node = start()?;
-    node.says("the registry does not take this node").await?;
+    node.says("the registry rejected this node").await?;
     node.ready().await?;
     node.goes_on(3).await?;
     node.stop(&solo.data).await?;
@@ -194,7 +191,7 @@ async fn a_node_waits_while_another_process_has_its_key() -> anyhow::Result<()> 
     registry.change(|mind| mind.other_process = Some(authority.clone()));
     let node = start()?;
     node.waits_for("alive in another process").await?;
-    assert!(!node.log().contains("consensus begins"), "{}", node.log());
+    assert!(!node.log().contains("consensus started"), "{}", node.log());
     node.stop(&solo.data).await?;
 
     // The other one ends: it goes on.
@@ -207,7 +204,7 @@ async fn a_node_waits_while_another_process_has_its_key() -> anyhow::Result<()> 
 
     // The other one stays: it ends.
     registry.change(|mind| mind.other_process = Some(authority.clone()));
-    let words = ["does not take this node", "alive in another process"];
+    let words = ["rejected this node", "alive in another process"];
     solo.start()
         .env("REGISTRY_URL", registry.url())
         .refuses(1, &words)

@@ -26,7 +26,7 @@ async fn sigterm_at_any_moment_of_the_start() -> anyhow::Result<()> {
     let (mut slowest, mut highest) = (Duration::ZERO, 0);
     for moment in 0..MOMENTS {
         let node = solo.start().spawn()?;
-        node.says("node starts").await?;
+        node.says("node starting").await?;
         // The moment itself is what is tested.
         tokio::time::sleep(MOMENT * moment).await;
         slowest = slowest.max(node.stop(&solo.data).await?);
@@ -37,7 +37,7 @@ async fn sigterm_at_any_moment_of_the_start() -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_millis(moment)).await;
         node.signal(Signal::TERM)?;
         let status = node.ended(STOP_MAX).await?;
-        let unborn = status.code().is_none() && !node.log().contains("node starts");
+        let unborn = status.code().is_none() && !node.log().contains("node starting");
         ensure!(unborn || status.success(), "{status}:\n{}", node.log());
     }
     for _ in 0..2 {
@@ -165,7 +165,7 @@ async fn further_signals_do_not_spoil_an_end() -> anyhow::Result<()> {
         let mut node = solo.start().spawn()?;
         node.goes_on(2).await?;
         node.signal(Signal::TERM)?;
-        node.says("asked to stop").await?;
+        node.says("shutdown requested").await?;
         // It may be gone already; the signals come as fast as they can.
         for signal in [Signal::TERM, Signal::INT, Signal::HUP, Signal::TERM] {
             let _ = node.signal(signal);

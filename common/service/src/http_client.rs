@@ -8,7 +8,7 @@ mod tests;
 
 use std::{
     error::Error,
-    fmt, fs, io,
+    fmt, io,
     path::Path,
     sync::{Arc, OnceLock},
 };
@@ -26,7 +26,10 @@ use rustls::{
 };
 use sha2::{Digest, Sha256};
 
-use crate::tls::{CertificateFault, provider};
+use crate::{
+    tls::{CertificateFault, provider},
+    user_file,
+};
 
 /// Name in the certificate of every registry, whatever its address is. No public CA issues it: `internal` is nobody's
 /// domain.
@@ -38,7 +41,7 @@ type Pin = dyn Fn() -> Option<[u8; 32]> + Send + Sync;
 /// Which servers a client believes.
 #[derive(Clone, Default)]
 pub enum Trust {
-    /// As [`Self::Authorities`], with the CAs that the system knows, or those that `SSL_CERT_FILE` names.
+    /// As [`Self::Authorities`], with the CAs of the system or of `SSL_CERT_FILE`; where there are none, Mozilla's.
     #[default]
     System,
     /// Those with a certificate for their name, or for [`REGISTRY_NAME`], from one of these CAs.
@@ -65,7 +68,12 @@ fn system() -> Arc<RootCertStore> {
     let roots = SYSTEM.get_or_init(|| {
         let mut roots = RootCertStore::empty();
         let found = rustls_native_certs::load_native_certs();
-        let (known, unusable) = roots.add_parsable_certificates(found.certs);
+        // An image without an operating system has none. An error means that SSL_CERT_FILE is wrong, which must not widen trust.
+        let certificates = match found.certs.is_empty() && found.errors.is_empty() {
+            true => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+            false => found.certs,
+        };
+        let (known, unusable) = roots.add_parsable_certificates(certificates);
         tracing::debug!(known, unusable, errors = ?found.errors, "the system's CAs");
         Arc::new(roots)
     });
@@ -82,7 +90,7 @@ impl Trust {
         path: &Path,
         hash_in: impl Fn(&str) -> Option<[u8; 32]>,
     ) -> Result<Self, CertificateFault> {
-        let text = fs::read_to_string(path).map_err(|source| CertificateFault::Io {
+        let text = user_file::read(path).map_err(|source| CertificateFault::Io {
             path: path.to_owned(),
             source,
         })?;
@@ -254,8 +262,8 @@ pub async fn read_body(
 pub enum ServerFault {
     /// Its certificate comes from another CA.
     #[error(
-        "its certificate comes from a CA that is not trusted here; is it the right server? If so, name its CA, or copy its join \
-         token again"
+        "its certificate comes from a CA that is not trusted here; is it the right server? If so, specify \
+         its CA, or copy its join token again"
     )]
     OtherCa,
     /// Its certificate is for other names.
@@ -270,7 +278,7 @@ pub enum ServerFault {
     )]
     NotYetValid,
     /// It speaks plain HTTP.
-    #[error("it speaks no TLS at this port; name its TLS port, or call it with http://")]
+    #[error("it does not speak TLS on this port; specify its TLS port, or use http://")]
     Plain,
     /// It speaks only versions of TLS that are broken.
     #[error("it speaks no TLS later than 1.1; update it")]

@@ -163,7 +163,8 @@ impl HttpServer {
                 Err(error) => {
                     let closed_idle = connections.make_room();
                     warnings.log(|| {
-                        tracing::warn!(%error, closed_idle, "{name}: a connection could not be accepted; raise the limit of open files if this stays");
+                        tracing::warn!(%error, closed_idle, "{name}: a connection could not be accepted; raise the open file limit if this \
+                             persists");
                     });
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
@@ -198,7 +199,7 @@ impl HttpServer {
             let closed = connections.close_all();
             tracing::warn!(
                 closed,
-                "{name}: requests did not end in time; their connections were closed"
+                "{name}: requests did not finish in time; their connections were closed"
             );
         }
     }
@@ -217,7 +218,7 @@ async fn converse<S>(
     let stream = match timeout(head_timeout, handshake).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return tracing::debug!(%error, "a handshake failed"),
-        Err(_) => return tracing::debug!("a handshake did not end in time"),
+        Err(_) => return tracing::debug!("handshake timed out"),
     };
     let served = connection.clone();
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
@@ -254,7 +255,7 @@ async fn converse<S>(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection ended");
+        tracing::debug!(%error, "connection closed");
     }
     connection.run_session().await;
 }

@@ -17,6 +17,7 @@
 //! | [`request_id`] | ids of requests, in log lines and answers |
 //! | [`traces`] | spans on their way to a collector |
 //! | [`rpc_access`] | who may call JSON-RPC, and which methods |
+//! | [`watchdog`] | keep-alive notifications for systemd |
 //!
 //! Nothing here knows what the process does: routes, limits and names are arguments.
 
@@ -35,3 +36,6 @@ pub mod rpc_access;
 pub mod telemetry;
 pub mod tls;
 pub mod traces;
+pub mod watchdog;
+
+pub use axolotl_userfile as user_file;

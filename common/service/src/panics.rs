@@ -38,7 +38,7 @@ pub(crate) fn install_hook() {
             return;
         }
         print(info);
-        tracing::error!(reason = %info, "panic: the process ends");
+        tracing::error!(reason = %info, "panic: exiting");
         std::process::abort();
     }));
 }

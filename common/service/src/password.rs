@@ -9,6 +9,8 @@ use std::{
 
 use zeroize::Zeroizing;
 
+use crate::user_file;
+
 /// Longest password, bytes: far beyond what anybody types, and little enough for any file that is named by mistake.
 const MAX_PASSWORD_BYTES: usize = 4 << 10;
 
@@ -49,7 +51,8 @@ pub struct PasswordError {
 pub fn first_line(path: &Path) -> Result<Password, PasswordFault> {
     let limit = MAX_PASSWORD_BYTES + 1;
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
-    BufReader::new(File::open(path)?.take(limit as u64)).read_until(b'\n', &mut line)?;
+    let file = user_file::decoded(File::open(path)?);
+    BufReader::new(file.take(limit as u64)).read_until(b'\n', &mut line)?;
     if line.len() > MAX_PASSWORD_BYTES {
         return Err(PasswordFault::TooLong);
     }

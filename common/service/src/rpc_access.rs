@@ -40,7 +40,8 @@ pub enum Unauthorized {
     NoTime,
     /// The JSON Web Token was made too long ago, or expired, or its time is yet to come.
     #[error(
-        "unauthorized: the JSON Web Token is not of the last 60 seconds; make one for each request, and compare the clocks"
+        "unauthorized: the JSON Web Token was not issued within the last 60 seconds; create one per \
+         request, and check for clock skew"
     )]
     Stale,
 }
@@ -92,7 +93,7 @@ impl RpcAccess {
 
 /// Why a text is no secret of JSON Web Tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected {JWT_SECRET_BYTES} bytes in hexadecimal; `openssl rand -hex 32` makes them")]
+#[error("expected {JWT_SECRET_BYTES} bytes in hexadecimal; `openssl rand -hex 32` generates them")]
 pub struct NoJwtSecret;
 
 /// The secret that signs JSON Web Tokens. Never printed.
@@ -166,13 +167,26 @@ fn part<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
 }
 
+/// The prefixes of all methods.
+const GROUPS: [&str; 9] = [
+    "axolotl_",
+    "debug_",
+    "eth_",
+    "net_",
+    "personal_",
+    "rpc_",
+    "trace_",
+    "txpool_",
+    "web3_",
+];
+
 /// Methods that may be called: all, or those that are named or begin with a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AllowedMethods(Option<BTreeSet<String>>);
 
 /// Why a text names no methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected `*`, or methods and prefixes, such as eth_,net_version")]
+#[error("expected `*`, or methods and prefixes, such as eth_,net_version; methods start with {}", GROUPS.join(", "))]
 pub struct NoMethods;
 
 impl FromStr for AllowedMethods {
@@ -187,7 +201,11 @@ impl FromStr for AllowedMethods {
             let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
             name.find('_').is_some_and(|at| at > 0) && name.bytes().all(is_part)
         };
-        match names.iter().all(is_name) {
+        // Other clients' groups, such as `admin_`, do no harm beside ours; `ETH_` is a mistake.
+        let is_ours = |name: &str| GROUPS.iter().any(|group| name.starts_with(group));
+        let is_miscased = |name: &String| !is_ours(name) && is_ours(&name.to_lowercase());
+        let allows_some = names.iter().any(|name| is_ours(name));
+        match names.iter().all(is_name) && allows_some && !names.iter().any(is_miscased) {
             true => Ok(Self(Some(names))),
             false => Err(NoMethods),
         }

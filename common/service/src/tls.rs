@@ -11,7 +11,7 @@ pub(crate) mod tests;
 
 use std::{
     ffi::OsStr,
-    fmt, fs, io,
+    fmt, io,
     mem::discriminant,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -296,7 +296,7 @@ async fn answer_plain(mut stream: ClientStream) -> io::Result<()> {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, CertificateFault> {
-    let read = fs::read(path).map(Zeroizing::new);
+    let read = crate::user_file::read(path).map(|text| Zeroizing::new(text.into_bytes()));
     read.map_err(|source| CertificateFault::Io {
         path: path.to_owned(),
         source,

@@ -26,10 +26,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 enum ExportError {
     /// It does not answer.
-    #[error("the collector does not answer: {0}")]
+    #[error("the collector is unreachable: {0}")]
     Http(#[from] reqwest::Error),
     /// It refuses the spans.
-    #[error("the collector answers with status {0}")]
+    #[error("the collector returned status {0}")]
     Status(StatusCode),
 }
 
@@ -40,9 +40,7 @@ enum ExportError {
 pub fn endpoint(text: &str) -> Result<Url, &'static str> {
     match Url::parse(text) {
         Ok(url) if url.scheme() == "http" && url.has_host() => Ok(url),
-        _ => {
-            Err("expected http://host:port; for https, name a collector that passes the traces on")
-        }
+        _ => Err("expected http://host:port; for https, use a collector that forwards the traces"),
     }
 }
 

@@ -50,3 +50,12 @@ fn short_data_with_a_right_checksum_is_damaged() {
     let read = decrypt(Purpose::Key, "password", &bytes);
     assert_eq!(read.err(), Some(DecryptError::Damaged));
 }
+
+#[test]
+fn what_was_encrypted_with_a_byte_order_mark_opens_without_it() {
+    let bytes = encrypt(Purpose::Key, "\u{feff}green pond", b"seed");
+    assert_eq!(
+        *decrypt(Purpose::Key, "green pond", &bytes).unwrap(),
+        b"seed"
+    );
+}

@@ -53,6 +53,18 @@ pub struct Difference {
     pub chain: Option<Value>,
 }
 
+impl Difference {
+    /// Lists the first few, which say which chain it is.
+    pub fn summary(all: &[Self]) -> String {
+        const SHOWN: usize = 5;
+        let mut shown: Vec<String> = all.iter().take(SHOWN).map(ToString::to_string).collect();
+        if all.len() > SHOWN {
+            shown.push(format!("and {} more", all.len() - SHOWN));
+        }
+        shown.join("; ")
+    }
+}
+
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = |value: &Option<Value>| match value {

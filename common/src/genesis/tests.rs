@@ -75,3 +75,17 @@ fn each_wrong_value_is_named() {
             .contains("shares")
     );
 }
+
+#[test]
+fn only_a_legacy_genesis_may_name_the_unused_offline_key() {
+    let mut value = dev_genesis(&sample(), 1);
+    value["axolotl"]["offlineKey"] = PublicKey([7; 32]).to_string().into();
+    assert!(GenesisDocument::from_value(value.clone()).is_err());
+    value["axolotl"]
+        .as_object_mut()
+        .unwrap()
+        .remove("maxLogBytes");
+    let document = GenesisDocument::from_value(value.clone()).unwrap();
+    assert_eq!(document.hash(), Hash::sha256(value.to_string().as_bytes()));
+    assert_eq!(document.axolotl().offline_keys, None);
+}

@@ -34,10 +34,10 @@ pub enum MembersFault {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlannedFault {
     /// The record takes force in another way.
-    #[error("a {0:?} record, only planned ones may be put into a block")]
+    #[error("a {0:?} record; only planned records may be included in a block")]
     Kind(RecordKind),
     /// The record does not succeed the epoch in force.
-    #[error("the record succeeds {succeeds}, in force is {in_force}")]
+    #[error("the record succeeds epoch {succeeds}, but the current epoch is {in_force}")]
     Predecessor {
         /// Hash of the preceding record that the record names.
         succeeds: Hash,
@@ -69,7 +69,7 @@ pub enum PlannedFault {
     #[error(transparent)]
     Members(#[from] MembersFault),
     /// The record is about a fork, and would change the validators as well.
-    #[error("a record about a fork changes no validator")]
+    #[error("a fork record must not change the validator set")]
     MovesSeats,
     /// The chain cannot change its forks like this.
     #[error(transparent)]

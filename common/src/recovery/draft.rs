@@ -69,10 +69,10 @@ impl Acknowledgement {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DraftError {
     /// The record is not a recovery record.
-    #[error("it hands over nothing: it is no recovery record")]
+    #[error("not a recovery record: no handover")]
     NoHandover,
     /// A statement in the draft is invalid.
-    #[error("a statement in it: {0}")]
+    #[error("invalid statement: {0}")]
     Statement(#[from] StatementError),
     /// The statements do not permit a recovery.
     #[error("{0}")]
@@ -112,14 +112,14 @@ impl DraftError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AcknowledgementFault {
     /// The acknowledgements are of several ballots, or of a ballot below the draft's.
-    #[error("the acknowledgements are not of one ballot")]
+    #[error("the acknowledgements are from different ballots")]
     Ballots,
     /// An acknowledgement is not its member's.
-    #[error("the acknowledgement of {0} does not hold")]
+    #[error("invalid acknowledgement from {0}")]
     Signature(PublicKey),
     /// Too few nodes have staged the draft.
     #[error(
-        "{of_new} of the new set have staged it, {enough_new} must; {of_old} of the old one, {enough_old} must"
+        "staged by {of_new} of the new set ({enough_new} required) and {of_old} of the old set ({enough_old} required)"
     )]
     TooFew {
         /// Members of the new set that have staged the draft.
@@ -156,7 +156,7 @@ pub fn check_draft(
         signed.check(chain, sets)?;
         if signed.statement.ballot > handover.ballot {
             return Err(Contradiction(
-                "a statement is of a later ballot than the draft",
+                "a statement is from a later ballot than the draft",
             ));
         }
     }
@@ -175,13 +175,13 @@ pub fn check_draft(
     }
     let base = (draft.base_height, handover.base);
     if base != finding.base() || handover.adopted != finding.adopted.is_some() {
-        return Err(Contradiction(
-            "its base is not what its statements hand over",
-        ));
+        return Err(Contradiction("its base does not match its statements"));
     }
     let keys: BTreeSet<&PublicKey> = draft.members.iter().map(|m| &m.public_key).collect();
     if draft.members.len() != old.len() || keys.len() != draft.members.len() {
-        return Err(Contradiction("the new set is not as large as the old one"));
+        return Err(Contradiction(
+            "the new validator set differs in size from the old one",
+        ));
     }
     let sealed = |key: &PublicKey| {
         let mut authors = statements.iter().filter(|s| s.sealed >= succeeded);
@@ -193,7 +193,7 @@ pub fn check_draft(
         .any(|member| old.contains(&member.public_key) && !sealed(&member.public_key))
     {
         return Err(Contradiction(
-            "an old member is in the new set that has not sealed",
+            "the new validator set includes an old member that has not sealed",
         ));
     }
     Ok(finding)

@@ -84,10 +84,10 @@ impl Finding {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// No statement counts.
-    #[error("nobody has stated anything")]
+    #[error("no statements received")]
     Nobody,
     /// The statements name two final blocks of one height.
-    #[error("two blocks of height {height} are said to be final: {} and {}", blocks.0, blocks.1)]
+    #[error("two blocks are reported as final at height {height}: {} and {}", blocks.0, blocks.1)]
     TwoHeads {
         /// Height of the blocks.
         height: Height,
@@ -95,12 +95,10 @@ pub enum Obstacle {
         blocks: (Hash, Hash),
     },
     /// The epoch is not known here.
-    #[error("epoch {0} is not known here")]
+    #[error("unknown epoch {0}")]
     UnknownEpoch(Epoch),
     /// Too few members of an epoch are sealed.
-    #[error(
-        "{have} of {n} validators of epoch {epoch} have said what they hold, {needed} are needed"
-    )]
+    #[error("{have} of {n} validators of epoch {epoch} have sent a statement, {needed} required")]
     TooFew {
         /// The epoch.
         epoch: Epoch,
@@ -186,7 +184,7 @@ fn hand_over(statements: &[&Statement], sets: &Sets, forced: bool) -> Result<Fin
             if stale {
                 ignored.push((
                     statement.author,
-                    "others saw later votes of it than it knows of",
+                    "other validators saw later votes from it than it reports",
                 ));
             }
             !stale

@@ -13,23 +13,23 @@ use crate::mutant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PromiseRefusal {
     /// The registry introduced itself without a start.
-    #[error("it names no start")]
+    #[error("it names no registry start")]
     NoStart,
     /// The registry's store lacks the start that the node has met.
     #[error(
-        "this node has met start {} of the registry ({}), which is not among those of this one's store: \
-         it is older, or another; taking over is an operator's decision",
+        "this node has seen registry start {} ({}), which this registry's store does not know: the store is older, or a \
+         different one; a takeover is an operator's decision",
         .0.counter, .0.id
     )]
     OtherStore(RegistryStart),
     /// The offline keys have not appointed the authority of a registry that wants to take over.
     #[error(
-        "this node has met another registry under an authority of generation {0}; where the genesis names offline keys, \
-         a registry takes over only with an appointment of a higher generation: axolotl authority appoint"
+        "this node has seen another registry under an authority of generation {0}; if the genesis has offline keys, a takeover \
+         requires an appointment of a higher generation: axolotl authority appoint"
     )]
     NotAppointed(u64),
     /// The ballot is of a start that the node has not met, or that a later one replaced.
-    #[error("ballot {0} is not of the start of the registry that this node has met")]
+    #[error("ballot {0} is not from the registry start that this node last saw")]
     OtherStart(Ballot),
     /// The node has answered a higher ballot.
     #[error("ballot {ballot} is below {promised}, which this node has answered")]

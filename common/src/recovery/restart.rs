@@ -27,7 +27,7 @@ pub const RESTART_STEP: u64 = MAX_EPOCH_STEP / 2;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestartFault {
     /// The record hands over more than its base.
-    #[error("a restart hands over nothing but its base")]
+    #[error("a restart may hand over only its base block")]
     Handover,
     /// The genesis names offline keys, and too few of their holders approved the record.
     #[error("too few holders of offline keys approved the restart")]
@@ -37,12 +37,14 @@ pub enum RestartFault {
     OldValidator(NodeId),
     /// This chain has blocks that the restart leaves out, or makes blocks now.
     #[error(
-        "the chain was started again elsewhere, without the newest blocks of this one, or the authority's key is in \
-         other hands; compare both chains, and stop one of them"
+        "the chain was restarted elsewhere without this chain's newest blocks, or the authority key is compromised; compare \
+         both chains, and stop one of them"
     )]
     ChainGoesOn,
     /// The authority alone answers for the record.
-    #[error("only an operator's command, or the blocks of its epoch, put this restart into force")]
+    #[error(
+        "this restart takes effect only by an operator's command, or through the blocks of its epoch"
+    )]
     Alone,
 }
 

@@ -163,6 +163,7 @@ fn every_answer_fits_its_bound_and_every_record_of_a_draft_is_one() {
                 number: u64::MAX,
                 refusal: Some(Notice::new("c", "x".repeat(1 << 10))),
                 recovery: Some(Box::new(RecoveryAnswer {
+                    generation: u64::MAX,
                     met: Some(BALLOT.start),
                     promised: Some(BALLOT),
                     sealed: Some(Epoch(MAX_HEIGHT)),

@@ -109,7 +109,7 @@ pub enum StatementError {
     #[error("the statement is not signed by {0}")]
     Signature(PublicKey),
     /// The statement names an epoch that is not known here.
-    #[error("it speaks of epoch {0}, which is not known here")]
+    #[error("it refers to unknown epoch {0}")]
     UnknownEpoch(Epoch),
     /// Parts of the statement contradict each other, or are too many.
     #[error("{0}")]
@@ -152,23 +152,21 @@ impl Statement {
         known(self.governing)?;
         if let Some(certificate) = &self.certificate {
             if (certificate.height, certificate.block) != (self.head, self.head_hash) {
-                return Err(Malformed(
-                    "the certificate is of another block than the last",
-                ));
+                return Err(Malformed("the certificate is not for the last block"));
             }
             let set = known(certificate.epoch)?;
             certificate.verify(chain, set).map_err(Certificate)?;
         }
         if let Some(lock) = &self.lock {
             if lock.proof.height != self.head.next() {
-                return Err(Malformed("the lock is of another height than the next"));
+                return Err(Malformed("the lock is not for the next height"));
             }
             let set = known(lock.proof.epoch)?;
             lock.proof.verify(chain, set).map_err(Proof)?;
         }
         let own = |vote: &SignedVote| vote.vote.validator == self.author;
         if self.last_vote.as_ref().is_some_and(|vote| !own(vote)) {
-            return Err(Malformed("the last vote is another validator's"));
+            return Err(Malformed("the last vote belongs to another validator"));
         }
         let mut voters = BTreeSet::new();
         for vote in &self.seen {
@@ -182,7 +180,7 @@ impl Statement {
             .chain(&self.seen)
             .any(|vote| !vote.verify(chain))
         {
-            return Err(Malformed("it lists a vote that nobody signed"));
+            return Err(Malformed("it lists a vote without a valid signature"));
         }
         Ok(())
     }

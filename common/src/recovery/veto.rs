@@ -26,7 +26,7 @@ pub struct Sight {
 pub enum Veto {
     /// Votes decided a block a moment ago.
     #[error(
-        "votes decided a block {:.1} s ago, less than {} s",
+        "a block was finalised {:.1} s ago, less than {} s",
         .age.as_secs_f64(), .limit.as_secs_f64()
     )]
     Decided {
@@ -36,7 +36,7 @@ pub enum Veto {
         limit: Duration,
     },
     /// A quorum that may vote is reachable.
-    #[error("{unsealed} unsealed validators are in reach, {quorum} are a quorum")]
+    #[error("{unsealed} unsealed validators are reachable (quorum {quorum})")]
     QuorumInReach {
         /// Reachable validators that may vote.
         unsealed: usize,
@@ -109,7 +109,7 @@ mod tests {
                     decided: Some(Duration::from_millis(14_900)),
                     ..dead
                 },
-                Some("votes decided a block"),
+                Some("a block was finalised"),
             ),
             (
                 Sight {
@@ -138,7 +138,7 @@ mod tests {
                     limit: seconds(16),
                     ..dead
                 },
-                Some("votes decided a block 15.0 s ago, less than 16 s"),
+                Some("a block was finalised 15.0 s ago, less than 16 s"),
             ),
         ];
         for (sight, expected) in table {

@@ -46,7 +46,7 @@ impl fmt::Display for CatchUp {
                 percent,
                 left_s,
             } => {
-                write!(f, "copies the state: {percent} %, {accounts} accounts")?;
+                write!(f, "syncing state: {percent} %, {accounts} accounts")?;
                 left_s
             }
             Self::Blocks {
@@ -54,13 +54,13 @@ impl fmt::Display for CatchUp {
                 target,
                 left_s,
             } => {
-                write!(f, "fetches blocks: at {height} of {target}")?;
+                write!(f, "syncing blocks: at {height} of {target}")?;
                 left_s
             }
             Self::History { oldest, left_s } => {
                 write!(
                     f,
-                    "fetches the older blocks: {} left",
+                    "backfilling older blocks: {} left",
                     oldest.0.saturating_sub(1)
                 )?;
                 left_s

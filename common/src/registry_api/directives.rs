@@ -223,6 +223,9 @@ pub struct ControlAnswer {
 pub struct RecoveryAnswer {
     /// The newest start of a registry that the node has met.
     pub met: Option<RegistryStart>,
+    /// Generation of the authority under which the node met that start.
+    #[serde(default)]
+    pub generation: u64,
     /// The highest ballot that the node has answered.
     pub promised: Option<Ballot>,
     /// The node is sealed in all epochs up to this one.

@@ -37,7 +37,7 @@ impl PartialSchema for ScaleRequest {
             object.property(other, absent).required(name)
         };
         let nodes = "Desired number of voting nodes, from `min_nodes` to `max_nodes`.";
-        let observers = "Observers that run at least, whatever the load is, from `observers.min` to `observers.max`.";
+        let observers = "Minimum number of observers regardless of load, from `observers.min` to `observers.max`.";
         OneOfBuilder::new()
             .description(Some("One of the two numbers."))
             .item(one("target_nodes", "target_observers", 1, nodes))

@@ -134,7 +134,7 @@ impl fmt::Display for UpgradeStatus {
         } = self;
         write!(f, "{phase}: {upgraded} of {nodes} nodes run {release}")?;
         if let Some(node) = &self.node {
-            write!(f, "; {node} has its turn")?;
+            write!(f, "; current node: {node}")?;
         }
         match &self.fault {
             Some(fault) => write!(f, "; {fault}"),

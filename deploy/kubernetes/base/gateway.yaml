@@ -33,6 +33,9 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: gateway}
+      volumes:
+        # The pinned genesis hash and node list. They survive a container restart; a new pod asks the registry.
+        - {name: data, emptyDir: {}}
       containers:
         - name: gateway
           image: axolotl-node
@@ -41,6 +44,9 @@ spec:
           env:
             - {name: REGISTRY_URL, value: "http://registry:9090"}
             - {name: LOG_FORMAT, value: json}
+            - {name: GATEWAY_DATA_DIR, value: /data}
+          volumeMounts:
+            - {name: data, mountPath: /data}
           ports:
             - {name: json-rpc, containerPort: 8545}
           readinessProbe:

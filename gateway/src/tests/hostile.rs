@@ -1,20 +1,21 @@
 //! Requests and answers that would end the gateway, or make it hold memory outside of its budgets.
 
 use super::*;
-use crate::call::Call;
 
 #[tokio::test]
 async fn long_inputs_are_neither_kept_nor_repeated() {
     let client = Client::before(&[&Node::start(1)]).await;
     let long = "x".repeat(10_000);
 
-    let call = json!({ "id": long, "method": "eth_uninstallFilter", "params": ["0x1"] });
-    assert!(
-        Call::read(call.to_string().into()).is_none(),
-        "a node refuses it"
+    let call =
+        json!({ "jsonrpc": "2.0", "id": long, "method": "eth_uninstallFilter", "params": ["0x1"] });
+    let answer = client.post(&call).await;
+    assert_eq!(
+        (&answer["id"], &answer["error"]["code"]),
+        (&Value::Null, &json!(-32600))
     );
 
-    let call = json!({ "id": 1, "method": "eth_sign", "params": long });
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_sign", "params": long });
     let answer = client.post(&call).await;
     assert_eq!(
         answer["error"]["message"].as_str().map(str::len),

@@ -14,15 +14,21 @@ fn listed(id: &str, node: &Node, approved: bool) -> Value {
     })
 }
 
-#[tokio::test]
-async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
-    let (own, stranger) = (Node::start(5), Node::start(9));
-    let status = json!({
-        "nodes": { "node1": listed("node1", &own, true), "node2": listed("node2", &stranger, false) },
+fn status(nodes: Value) -> Value {
+    json!({
+        "nodes": nodes, "genesis_hash": Hash([1; 32]),
         "total_nodes": 2, "healthy_nodes": 2, "min_nodes": 1, "max_nodes": 1, "target_nodes": 1, "consensus_possible": true,
         "scale_threshold": 1, "quorum": 1, "epoch": 0, "height": 5, "registration": "token", "warnings": [], "plan": [],
         "decisions": [],
-    });
+    })
+}
+
+#[tokio::test]
+async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
+    let (own, stranger) = (Node::start(5), Node::start(9));
+    let status = status(
+        json!({ "node1": listed("node1", &own, true), "node2": listed("node2", &stranger, false) }),
+    );
     let guarded = async move |headers: HeaderMap| match headers.get("authorization") {
         Some(shown) if shown == "Bearer for-readers" => Ok(Json(status)),
         _ => Err(StatusCode::UNAUTHORIZED),
@@ -36,9 +42,65 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
     })
     .await;
     std::fs::write(file, "for-readers\n").unwrap();
-    let nodes = &client.gateway.nodes;
+    let nodes = &client.gateway.relay.nodes;
     until("a node is found", || nodes.count() > 0).await;
     assert_eq!(nodes.all().len(), 1);
     assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
     assert_eq!(own.chain().token, None);
+}
+
+#[tokio::test]
+async fn a_node_is_dropped_when_it_is_revoked_or_a_listed_one_answers() {
+    let node = Node::start(1);
+    let mut known = Vec::new();
+    for (id, approved, answering, expected, warning) in [
+        ("node5", true, "", "node5", None),
+        // A registry from an old backup.
+        (
+            "node1",
+            true,
+            "node5",
+            "node1 node5",
+            Some("registry_stale"),
+        ),
+        ("node1", true, "node1 node5", "node1", None),
+        ("node1", false, "node1", "", None),
+    ] {
+        let mut entry = listed(id, &node, approved);
+        entry["peer_id"] = json!(id);
+        let status = serde_json::from_value(status(json!({ id: entry }))).unwrap();
+        let found = crate::roster::update(&mut known, Some(Hash([1; 32])), &status, |place| {
+            answering.contains(&place.name)
+        });
+        let names: Vec<&str> = known.iter().map(|place| &*place.name).collect();
+        assert_eq!(names.join(" "), expected);
+        assert_eq!(found.map(|warning| warning.code()), warning);
+    }
+}
+
+#[tokio::test]
+async fn another_chain_at_a_known_address_answers_no_client() {
+    let nodes = [Node::start(5), Node::start(5)];
+    // A file in place of the directory: the pin then holds in memory.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let client = Client::with(&nodes.each_ref(), |args| {
+        args.data_dir = Some(file.path().into());
+    })
+    .await;
+    *nodes[1].chain() = Chain {
+        genesis: 2,
+        height: 9,
+        ..Chain::default()
+    };
+    for _ in 0..4 {
+        assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
+    }
+    until("both are reported", || {
+        let warnings = client.gateway.warnings.borrow();
+        warnings
+            .iter()
+            .map(|warning| warning.code())
+            .eq(["node_of_other_chain", "pin_not_saved"])
+    })
+    .await;
 }

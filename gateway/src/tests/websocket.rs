@@ -8,7 +8,6 @@ use tokio_tungstenite::{
 };
 
 use super::*;
-use crate::reply::ErrorCode;
 
 struct Socket(WebSocketStream<MaybeTlsStream<TcpStream>>);
 
@@ -93,7 +92,7 @@ async fn blocks_and_logs_are_reported_once_whichever_node_fails() {
     follow(6..=8).await;
     // It is behind, and not asked until it has what clients know.
     let third = Node::start(1);
-    client.gateway.nodes.follow(
+    client.gateway.relay.nodes.follow(
         [crate::nodes::Place {
             name: "third".to_owned(),
             urls: vec![format!("http://{}", third.address)],
@@ -219,7 +218,13 @@ async fn a_subscription_that_no_node_can_check_is_no_fault_of_its_parameters() {
     node.fail().await;
     let answer = socket.call("eth_subscribe", json!(["logs", {}])).await;
     assert_eq!(answer["error"]["code"], -32603, "{answer}");
-    let unchecked = crate::gateway::no_node(None);
-    let code = unchecked.code_or(ErrorCode::InvalidParams);
-    assert_eq!(code, ErrorCode::Internal);
+}
+
+#[tokio::test]
+async fn a_call_in_an_outage_is_rejected_under_its_own_id() {
+    let node = Node::start(4);
+    let mut socket = Socket::connect(&Client::before(&[&node]).await).await;
+    node.fail().await;
+    let answer = socket.call("eth_blockNumber", json!([])).await;
+    assert_eq!(answer["error"]["code"], -32603, "{answer}");
 }

@@ -183,7 +183,7 @@ impl Backfill {
                 let raw = chain.inner.raw_block(Height(height))?;
                 let raw = raw.ok_or_else(|| refused(RepairFault::OtherBody))?;
                 follower.follow(&raw).map_err(|why| {
-                    tracing::error!(%height, %why, "the epochs of the chain cannot be followed");
+                    tracing::error!(%height, %why, "cannot follow the chain's epochs");
                     refused(RepairFault::OtherProof)
                 })?;
                 ancestry.note(&follower);

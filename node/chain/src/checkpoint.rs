@@ -107,7 +107,7 @@ impl Inner {
             let waited_ms = waited.as_millis();
             tracing::warn!(
                 waited_ms,
-                "blocks waited for a checkpoint: the state changes faster than this machine stores it"
+                "blocks were delayed by a checkpoint: the state changes faster than this machine can store it"
             );
         }
         lock(&self.served).expire(Instant::now());

@@ -55,10 +55,10 @@ pub enum CopyFault {
     #[error(transparent)]
     Receipts(#[from] RepairFault),
     /// This node holds another final block at this height: one of the two chains is a fork.
-    #[error("block {0} is not the one that this node holds: one of the two chains is a fork")]
+    #[error("block {0} differs from this node's block: one of the two chains is a fork")]
     OtherChain(Height),
     /// The state is of an epoch whose keys may be anywhere by now.
-    #[error("block {height} is of epoch {found}, while epoch {trusted} is in force")]
+    #[error("block {height} is from epoch {found}, but epoch {trusted} is in force")]
     OldEpoch {
         /// Height of the block.
         height: Height,
@@ -68,7 +68,7 @@ pub enum CopyFault {
         trusted: Epoch,
     },
     /// A part of the state is wrong: the fault of the peer.
-    #[error("a part of the state is wrong: {0}")]
+    #[error("invalid state chunk: {0}")]
     Part(#[from] PartError),
     /// The store of this node failed.
     #[error(transparent)]
@@ -476,7 +476,7 @@ impl Inner {
         drop(checkpointer);
         drop(oldest_moves);
         drop_staged(self)?;
-        tracing::info!(%height, "the state of other nodes was taken over; older blocks are fetched in the background");
+        tracing::info!(%height, "state sync complete; backfilling older blocks in the background");
         self.publish()?;
         Ok(true)
     }

@@ -41,7 +41,7 @@ pub enum StorageError {
         expected: String,
     },
     /// The parent of a block is not the tip.
-    #[error("block {height} does not stand on the tip {tip}")]
+    #[error("block {height} does not extend the tip {tip}")]
     NotOnTip {
         /// Its height.
         height: Height,
@@ -50,9 +50,8 @@ pub enum StorageError {
     },
     /// Re-executing a block of the log does not reproduce its header.
     #[error(
-        "block {height} of the block log cannot be replayed: {why}; the program is another one than \
-         wrote it, or the disk is at fault: go back to the former program, or wipe the data \
-         directory so that the node fetches the chain from its peers"
+        "block {height} of the block log cannot be replayed: {why}; it was written by a different release, or the disk is \
+         faulty: roll back to the previous release, or wipe the data directory so that the node syncs from its peers"
     )]
     Replay {
         /// Height of the block.
@@ -88,7 +87,7 @@ pub enum FatalFault {
     Genesis(#[from] GenesisFileError),
     /// The genesis document in the data directory has changed.
     #[error(
-        "{} holds other accounts than block 0 of this chain; replace it by that of another node",
+        "the accounts in {} do not match block 0 of this chain; replace it with a copy from another node",
         path.display()
     )]
     OtherAccounts {
@@ -105,21 +104,21 @@ pub enum FatalFault {
     #[error("an execution without a limit was interrupted")]
     Interrupted,
     /// The thread that writes checkpoints did not start.
-    #[error("the thread that writes checkpoints did not start: {0}")]
+    #[error("cannot start the checkpoint thread: {0}")]
     Thread(io::Error),
     /// The thread that writes checkpoints panicked.
-    #[error("the thread that writes checkpoints panicked")]
+    #[error("the checkpoint thread panicked")]
     Panic,
     /// The checkpoint names no validators.
     #[error("the checkpoint names no validators")]
     NoValidators,
     /// The state store is still unusable after a rebuild.
-    #[error("the state store was built again and is still of no use: {0}")]
+    #[error("the state store is still unusable after a rebuild: {0}")]
     Rebuilt(Unusable),
     /// A file with what this node has acknowledged is damaged.
     #[error(
-        "{path} is damaged: {source}; this node has acknowledged what it holds: restore it, or wipe the data \
-         directory so that the node joins as a new one"
+        "{path} is damaged: {source}; this node has acknowledged its contents: restore it, or wipe the data directory so that \
+         the node joins as a new one"
     )]
     Staged {
         /// The file.
@@ -139,10 +138,10 @@ pub enum Unusable {
     #[error("{0}")]
     DamagedBlock(DamagedBlock),
     /// The store holds a part of the genesis.
-    #[error("the accounts of the genesis were not written to the end")]
+    #[error("the genesis accounts were only partially written")]
     Unfinished,
     /// The store is ahead of the block log.
-    #[error("it stands at block {0}, but the block log ends before that")]
+    #[error("it is at block {0}, but the block log ends earlier")]
     Ahead(Height),
     /// The store's state root differs from the one in the header.
     #[error("its state root at block {height} is {found}, the block says {expected}")]
@@ -180,16 +179,16 @@ pub enum RepairFault {
     #[error("its hash is {0}")]
     OtherBlock(B256),
     /// The proof is of another block.
-    #[error("the proof is of another block")]
+    #[error("the proof is for another block")]
     OtherProof,
     /// The certificate is invalid.
     #[error("certificate: {0}")]
     Certificate(#[from] CertificateError),
     /// The header commits to other transactions or requests.
-    #[error("its body is not that of its header")]
+    #[error("its body does not match its header")]
     OtherBody,
     /// The header commits to other receipts.
-    #[error("the receipts are not those of the block")]
+    #[error("the receipts do not match the block")]
     OtherReceipts,
 }
 
@@ -265,10 +264,10 @@ impl From<BlockLogError> for StorageError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StateUnavailable {
     /// The node has not taken over the state of a peer yet.
-    #[error("this node has no state yet: it copies that of a peer")]
+    #[error("this node has no state yet: state sync is in progress")]
     Missing,
     /// The block does not exist yet.
-    #[error("block {height} is not there yet; the head is {head}")]
+    #[error("block {height} does not exist yet; the head is {head}")]
     Future {
         /// Height asked for.
         height: Height,

@@ -37,10 +37,10 @@ pub enum FollowFault {
     #[error("block {0} does not follow the blocks before it")]
     OutOfOrder(Height),
     /// The header commits to other transactions or requests.
-    #[error("the body of block {0} is not that of its header")]
+    #[error("the body of block {0} does not match its header")]
     OtherBody(Height),
     /// The proof is of another block.
-    #[error("the proof of block {0} is of another block")]
+    #[error("the proof of block {0} is for another block")]
     OtherProof(Height),
     /// The certificate is invalid.
     #[error("certificate of block {height}: {why}")]

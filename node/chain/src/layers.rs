@@ -88,7 +88,7 @@ impl Inner {
 }
 
 fn not_kept(height: u64) -> StateError {
-    StateError(format!("the state at block {height} is not kept any more"))
+    StateError(format!("the state at block {height} is no longer retained"))
 }
 
 /// A checkpoint, and what blocks between it and another one changed.

@@ -32,7 +32,7 @@ impl ChainMetrics {
         catalog.histogram(
             "axolotl_chain_checkpoint_seconds",
             &[],
-            "Duration of writing a checkpoint of the state to the store, while blocks go on",
+            "Duration of writing a state checkpoint to the store, in the background",
             self.checkpoints.clone(),
         );
     }

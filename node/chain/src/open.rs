@@ -19,6 +19,7 @@ use axolotl_storage::{
     },
     files::{At, create_private_dir},
     genesis_file::load_genesis,
+    legacy_state::LegacyState,
     record_log::LogOptions,
     schema::Checkpoint,
     state_store::{Base, Pending, StateStore, StoreError},
@@ -83,6 +84,30 @@ pub(super) fn open(
 ) -> Result<Inner, StorageError> {
     create_private_dir(dir)?;
     finish_adoption(dir, &options)?;
+    let Some(legacy) = LegacyState::set_aside(&dir.join(STATE_FILE))? else {
+        return open_or_rebuild(dir, spec, genesis, options, progress);
+    };
+    tracing::info!("migrating the state store by replaying the block log");
+    // No state sync: the peers are migrating too.
+    let options = StorageOptions {
+        awaits_state_from: None,
+        ..options
+    };
+    let inner = open_or_rebuild(dir, spec, genesis, options, progress)?;
+    // Behind a damaged block, the old file may be the only copy of the state.
+    if inner.tip().head.height() >= inner.logged.0 {
+        legacy.discard()?;
+    }
+    Ok(inner)
+}
+
+fn open_or_rebuild(
+    dir: &Path,
+    spec: Arc<ChainSpec>,
+    genesis: &GenesisState,
+    options: StorageOptions,
+    progress: &mut dyn FnMut(Replay),
+) -> Result<Inner, StorageError> {
     let path = dir.join(STATE_FILE);
     let why = match try_open(dir, &path, &spec, genesis, options, progress) {
         Ok(inner) => return Ok(inner),
@@ -91,7 +116,7 @@ pub(super) fn open(
     };
     tracing::warn!(
         reason = %why,
-        "the state store is of no use; it is built again"
+        "the state store is unusable; rebuilding it"
     );
     fs::remove_file(&path).at("remove", &path)?;
     try_open(dir, &path, &spec, genesis, options, progress).map_err(Failure::last)
@@ -200,7 +225,7 @@ fn open_over(
         genesis: Arc::new(genesis_block(spec)),
     };
     if lacks_state {
-        tracing::info!("there is no state here yet; that of a peer is copied");
+        tracing::info!("no local state yet; joining by state sync");
     } else {
         replay(&inner, progress)?;
     }
@@ -213,17 +238,17 @@ fn log_findings(report: &BlockLogReport) {
     if let Some(cut) = &report.cut {
         tracing::warn!(
             path = %cut.path.display(), position = cut.position, bytes = cut.bytes,
-            "the block log ended in a record that was not written to its end; it was cut"
+            "truncated an incomplete record at the end of the block log"
         );
     }
     for stretch in &report.damage {
         tracing::error!(
             path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes,
-            "the block log is damaged; what is missing is fetched from the peers"
+            "the block log is damaged; fetching the missing blocks from peers"
         );
     }
     for (first, last) in &report.missing {
-        tracing::error!(%first, %last, "these blocks are not readable in the block log");
+        tracing::error!(%first, %last, "these blocks are unreadable in the block log");
     }
 }
 
@@ -248,7 +273,7 @@ fn write_genesis(
     match genesis {
         GenesisState::Diff(diff) => pending.add(diff.clone()),
         GenesisState::File(path) => {
-            tracing::info!(path = %path.display(), "the accounts of the genesis are written to the state store");
+            tracing::info!(path = %path.display(), "writing the genesis accounts to the state store");
             let root = load_genesis(path, dir, store).map_err(StorageError::fatal)?;
             if root != spec.genesis_block.header.state_root {
                 let path = path.clone();
@@ -312,8 +337,8 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
                 let oldest = inner.blocks.oldest();
                 tracing::error!(
                     %height, %oldest,
-                    "the state store was lost and the blocks before the oldest one were dropped: all are fetched from peers \
-                     that have them; if none has, wipe the data directory and let the node join again"
+                    "the state store was lost and older blocks were pruned: fetching all blocks from peers that have them; if \
+                     none does, wipe the data directory and let the node rejoin"
                 );
                 break;
             }
@@ -324,8 +349,7 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
             Err(error @ StorageError::Damaged { .. }) => {
                 tracing::error!(
                     %height, %error, logged = %inner.logged.0,
-                    "the replay ends before this block; it is fetched from the peers, and the node \
-                     does not vote before it stands where it stood"
+                    "replay stopped before this block; fetching it from peers, and not voting until the previous height is reached"
                 );
                 break;
             }

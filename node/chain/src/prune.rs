@@ -48,7 +48,7 @@ impl Chain {
         let dropped = self.inner.blocks.drop_below(bound, &stays);
         if self.inner.keep_failure(dropped.map_err(Into::into))? {
             let oldest = self.oldest_block();
-            tracing::info!(%oldest, "old blocks were dropped (HISTORY_BLOCKS)");
+            tracing::info!(%oldest, "pruned old blocks (HISTORY_BLOCKS)");
         }
         Ok(())
     }

@@ -18,7 +18,8 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_common::{
-    Epoch, EpochRecord, Height, SignedRecord, membership::MAX_RECORD_BYTES, recovery::Ballot,
+    Epoch, EpochRecord, Height, SignedRecord, legacy, membership::MAX_RECORD_BYTES,
+    recovery::Ballot,
 };
 use axolotl_ledger::block::MAX_ENCODED_BYTES;
 use axolotl_storage::files::{
@@ -43,10 +44,11 @@ fn write<T: BorshSerialize>(path: &Path, magic: &[u8; 8], value: &T) -> Result<(
 }
 
 /// Reads a file; `None` when there is none. The inner error describes damaged contents.
-fn read<T: BorshDeserialize>(
+fn read<T>(
     path: &Path,
     magic: &[u8; 8],
     max_bytes: usize,
+    decode: fn(&[u8]) -> io::Result<T>,
 ) -> Result<Option<io::Result<T>>, FileError> {
     let Some(bytes) = read_if_there(path, (max_bytes + FRAME_BYTES) as u64)? else {
         return Ok(None);
@@ -57,8 +59,8 @@ fn read<T: BorshDeserialize>(
         .filter(|(crc, payload)| **crc == crc32c::crc32c(payload).to_le_bytes())
         .map(|(_, payload)| payload);
     Ok(Some(match payload {
-        Some(payload) => T::try_from_slice(payload),
-        None => Err(invalid("the checksum is wrong")),
+        Some(payload) => decode(payload),
+        None => Err(invalid("checksum mismatch")),
     }))
 }
 
@@ -102,14 +104,14 @@ impl RecordStore {
 
     fn read(&self, number: Epoch) -> Result<Option<SignedRecord>, StorageError> {
         let path = self.path(number);
-        let found = read::<SignedRecord>(&path, RECORD_MAGIC, MAX_RECORD_BYTES)?;
+        let found = read(&path, RECORD_MAGIC, MAX_RECORD_BYTES, legacy::decode_record)?;
         let why = match found {
             None => return Ok(None),
             Some(Ok(signed)) if signed.record.number == number => return Ok(Some(signed)),
-            Some(Ok(_)) => invalid("it is of another epoch"),
+            Some(Ok(_)) => invalid("it belongs to another epoch"),
             Some(Err(why)) => why,
         };
-        tracing::error!(path = %path.display(), %why, "the record of an epoch is damaged; it comes back from the block log, or from the peers");
+        tracing::error!(path = %path.display(), %why, "an epoch record is damaged; restoring it from the block log or from peers");
         Ok(None)
     }
 
@@ -191,7 +193,8 @@ pub(super) struct Staging {
 
 impl Staging {
     pub(super) fn open(path: &Path) -> Result<Self, StorageError> {
-        let staged = match read::<StagedFile>(path, STAGED_MAGIC, MAX_STAGED_BYTES)? {
+        let decode = StagedFile::try_from_slice;
+        let staged = match read(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
             Some(Ok(file)) => Some(Arc::new(Staged {
                 ballot: file.ballot,

@@ -176,7 +176,7 @@ impl Inner {
         tracing::warn!(
             epoch = %record.number, kind = ?record.kind, base = %record.base_height,
             block = ?base, adopted = adopts,
-            "a record is in force that was not decided by votes"
+            "a record that was not decided by consensus is now in force"
         );
         self.publish()?;
         lock(&self.staging).clear()?;

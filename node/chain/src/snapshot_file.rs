@@ -46,16 +46,16 @@ use super::{
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotFileError {
     /// The file is something else.
-    #[error("it is not a snapshot of a chain; name a file that `axolotl snapshot export` has made")]
+    #[error("it is not a snapshot of a chain; use a file created by `axolotl snapshot export`")]
     NoSnapshot,
     /// A program with another format wrote it.
     #[error(
-        "it has format version {0}, and this program reads version {VERSION}; use the release that made it, or a newer one"
+        "it has format version {0}, and this program reads version {VERSION}; use the release that created it, or a newer one"
     )]
     Version(u32),
     /// It is the state of another chain.
     #[error(
-        "it is of the chain with genesis block {found}, not {expected}; name the genesis document of its chain"
+        "it belongs to the chain with genesis block {found}, not {expected}; use that chain's genesis document"
     )]
     OtherChain {
         /// Hash of block 0 in the file.
@@ -64,30 +64,30 @@ pub enum SnapshotFileError {
         expected: B256,
     },
     /// The file is shorter than it was.
-    #[error("it ends too early, after {0} bytes; copy it again, or export again")]
+    #[error("it is truncated after {0} bytes; copy it again, or export again")]
     Truncated(u64),
     /// The file was changed.
     #[error("it is damaged at byte {0}; copy it again, or export again")]
     Damaged(u64),
     /// The contents are not proven by the validators.
-    #[error("it does not hold what the validators decided: {0}; use another file")]
+    #[error("it does not match what the validators finalised: {0}; use another file")]
     Unproven(CopyFault),
     /// The chain has no checkpoint above the genesis.
-    #[error("the chain has no block yet; export it when it has")]
+    #[error("the chain has no block yet; export it after the first block")]
     NoBlocks,
     /// This node lacks a block.
     #[error(
-        "block {0} is missing or damaged on this node; start the node, which gets it from its peers, and export again"
+        "block {0} is missing or damaged on this node; start the node so that it fetches the block from its peers, and export again"
     )]
     MissingBlock(Height),
     /// This node lacks blocks that prove the epochs.
     #[error(
-        "this node lacks blocks that name the validators of an epoch; export from another node of the chain"
+        "this node lacks blocks that define the validator set of an epoch; export from another node of the chain"
     )]
     MissingEpochs,
     /// The state of this node is damaged.
     #[error(
-        "the state of this node is damaged: {0}; start the node, which builds its state again, and export again"
+        "the state of this node is damaged: {0}; start the node so that it rebuilds its state, and export again"
     )]
     DamagedState(CopyFault),
     /// The chain on disk failed.

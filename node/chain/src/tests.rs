@@ -1,6 +1,7 @@
 pub(crate) mod crash;
 mod history;
 mod joining;
+mod legacy;
 mod scrub;
 pub(crate) mod support;
 

@@ -103,8 +103,7 @@ impl AmnesiaCheck {
                 tracing::warn!(
                     answers,
                     wanted,
-                    "amnesia check given up after 5 s, as the majority rule allows; \
-                     voting on the basis of the own log"
+                    "amnesia check abandoned after 5 s, as the majority rule allows; voting based on the local log"
                 );
             }
             if answers >= wanted || patience_over {

@@ -44,18 +44,18 @@ impl ProposalFault {
 pub enum FatalError {
     /// The log holds two votes or two proposals of this node for one place of the protocol.
     #[error(
-        "consensus log: two signatures of this node contradict each other; keep the data directory as \
-         evidence, and let the node join again with a new one"
+        "consensus log: two signatures of this node contradict each other; keep the data directory as evidence, and let the \
+         node rejoin with a new one"
     )]
     LogContradiction,
     /// The core asked for a signature that contradicts an earlier one.
-    #[error("consensus core: it {0}; start the node again, and report this error")]
+    #[error("consensus core: it {0}; restart the node, and report this error")]
     Contradiction(#[from] Contradiction),
     /// The core wants to log a record that a replay could not read.
-    #[error("consensus core: it logs an input that no log takes; report this error")]
+    #[error("consensus core: it logged an unsupported input; report this error")]
     NotLoggable,
     /// The core failed.
-    #[error("consensus core: {detail}; start the node again, and report this error")]
+    #[error("consensus core: {detail}; restart the node, and report this error")]
     Core {
         /// The library's explanation, for people.
         detail: String,

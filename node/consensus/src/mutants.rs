@@ -69,4 +69,6 @@ axolotl_common::mutants! {
     OfferedWithoutRest,
     /// The node casts no vote for a block that is decided before the node has executed it.
     OvertakenSilent,
+    /// A node whose data directory has vanished counts as a survivor.
+    LostDataSeals,
 }

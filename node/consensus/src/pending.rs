@@ -64,7 +64,9 @@ pub enum NotKept {
     #[error("request: {0}")]
     Void(PlannedFault),
     /// As many records wait as there is room for, and this one is of no more use than they are.
-    #[error("{MAX_WAITING} records wait for a block; the one of epoch {0} is offered again later")]
+    #[error(
+        "{MAX_WAITING} records are waiting for a block; the record of epoch {0} will be offered again later"
+    )]
     Full(Epoch),
 }
 

@@ -65,7 +65,7 @@ pub enum SeatFault {
     #[error("it carries more signatures than there are signers")]
     Padded,
     /// The offline keys have appointed another authority since.
-    #[error("its authority is of generation {generation}, and generation {obeyed} has replaced it")]
+    #[error("its authority has generation {generation}, which generation {obeyed} has replaced")]
     Replaced {
         /// Generation of the authority that signed the record.
         generation: u64,
@@ -73,7 +73,7 @@ pub enum SeatFault {
         obeyed: u64,
     },
     /// The record activates a fork that this release does not know.
-    #[error("it activates {fork}, and this release knows forks up to {newest}")]
+    #[error("it activates {fork}, and this release supports forks up to {newest}")]
     UnknownFork {
         /// The fork.
         fork: Fork,
@@ -81,13 +81,13 @@ pub enum SeatFault {
         newest: Fork,
     },
     /// A node that would gain a seat has not accepted it.
-    #[error("{0} has not accepted its seat")]
+    #[error("{0} has not agreed to join the validator set")]
     NotAccepted(NodeId),
     /// The record has the highest number that is allowed.
     #[error("its number leaves no room for a recovery record")]
     LastNumber,
     /// A node that votes would lose its seat, or the number of validators would change, and too little time has passed.
-    #[error("it does more than replace silent validators, so votes for it begin in {} s", .left.as_secs())]
+    #[error("it does more than replace unresponsive validators, so voting on it starts in {} s", .left.as_secs())]
     Early {
         /// Time until this validator votes for the change.
         left: Duration,

@@ -78,7 +78,7 @@ impl Validator {
             } if let Some(why) = self.objection(now, &block)
                 && !mutant!(ObjectionIgnored) =>
             {
-                tracing::warn!(%height, %round, code = why.code(), "not voting for a change of the validators: {why}");
+                tracing::warn!(%height, %round, code = why.code(), "not voting for a validator set change: {why}");
                 let verdict = Verdict::NotYet;
                 let checked = Input::Checked {
                     height,

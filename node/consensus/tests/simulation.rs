@@ -12,6 +12,7 @@ mod authority;
 mod executors;
 mod failover;
 mod fleets;
+mod formats;
 mod liars;
 mod lost_votes;
 mod quorum_loss;

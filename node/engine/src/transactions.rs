@@ -143,7 +143,7 @@ impl Transactions {
     pub fn announce(&self, tx: Tx) {
         if self.outbox.try_send(tx).is_err() {
             tracing::warn!(
-                "more transactions come in than can be gossiped; some wait for a block of this node's own"
+                "transactions arrive faster than they can be gossiped; some must wait until this node proposes a block"
             );
         }
     }
@@ -328,7 +328,7 @@ impl Readmission {
                 damaged,
                 torn_bytes,
                 surplus,
-                "the journal of accepted transactions was not whole; what could be read is admitted again"
+                "the transaction journal is incomplete; readmitting the readable transactions"
             );
         }
         // The pool learns of a fork with the next block otherwise, and would take until then what no block includes.
@@ -348,7 +348,7 @@ impl Readmission {
                 later = readmission.later.len(),
                 refused = readmission.refused,
                 interrupted = interrupted.len(),
-                "transactions of the journal are admitted again"
+                "readmitted transactions from the journal"
             );
         }
         txpool.set_waiting(readmission.later.clone());
@@ -404,7 +404,7 @@ impl Readmission {
         for tx in &self.later {
             tracing::warn!(
                 hash = %tx.hash(), sender = %tx.sender(), nonce = tx.nonce(),
-                "a transaction of the journal is given up: its account cannot pay for it, or the pool is full"
+                "dropping a journaled transaction: its account cannot pay for it, or the pool is full"
             );
         }
         handle.txpool.set_waiting(Vec::new());

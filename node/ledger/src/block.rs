@@ -7,8 +7,7 @@ use alloy_eips::eip7685::EMPTY_REQUESTS_HASH;
 use alloy_primitives::{Address, B64, B256, Bytes, keccak256};
 use alloy_rlp::{EMPTY_LIST_CODE, Encodable, Header as RlpHeader};
 use alloy_trie::root::ordered_trie_root_encoded;
-use axolotl_common::{ChainId, KeyPrefix, PublicKey, SignedRecord, membership::RecordKind};
-use borsh::BorshDeserialize;
+use axolotl_common::{ChainId, KeyPrefix, PublicKey, SignedRecord, legacy, membership::RecordKind};
 use sha2::{Digest, Sha256};
 
 use crate::{
@@ -43,13 +42,13 @@ pub enum BlockError {
     #[error("block: {0}")]
     Rlp(#[from] alloy_rlp::Error),
     /// There are bytes after the end.
-    #[error("block: bytes after its end")]
+    #[error("block: trailing bytes")]
     TrailingBytes,
     /// The header has another encoding, which would be another block of the same hash.
     #[error("block: the header's encoding is not canonical")]
     HeaderEncoding,
     /// An item of the list of transactions is too short to be one.
-    #[error("block: {0} bytes are no transaction")]
+    #[error("block: {0} bytes are not a transaction")]
     ShortTransaction(usize),
     /// A request has no data. The header does not commit to such a one (EIP-7685), so any peer could add it.
     #[error("block: a request without data")]
@@ -306,7 +305,7 @@ pub fn decode_record(request: &[u8]) -> Option<SignedRecord> {
     if ![RECORD_REQUEST_TYPE, FORK_REQUEST_TYPE].contains(kind) {
         return None;
     }
-    let record = SignedRecord::try_from_slice(data).ok()?;
+    let record = legacy::decode_record(data).ok()?;
     (request_type(&record) == *kind).then_some(record)
 }
 

@@ -30,8 +30,8 @@ const SLOT: U256 = U256::ZERO;
 /// A block follows a fork that this release does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "block {height} follows {fork}, and this release knows forks up to {}: go on with a newer release; the data directory \
-     is good",
+    "block {height} follows {fork}, and this release supports forks up to {}: upgrade to a newer release; the data directory \
+     is intact",
     Fork::NEWEST
 )]
 pub struct UnknownFork {

@@ -21,7 +21,7 @@ use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
     Authorities, ChainRef,
     genesis::GenesisDocument,
-    limits::{BlockLimits, RLP_HEAD_BYTES, Unstorable},
+    limits::{BlockLimits, RLP_HEAD_BYTES, Unstorable, default_gas_limit},
     membership::MAX_RECORD_BYTES,
 };
 use serde_json::Value;
@@ -84,13 +84,13 @@ pub enum FieldFault {
     #[error("must be zero or left out")]
     NotZero,
     /// Two entries are one account, or one slot.
-    #[error("the account or slot is there twice")]
+    #[error("the account or slot appears twice")]
     Twice,
     /// The sum of all balances exceeds 256 bits.
-    #[error("all balances together are no 256-bit number")]
+    #[error("the sum of all balances exceeds 256 bits")]
     Supply,
     /// The history contract has other code.
-    #[error("must be that of EIP-2935; leave the account out to have it")]
+    #[error("must be that of EIP-2935; omit the account to get the default")]
     HistoryCode,
     /// The contract of permissions has other code.
     #[error(
@@ -107,7 +107,7 @@ pub enum FieldFault {
     #[error("an account with neither code nor nonce has no storage")]
     StorageAlone,
     /// The account holds the forks that records activate.
-    #[error("the chain keeps there which forks it has activated; leave the account out")]
+    #[error("this account is reserved for fork activations; remove it")]
     Reserved,
     /// A fork that is unknown or out of place.
     #[error(transparent)]
@@ -307,7 +307,11 @@ impl Parameters {
                 max_block_bytes: doc.axolotl().max_block_bytes,
                 max_log_bytes,
             };
-            if let Err(unstorable) = limits.check() {
+            if let Err(mut unstorable) = limits.check() {
+                // Advise a limit that a round can also execute.
+                let executable = default_gas_limit(&doc.axolotl().timing);
+                unstorable.gas_limit_max =
+                    unstorable.gas_limit_max.map(|most| most.min(executable));
                 faults.add("gasLimit", unstorable);
             }
         }
@@ -408,7 +412,7 @@ fn number_of(value: &Value) -> Result<U256, FieldFault> {
     parsed.ok_or(FieldFault::NoNumber)
 }
 
-fn u64_of(value: &Value) -> Result<u64, FieldFault> {
+pub(crate) fn u64_of(value: &Value) -> Result<u64, FieldFault> {
     u64::try_from(number_of(value)?).map_err(|_| FieldFault::TooLarge)
 }
 

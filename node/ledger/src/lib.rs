@@ -39,8 +39,8 @@ pub use block::{Block, BlockError};
 pub use execution::{
     BlockAttributes, CallError, CallOutcome, CallRequest, DueRecord, ExecutedBlock, ExecutionError,
     Governance, InvalidBlock, Replay, RequestFault, Simulated, SimulatedBlock, SimulatedCall,
-    Simulation, SimulationError, SkipReason, StateOverride, StateOverrides, TimeLimit, TraceError,
-    TraceLimits, TraceMemory, TxSource, Unlimited, build_block, call, check_request,
+    Simulation, SimulationError, SkipReason, StateOverride, StateOverrides, StepSink, TimeLimit,
+    TraceError, TraceLimits, TraceMemory, TxSource, Unlimited, build_block, call, check_request,
     create_access_list, estimate_gas, execute_block, precompiles, simulate, trace_call, unsigned,
 };
 pub use forks::{UnknownFork, fork_schedule};
@@ -53,5 +53,5 @@ pub use state::{
     Account, FlatState, MemoryState, Overlay, StateDiff, StateError, state_root_from_scratch,
     update_root,
 };
-pub use template::{TemplateError, check_template};
+pub use template::{Finding, Issue, TemplateError, TemplateFile, findings_in, review_accounts};
 pub use transaction::{Transaction, TransactionError, Tx};

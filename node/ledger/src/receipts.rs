@@ -111,7 +111,7 @@ impl Receipt {
         let mut rest = bytes;
         let stored = Stored::decode(&mut rest).map_err(|e| error(&e))?;
         if !rest.is_empty() {
-            return Err(error(&"bytes after its end"));
+            return Err(error(&"trailing bytes"));
         }
         if stored.contract_address.len() > 1 {
             return Err(error(&"two contract addresses"));

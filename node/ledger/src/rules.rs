@@ -20,7 +20,7 @@ use axolotl_common::{
 use serde_json::Value;
 
 /// Fork blocks of geth's `config` that lie before Prague.
-const OLDER_BLOCKS: [&str; 13] = [
+pub(crate) const OLDER_BLOCKS: [&str; 13] = [
     "homesteadBlock",
     "eip150Block",
     "eip155Block",
@@ -36,11 +36,11 @@ const OLDER_BLOCKS: [&str; 13] = [
     "grayGlacierBlock",
 ];
 /// Fork times of geth's `config` up to Prague, in their order.
-const OLDER_TIMES: [&str; 3] = ["shanghaiTime", "cancunTime", "pragueTime"];
+pub(crate) const OLDER_TIMES: [&str; 3] = ["shanghaiTime", "cancunTime", "pragueTime"];
 /// Fields that look like forks and change no rule here.
 const NO_FORKS: [&str; 2] = ["daoForkBlock", "mergeNetsplitBlock"];
 /// The fork that comes next here.
-const OSAKA_TIME: &str = "osakaTime";
+pub(crate) const OSAKA_TIME: &str = "osakaTime";
 /// Switches of geth for a state tree that this ledger does not have.
 const OTHER_TREES: [&str; 2] = ["enableVerkleAtGenesis", "enableUBTAtGenesis"];
 
@@ -108,7 +108,7 @@ pub enum ForkFault {
         limit: u64,
     },
     /// A fork before the one that it builds on.
-    #[error("{found} is before {earlier} ({limit}); forks come in their order")]
+    #[error("{found} is before {earlier} ({limit}); forks must activate in order")]
     Order {
         /// Value in the document.
         found: u64,
@@ -126,6 +126,16 @@ pub enum ForkFault {
     NeedsLogLimit,
 }
 
+/// Whether a field of `config` that is none of the known forks would change the rules.
+pub(crate) fn is_unknown_fork(name: &str, value: &Value) -> bool {
+    if OTHER_TREES.contains(&name) {
+        return value.as_bool() != Some(false);
+    }
+    // Upper and lower case do not matter to geth, so "osakatime" is not just an unknown field.
+    let lower = name.to_lowercase();
+    !NO_FORKS.contains(&name) && (lower.ends_with("time") || lower.ends_with("block"))
+}
+
 /// Reads the fork schedule: the time of Osaka, and the faults with the names of their fields in
 /// `config`.
 pub(crate) fn read_schedule(
@@ -141,7 +151,6 @@ pub(crate) fn read_schedule(
     let mut prague = None;
     for (name, value) in config.iter().filter(|(_, value)| !value.is_null()) {
         let known = name.as_str();
-        let lower = name.to_lowercase();
         let is_block = OLDER_BLOCKS.contains(&known);
         let is_time = OLDER_TIMES.contains(&known);
         let mut add = |fault| faults.push((name.clone(), fault));
@@ -162,14 +171,7 @@ pub(crate) fn read_schedule(
                 Some(_) if !has_log_limit => add(ForkFault::NeedsLogLimit),
                 found => osaka = found,
             }
-        } else if OTHER_TREES.contains(&known) {
-            if value.as_bool() != Some(false) {
-                add(ForkFault::Unknown);
-            }
-        } else if !NO_FORKS.contains(&known)
-            && (lower.ends_with("time") || lower.ends_with("block"))
-        {
-            // Upper and lower case do not matter to geth, so "osakatime" is not just an unknown field.
+        } else if is_unknown_fork(known, value) {
             add(ForkFault::Unknown);
         }
     }

@@ -1,13 +1,21 @@
-//! Checks genesis templates before their validators are known.
+//! Reads and checks genesis templates before their validators are known.
+
+mod review;
 
 use std::sync::Arc;
 
 use axolotl_common::{
     Member, NodeId, PublicKey, VolumeId,
-    genesis::{GenesisError as DocumentError, GenesisTemplate},
+    genesis::{Difference, GenesisDocument, GenesisError as DocumentError, GenesisTemplate},
+    json,
+    limits::check_time,
 };
 
+pub use self::review::{Finding, Issue, findings_in, review_accounts};
 use crate::genesis::{ChainSpec, GenesisError};
+
+/// How far block 0 may lie in the future, seconds: clocks of machines differ a little.
+const MAX_CLOCK_SKEW_S: u64 = 60;
 
 /// Why nodes would refuse what a template gives.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,14 +26,88 @@ pub enum TemplateError {
     /// Other fields are missing or wrong.
     #[error(transparent)]
     Fields(#[from] GenesisError),
+    /// The file is a configuration of Polygon Edge, or of Besu's generator.
+    #[error(
+        "the genesis is inside the field `genesis`; save that object to a file of its own, with the chain id as \
+         `config.chainId`"
+    )]
+    Wrapped,
+    /// No new chain may be formed from it.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Refused(Vec<Finding>),
+}
+
+/// A template file: what a new chain is formed from, and what became of each field.
+#[derive(Clone, Debug)]
+pub struct TemplateFile {
+    /// The template with geth's spelling of names, and without the fields that have no effect.
+    pub template: GenesisTemplate,
+    /// The parameters of a chain formed from it, with a stand-in validator.
+    pub spec: Arc<ChainSpec>,
+    /// The file as releases up to c010081 put it into a genesis.
+    verbatim: GenesisTemplate,
+    findings: Vec<Finding>,
+}
+
+impl TemplateFile {
+    /// Reads a template at this time, seconds since 1970.
+    ///
+    /// # Errors
+    /// When nodes would refuse a genesis formed from it. [`Self::for_new_chain`] has the stricter rules.
+    pub fn read(text: &str, now: u64) -> Result<Self, TemplateError> {
+        let verbatim = GenesisTemplate::parse(text.as_bytes())?;
+        let not_json = |error: serde_json::Error| DocumentError::NotJson {
+            detail: error.to_string(),
+        };
+        let mut document = json::dense_value(text.as_bytes()).map_err(not_json)?;
+        if document["genesis"].is_object() && document.get("alloc").is_none() {
+            return Err(TemplateError::Wrapped);
+        }
+        let repeated = json::repeated_key(text).map_err(not_json)?;
+        let mut findings = Vec::from_iter(repeated.map(|field| Issue::Repeated.at(field)));
+        findings.extend(review::review(&mut document));
+        let template = GenesisTemplate::parse(document.to_string().as_bytes())?;
+        let spec = check_template(&template, now)?;
+        let time = spec.genesis_block.header.timestamp;
+        if time > now.saturating_add(MAX_CLOCK_SKEW_S) {
+            findings.push(Issue::Future { time, now }.at("timestamp"));
+        }
+        if let Err(slow) = check_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+            findings.push(Issue::Slow(slow).at("gasLimit"));
+        }
+        Ok(Self {
+            template,
+            spec,
+            verbatim,
+            findings,
+        })
+    }
+
+    /// Returns the warnings for a new chain.
+    ///
+    /// # Errors
+    /// When the chain would be less protected than the file says, or could not run.
+    pub fn for_new_chain(&self) -> Result<Vec<Finding>, TemplateError> {
+        let all = self.findings.iter().cloned();
+        let (refusals, warnings): (Vec<_>, _) = all.partition(Finding::is_refusal);
+        match refusals.is_empty() {
+            true => Ok(warnings),
+            false => Err(TemplateError::Refused(refusals)),
+        }
+    }
+
+    /// Returns where the genesis of a chain is not one that this file gave, with this release or an earlier one.
+    pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
+        match self.verbatim.differences(chain).is_empty() {
+            true => Vec::new(),
+            false => self.template.differences(chain),
+        }
+    }
 }
 
 /// Returns the parameters of a chain formed from a template at this time, seconds since 1970. Its validator is a
 /// stand-in: no rule about accounts or limits depends on who validates.
-///
-/// # Errors
-/// When fields are missing or wrong.
-pub fn check_template(
+fn check_template(
     template: &GenesisTemplate,
     timestamp: u64,
 ) -> Result<Arc<ChainSpec>, TemplateError> {
@@ -37,3 +119,6 @@ pub fn check_template(
     let document = template.form(&[validator], &PublicKey([0; 32]), timestamp)?;
     Ok(ChainSpec::from_document(document)?.0)
 }
+
+#[cfg(test)]
+mod tests;

@@ -273,15 +273,13 @@ pub struct FeeCaps {
 }
 
 impl FeeCaps {
-    /// Reads what an encoded transaction offers, without the signature check that is most of the work of
+    /// Reads the fees and nonce of an encoded transaction, without the signature check that is most of the work of
     /// [`Transaction::decode`]. `None` when the bytes are no transaction.
-    pub fn read(raw: &[u8]) -> Option<Self> {
+    pub fn read_with_nonce(raw: &[u8]) -> Option<(Self, u64)> {
         let envelope = TxEnvelope::decode_2718_exact(raw).ok()?;
         let fee_cap = envelope.max_fee_per_gas();
-        Some(Self {
-            fee_cap,
-            tip_cap: envelope.max_priority_fee_per_gas().unwrap_or(fee_cap),
-        })
+        let tip_cap = envelope.max_priority_fee_per_gas().unwrap_or(fee_cap);
+        Some((Self { fee_cap, tip_cap }, envelope.nonce()))
     }
 }
 

@@ -1,11 +1,6 @@
 //! Blocks: built, encoded, executed, refused.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
-mod support;
-
+use crate::support::*;
 use alloy_consensus::{Header, TxEip1559, TxEip2930, TxEip7702, TxLegacy};
 use alloy_eips::eip2930::{AccessList, AccessListItem};
 use alloy_primitives::{Address, B64, B256, Bloom, Bytes, TxKind, U256, keccak256};
@@ -18,7 +13,6 @@ use axolotl_ledger::{
     state_root_from_scratch,
 };
 use serde_json::json;
-use support::*;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 

@@ -1,20 +1,14 @@
 //! Calls and gas estimates.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
-
-mod support;
 
 use std::collections::BTreeMap;
 
+use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use axolotl_ledger::{
     CallError, CallOutcome, CallRequest, StateOverride, StateOverrides, Unlimited, call,
     estimate_gas, state_root_from_scratch,
 };
 use serde_json::json;
-use support::*;
 
 const CAP: u64 = 50_000_000;
 const STORER: Address = Address::repeat_byte(0x71);

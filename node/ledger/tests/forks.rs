@@ -1,11 +1,6 @@
 //! Forks that records activate.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
-mod support;
-
+use crate::support::*;
 use alloy_primitives::{Bytes, TxKind, U256, keccak256};
 use axolotl_common::{
     Epoch, EpochRecord, Fork, ForkActivation, ForkChange, ForkSchedule, Height, ValidatorSet,
@@ -17,7 +12,6 @@ use axolotl_ledger::{
     fork_schedule,
     forks::FORKS_ADDRESS,
 };
-use support::*;
 
 /// A chain whose genesis names no fork after Prague.
 fn chain() -> TestChain {
@@ -135,11 +129,11 @@ fn no_block_carries_a_change_without_effect() {
     let cases = [
         (&plain, record(&plain, ForkChange::Cancel), "no activation"),
         (&plain, record(&plain, activate(Fork::OSAKA, 1)), "passed"),
-        (&plain, members, "changes no validator"),
+        (&plain, members, "must not change the validator set"),
         (
             &with_osaka,
             record(&with_osaka, activate(Fork::OSAKA, 9)),
-            "does not come after",
+            "is not a later fork",
         ),
     ];
     for (chain, record, why) in cases {

@@ -1,13 +1,8 @@
 //! Encodings: round trips, and bytes that mean nothing.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
-
-mod support;
 
 use std::sync::OnceLock;
 
+use crate::support::*;
 use alloy_consensus::{ReceiptEnvelope, TxType};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256, hex};
@@ -15,7 +10,6 @@ use axolotl_common::ChainId;
 use axolotl_common::{Epoch, EpochRecord, Height, membership::RecordKind};
 use axolotl_ledger::{Account, Block, BlockAttributes, Receipt, Transaction, block::encode_record};
 use proptest::prelude::*;
-use support::*;
 
 /// A block with some of everything in it.
 fn sample() -> &'static (Vec<u8>, Block) {

@@ -1,13 +1,8 @@
 //! The genesis document: what it means, and how its faults are named.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
-
-mod support;
 
 use std::collections::BTreeMap;
 
+use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use alloy_trie::{
     EMPTY_ROOT_HASH, KECCAK_EMPTY, TrieAccount,
@@ -19,7 +14,6 @@ use axolotl_ledger::{
     state::{account_key, stored_root},
 };
 use serde_json::{Value, json};
-use support::*;
 
 fn faults(document: Value) -> Vec<String> {
     let document = GenesisDocument::from_value(document).unwrap();
@@ -358,7 +352,8 @@ fn limits_that_permit_a_block_that_cannot_be_stored_are_refused() {
         let FieldFault::Limits(unstorable) = &fault.why else {
             panic!("{fault:?}");
         };
-        assert_eq!(unstorable.gas_limit_max, Some(503_314_967));
+        // The advice is a limit that a round can also execute.
+        assert_eq!(unstorable.gas_limit_max, Some(20_400_000));
         assert_eq!(unstorable.needed.logs, gas / 8);
     }
     let document = GenesisDocument::from_value(old(530_000_000)).unwrap();
@@ -368,7 +363,7 @@ fn limits_that_permit_a_block_that_cannot_be_stored_are_refused() {
             .to_string(),
         "genesis field `gasLimit`: a block could be decided that no node can store: block 2097152 + epoch record \
          1048585 + proof 1048640 + logs 66250000 (530000000 gas / 8) + receipts and senders 96 + prefix 21 = 70444494 \
-         bytes > 67108864 bytes of a record of the block log; lower gasLimit to 503314967 or less, or bound the logs \
+         bytes > 67108864 bytes of a record of the block log; lower gasLimit to 20400000 or less, or bound the logs \
          with axolotl.maxLogBytes (such as 8388608)"
     );
     // With bounded logs the same gas limit is slow, but can be stored.

@@ -1,20 +1,14 @@
 //! Executions that are stopped before their end.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
-
-mod support;
 
 use std::{cell::Cell, time::Duration};
 
+use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_ledger::{
     CallError, CallRequest, ExecutedBlock, ExecutionError, StateOverrides, TimeLimit, Tx,
     build_block, call, execute_block,
 };
 use serde_json::json;
-use support::*;
 
 const LOOP: Address = Address::repeat_byte(0x73);
 const GAS: u64 = 10_000_000;

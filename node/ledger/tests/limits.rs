@@ -1,12 +1,7 @@
 //! The bytes of logs in a block are bounded, for builder and checker alike, and receipts never take more
 //! than the limits of the genesis reckon with.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
-mod support;
-
+use crate::support::*;
 use alloy_consensus::{TxEip1559, TxType};
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use alloy_rlp::Encodable;
@@ -16,7 +11,6 @@ use axolotl_ledger::{
     receipts::log_bytes,
 };
 use serde_json::json;
-use support::*;
 
 const LOGGER: Address = Address::repeat_byte(0x77);
 /// Logs so many times, so many bytes of memory each.

@@ -1,10 +1,4 @@
 //! Who may send, who may create contracts, and who says so.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
-
-mod support;
 
 use std::sync::Arc;
 
@@ -17,7 +11,7 @@ use axolotl_ledger::{
 };
 use serde_json::{Value, json};
 
-use support::{Queue, TestChain, deploy, genesis, storer, user};
+use crate::support::{Queue, TestChain, deploy, genesis, storer, user};
 
 const ADMINISTRATOR: u64 = 0;
 const DEPLOYER: u64 = 1;

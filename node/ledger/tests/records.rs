@@ -1,11 +1,6 @@
 //! The records that blocks may carry, or must.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
-mod support;
-
+use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_common::{
     Epoch, EpochRecord, Hash, Height, SignedRecord, ValidatorSet,
@@ -17,7 +12,6 @@ use axolotl_ledger::{
     block::{BlockError, encode_record},
     read_header,
 };
-use support::*;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 
@@ -180,7 +174,7 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
         };
         let cases = [
             (Vec::new(), "lacks its record"),
-            (vec![others(&too_few)], "must"),
+            (vec![others(&too_few)], "staged by"),
             (vec![encode_record(&planned)], "another record"),
             (vec![encode_record(&another)], "another record"),
             (vec![encode_record(&forged)], "not signed by the authority"),
@@ -243,5 +237,28 @@ fn a_request_that_the_header_does_not_commit_to_is_refused() {
             matches!(refused, Err(BlockError::EmptyRequest)),
             "{refused:?}"
         );
+    }
+}
+
+#[test]
+fn the_legacy_encoding_is_valid_on_legacy_chains_only() {
+    let mut legacy = genesis(&[]);
+    legacy["config"]
+        .as_object_mut()
+        .unwrap()
+        .remove("osakaTime");
+    legacy["axolotl"]
+        .as_object_mut()
+        .unwrap()
+        .remove("maxLogBytes");
+    for (chain, is_valid) in [(TestChain::of(legacy), true), (TestChain::new(&[]), false)] {
+        let signed = record(&chain).sign(&chain.spec.chain, &authority());
+        let request = encode_record(&signed);
+        let attributes = BlockAttributes {
+            requests: vec![request.slice(..request.len() - 5)],
+            ..chain.attributes()
+        };
+        let built = chain.build_with(attributes, &mut Queue::default()).unwrap();
+        assert_eq!(built.block.record(), is_valid.then_some(signed));
     }
 }

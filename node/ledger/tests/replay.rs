@@ -1,25 +1,19 @@
 //! Blocks that are executed again under a tracer, and blocks that are only simulated.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
-
-mod support;
 
 use std::{cell::Cell, collections::BTreeSet};
 
+use crate::support::*;
 use alloy_consensus::{Header, Transaction as _, TxLegacy};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_trace::geth::{CallConfig, GethDebugTracingOptions, GethTrace};
 use axolotl_ledger::{
     CallOutcome, CallRequest, ExecutedBlock, ExecutionError, InvalidBlock, MemoryState, Replay,
-    Simulated, SimulatedBlock, Simulation, SkipReason, StateOverride, StateOverrides, TraceError,
-    TraceLimits, TraceMemory, TransactionError, Unlimited, simulate,
+    Simulated, SimulatedBlock, Simulation, SkipReason, StateOverride, StateOverrides, StepSink,
+    TraceError, TraceLimits, TraceMemory, TransactionError, Unlimited, simulate,
     state::{account_key, accounts_page, slot_key, slots_page},
     update_root,
 };
 use serde_json::{Value, json};
-use support::*;
 
 const STORER: Address = Address::repeat_byte(0x71);
 const REVERTER: Address = Address::repeat_byte(0x72);
@@ -28,6 +22,12 @@ const SOMEONE: Address = Address::repeat_byte(0x42);
 
 /// So many bytes, and no more.
 struct Left(Cell<usize>);
+
+impl StepSink for Left {
+    fn append(&self, json: &str) -> bool {
+        self.take(json.len())
+    }
+}
 
 impl TraceMemory for Left {
     fn take(&self, bytes: usize) -> bool {
@@ -131,7 +131,7 @@ fn a_trace_ends_where_its_memory_ends() {
     let mut chain = chain();
     let (block, before) = varied(&mut chain);
     let place = (&block.block.header, block.hash);
-    let memory = Left(Cell::new(16 << 20));
+    let memory = Left(Cell::new(4 << 20));
     let limits = TraceLimits {
         time: &Unlimited,
         memory: &memory,
@@ -144,7 +144,7 @@ fn a_trace_ends_where_its_memory_ends() {
     for tx in first {
         replay.trace(tx).unwrap();
     }
-    assert!(memory.0.get() > 8 << 20, "a few steps need little");
+    assert!(memory.0.get() > 3 << 20, "a few steps need little");
     // 500,000 gas are 40,000 rounds of three steps.
     assert_eq!(replay.trace(endless).unwrap_err(), TraceError::TooLarge);
 
@@ -272,7 +272,7 @@ fn simulated_blocks_see_those_before_them() {
     assert_eq!(second.header.parent_hash, first.hash);
     assert_eq!(first.header.parent_hash, chain.hash);
     assert_eq!(first.calls[0].logs.len(), 1, "its own");
-    let transfer = &first.calls[1].logs[0];
+    let transfer = &first.calls[1].logs[0].1;
     assert_eq!(transfer.topics()[1], poor.into_word());
     assert_eq!(transfer.topics()[2], SOMEONE.into_word());
     assert_eq!(transfer.data.data[..], U256::from(7).to_be_bytes::<32>());

@@ -1,12 +1,7 @@
 //! The state root is the one from scratch, whatever happens to the state.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
 #[path = "support/histories.rs"]
 mod histories;
-mod support;
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +11,7 @@ use std::{
     },
 };
 
+use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use alloy_trie::{Nibbles, proof::verify_proof};
 use axolotl_ledger::{
@@ -29,7 +25,6 @@ use axolotl_ledger::{
 use histories::*;
 use proptest::prelude::*;
 use serde_json::json;
-use support::*;
 
 /// Checks a difference against the state that it applies to, applies it, and returns the root.
 fn apply(state: &mut MemoryState, mut diff: StateDiff) -> B256 {

@@ -1,8 +1,4 @@
 //! A state that is copied part by part is identical, whichever peers send wrong parts.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,6 @@
 //! Transactions: which are accepted, and the errors of the others.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a test that fails here shows what it saw"
-)]
 
-mod support;
-
+use crate::support::*;
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxLegacy};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256, address, hex, keccak256};
@@ -14,7 +9,6 @@ use axolotl_ledger::{
     Rules, SkipReason, Transaction, TransactionError,
     transaction::{MAX_INITCODE_BYTES, MAX_TRANSACTION_BYTES},
 };
-use support::*;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 

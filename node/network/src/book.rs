@@ -61,7 +61,7 @@ impl Book {
             Ok(book) => book,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::new(Vec::new()),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "the peer book is not readable; beginning an empty one");
+                tracing::warn!(path = %path.display(), %error, "the peer book is unreadable; starting with an empty one");
                 Self::new(Vec::new())
             }
         }

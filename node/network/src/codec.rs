@@ -19,22 +19,19 @@
 
 mod bounded;
 
-use std::io;
+use std::{io, marker::PhantomData};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockProof, ChainId, ChainRef, Epoch, Hash, Height, SignedRecord};
-use futures::{AsyncRead, AsyncReadExt, AsyncWrite};
-use libp2p::{
-    StreamProtocol,
-    request_response::{self, cbor},
-};
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use libp2p::{StreamProtocol, request_response};
 use serde::{Deserialize, Serialize, de};
 use serde_bytes::{ByteArray, ByteBuf};
 
 use self::bounded::{bounded_list, cbor_bytes};
 use super::limits::{
-    MAX_PROOF_BYTES, MAX_RECORD_BYTES, MAX_SEAL_BYTES, MAX_SYNC_BLOCKS, MAX_SYNC_RECORDS,
-    MAX_TRANSACTIONS_PER_MESSAGE, MAX_VERSION_LEN, MAX_VOTE_BYTES,
+    MAX_CBOR_DEPTH, MAX_PROOF_BYTES, MAX_RECORD_BYTES, MAX_SEAL_BYTES, MAX_SYNC_BLOCKS,
+    MAX_SYNC_RECORDS, MAX_TRANSACTIONS_PER_MESSAGE, MAX_VERSION_LEN, MAX_VOTE_BYTES,
 };
 
 /// The status that a node reports in the status exchange.
@@ -98,10 +95,10 @@ pub enum WireError {
         detail: String,
     },
     /// The bytes end too early.
-    #[error("malformed: {0} cut off")]
+    #[error("malformed: {0} truncated")]
     CutOff(&'static str),
     /// There are bytes after the end.
-    #[error("malformed: bytes after the end")]
+    #[error("malformed: trailing bytes")]
     TrailingBytes,
     /// The value is longer, or has more elements, than allowed.
     #[error("{what} is {found}, at most {max} is allowed")]
@@ -450,7 +447,7 @@ pub(crate) enum Incoming<T> {
 /// CBOR with our limits. A malformed request is returned as [`Incoming::Bad`], a malformed answer
 /// as [`io::ErrorKind::InvalidData`], which distinguishes it from a broken connection.
 pub(crate) struct LimitedCodec<Request, Response> {
-    cbor: cbor::codec::Codec<Request, Response>,
+    messages: PhantomData<(Request, Response)>,
     max_request_bytes: usize,
     max_response_bytes: usize,
 }
@@ -458,9 +455,7 @@ pub(crate) struct LimitedCodec<Request, Response> {
 impl<Request, Response> LimitedCodec<Request, Response> {
     pub(crate) fn new(max_request_bytes: usize, max_response_bytes: usize) -> Self {
         Self {
-            cbor: cbor::codec::Codec::default()
-                .set_request_size_maximum(max_request_bytes as u64)
-                .set_response_size_maximum(max_response_bytes as u64),
+            messages: PhantomData,
             max_request_bytes,
             max_response_bytes,
         }
@@ -469,10 +464,7 @@ impl<Request, Response> LimitedCodec<Request, Response> {
 
 impl<Request, Response> Clone for LimitedCodec<Request, Response> {
     fn clone(&self) -> Self {
-        Self {
-            cbor: self.cbor.clone(),
-            ..*self
-        }
+        Self { ..*self }
     }
 }
 
@@ -497,11 +489,19 @@ where
     Ok(Ok(bytes))
 }
 
-fn malformed(error: &io::Error) -> WireError {
-    WireError::Malformed {
+fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(message, &mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
+}
+
+/// Memory grows with the bytes that are read, never with a length that the message claims.
+fn decode<T: de::DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
+    let decoded = ciborium::de::from_reader_with_recursion_limit(bytes, MAX_CBOR_DEPTH);
+    decoded.map_err(|error| WireError::Malformed {
         what: "message",
         detail: error.to_string(),
-    }
+    })
 }
 
 impl<Request, Response> request_response::Codec for LimitedCodec<Request, Response>
@@ -515,7 +515,7 @@ where
 
     async fn read_request<T>(
         &mut self,
-        name: &StreamProtocol,
+        _: &StreamProtocol,
         io: &mut T,
     ) -> io::Result<Incoming<Request>>
     where
@@ -525,11 +525,10 @@ where
             Ok(bytes) => bytes,
             Err(error) => return Ok(Incoming::Bad(error)),
         };
-        let decoded = self.cbor.read_request(name, &mut bytes.as_slice()).await;
-        Ok(decoded.map_or_else(|error| Incoming::Bad(malformed(&error)), Incoming::Good))
+        Ok(decode(&bytes).map_or_else(Incoming::Bad, Incoming::Good))
     }
 
-    async fn read_response<T>(&mut self, name: &StreamProtocol, io: &mut T) -> io::Result<Response>
+    async fn read_response<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Response>
     where
         T: AsyncRead + Unpin + Send,
     {
@@ -537,13 +536,12 @@ where
         let bytes = read_limited(io, self.max_response_bytes)
             .await?
             .map_err(invalid)?;
-        let decoded = self.cbor.read_response(name, &mut bytes.as_slice()).await;
-        decoded.map_err(|error| invalid(malformed(&error)))
+        decode(&bytes).map_err(invalid)
     }
 
     async fn write_request<T>(
         &mut self,
-        name: &StreamProtocol,
+        _: &StreamProtocol,
         io: &mut T,
         request: Incoming<Request>,
     ) -> io::Result<()>
@@ -551,21 +549,21 @@ where
         T: AsyncWrite + Unpin + Send,
     {
         match request {
-            Incoming::Good(request) => self.cbor.write_request(name, io, request).await,
+            Incoming::Good(request) => io.write_all(&encode(&request)?).await,
             Incoming::Bad(error) => Err(io::Error::other(error)),
         }
     }
 
     async fn write_response<T>(
         &mut self,
-        name: &StreamProtocol,
+        _: &StreamProtocol,
         io: &mut T,
         response: Response,
     ) -> io::Result<()>
     where
         T: AsyncWrite + Unpin + Send,
     {
-        self.cbor.write_response(name, io, response).await
+        io.write_all(&encode(&response)?).await
     }
 }
 

@@ -73,7 +73,7 @@ pub enum PublishError {
     #[error("the network's queue is full")]
     Busy,
     /// The network has ended.
-    #[error("the network has ended")]
+    #[error("the network has stopped")]
     Ended,
 }
 
@@ -84,34 +84,34 @@ pub enum RequestError {
     #[error("not connected")]
     NotConnected,
     /// Too many requests are open.
-    #[error("too many requests are open")]
+    #[error("too many pending requests")]
     Busy,
     /// No answer in time.
-    #[error("no answer in time")]
+    #[error("request timed out")]
     Timeout,
     /// The connection broke, or the peer declined.
-    #[error("no answer: {detail}")]
+    #[error("no response: {detail}")]
     Declined {
         /// Error of the library.
         detail: String,
     },
     /// This node's network was restarted meanwhile.
-    #[error("no answer: the network is restarted")]
+    #[error("no response: the network is restarting")]
     Restarted,
     /// The answer cannot be read; the peer was charged for it.
-    #[error("refused answer: {detail}")]
+    #[error("rejected response: {detail}")]
     Unreadable {
         /// Error of the codec.
         detail: String,
     },
     /// The answer breaks a rule; the peer was charged for it.
-    #[error("refused answer: {0}")]
+    #[error("rejected response: {0}")]
     Malformed(#[from] WireError),
     /// The peer is of another chain, and was charged for it.
-    #[error("refused answer: it is of the chain {}", chain_label(.0))]
+    #[error("rejected response: it is for chain {}", chain_label(.0))]
     OtherChain(ChainRef),
     /// More blocks than asked for; the peer was charged for it.
-    #[error("refused answer: {found} blocks, asked for {asked}")]
+    #[error("rejected response: {found} blocks, requested {asked}")]
     TooMany {
         /// Blocks of the answer.
         found: usize,
@@ -119,6 +119,6 @@ pub enum RequestError {
         asked: u32,
     },
     /// The network has ended.
-    #[error("the network has ended")]
+    #[error("the network has stopped")]
     Ended,
 }

@@ -114,9 +114,7 @@ impl EventSender {
         if full || self.sender.capacity() <= room {
             self.metrics.dropped(kind);
             if kind == "consensus" {
-                tracing::warn!(
-                    "consensus messages are dropped: the node does not take them in time"
-                );
+                tracing::warn!("dropping consensus messages: the node is not keeping up");
             }
             return false;
         }

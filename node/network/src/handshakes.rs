@@ -28,7 +28,7 @@ const _: () = assert!(MAX_PENDING_STRANGERS < MAX_PENDING_INCOMING as usize);
 
 /// There is no place for a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too many handshakes from {0} are not over")]
+#[error("too many pending handshakes from {0}")]
 struct NoPlace(IpAddr);
 
 /// A behaviour that refuses inbound connections and does nothing else.

@@ -52,6 +52,8 @@ pub const MAX_SYNC_ITEM_BYTES: usize = MAX_SYNC_RESPONSE_BYTES - SYNC_FRAME_BYTE
 /// Most records ahead of one block.
 pub const MAX_SYNC_RECORDS: usize = 64;
 
+/// Deepest nesting in a CBOR message. Unknown fields are skipped recursively, so this bounds the stack.
+pub(crate) const MAX_CBOR_DEPTH: usize = 256;
 /// Room for the CBOR around one block and its records.
 const SYNC_FRAME_BYTES: usize = 16 << 10;
 /// Largest block of any chain, with the record that it carries.

@@ -31,14 +31,27 @@ impl Metrics {
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         metrics.declare(&mut Catalog::new(registry));
+        metrics.register_aliases(registry.sub_registry_with_prefix("network"));
         metrics
+    }
+
+    /// Registers the names of release 6eadb4c, which lack the prefix that a catalog requires.
+    fn register_aliases(&self, registry: &mut Registry) {
+        const HELP: &str = "Deprecated: use the same name with the prefix axolotl_";
+        registry.register("received", HELP, self.received.clone());
+        registry.register("published", HELP, self.published.clone());
+        registry.register("dropped", HELP, self.dropped.clone());
+        registry.register("faults", HELP, self.faults.clone());
+        registry.register("bans", HELP, self.bans.clone());
+        registry.register("peers", HELP, self.peers.clone());
+        registry.register("dials", HELP, self.dials.clone());
     }
 
     fn declare(&self, catalog: &mut Catalog<'_>) {
         catalog.counter(
             "axolotl_network_received_total",
             &["kind"],
-            "Messages and requests of peers that were handed to the node, by kind",
+            "Peer messages and requests delivered to the node, by kind",
             self.received.clone(),
         );
         catalog.counter(
@@ -50,25 +63,25 @@ impl Metrics {
         catalog.counter(
             "axolotl_network_dropped_total",
             &["kind"],
-            "What was dropped because a queue or a rate was at its bound, by kind",
+            "Items dropped at a queue or rate limit, by kind",
             self.dropped.clone(),
         );
         catalog.counter(
             "axolotl_network_faults_total",
             &["kind"],
-            "Faults of peers, by kind",
+            "Peer faults, by kind",
             self.faults.clone(),
         );
         catalog.counter(
             "axolotl_network_repairs_total",
             &["kind"],
-            "Steps taken because votes did not pass between this node and a validator, by kind",
+            "Repair attempts after votes stopped flowing between this node and a validator, by kind",
             self.repairs.clone(),
         );
         catalog.counter(
             "axolotl_network_bans_total",
             &[],
-            "Times a peer was cut off for its faults",
+            "Times a peer was disconnected for its faults",
             self.bans.clone(),
         );
         catalog.gauge(

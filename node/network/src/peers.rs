@@ -168,7 +168,7 @@ impl Peers {
             tracing::warn!(
                 listed = list.len(),
                 max = MAX_ALLOWED_PEERS,
-                "the allow list is too long; the rest is left out"
+                "the allow list is too long; ignoring the rest"
             );
         }
         let list: BTreeMap<_, _> = list
@@ -577,7 +577,7 @@ fn parse(key: &PublicKey, addresses: &[String]) -> Vec<Multiaddr> {
     let parsed = addresses.iter().filter_map(|text| {
         let address = address_of(key, text);
         if address.is_none() {
-            tracing::warn!(peer = %key, address = text, "not a usable address of this peer; left out");
+            tracing::warn!(peer = %key, address = text, "ignoring an unusable address of this peer");
         }
         address
     });

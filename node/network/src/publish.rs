@@ -62,7 +62,7 @@ impl Service {
                 self.parts
                     .metrics
                     .published(if all_full { "queues_full" } else { "error" });
-                tracing::warn!(%error, kind, "a gossip message was not sent");
+                tracing::warn!(%error, kind, "cannot send a gossip message");
             }
         }
     }

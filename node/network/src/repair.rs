@@ -27,7 +27,7 @@ impl Service {
         let mut swarm = match (self.parts.make_swarm)() {
             Ok(swarm) => swarm,
             Err(error) => {
-                tracing::error!(%error, "the network is not restarted");
+                tracing::error!(%error, "cannot restart the network");
                 return;
             }
         };
@@ -44,7 +44,7 @@ impl Service {
         self.listening.clear();
         let listen = self.parts.listen.clone();
         if let Err(error) = self.parts.swarm.listen_on(listen) {
-            tracing::error!(%error, "the restarted network does not listen; it dials others, and is restarted again");
+            tracing::error!(%error, "the restarted network is not listening; it dials other peers, and will be restarted again");
         }
         let restarts = || RequestError::Restarted;
         for (_, (_, reply)) in self.statuses.drain() {

@@ -9,7 +9,7 @@ use libp2p::{
     metrics::Recorder,
     ping, request_response as rr,
     swarm::{
-        SwarmEvent,
+        DialError, SwarmEvent,
         dial_opts::{DialOpts, PeerCondition},
     },
 };
@@ -354,7 +354,13 @@ impl Service {
                 ..
             } => {
                 if let Some(key) = public_key(&peer) {
-                    tracing::debug!(peer = %key, %error, "dial failed");
+                    match &error {
+                        DialError::WrongPeerId { obtained, address } => tracing::warn!(
+                            "another peer id answers at {address}: {obtained}, not {peer}; check BOOTSTRAP_PEERS if it names \
+                             this address"
+                        ),
+                        _ => tracing::debug!(peer = %key, %error, "dial failed"),
+                    }
                     self.parts.peers.dial_failed(now, &key);
                 }
             }

@@ -2,6 +2,7 @@
 
 use alloy_primitives::{Address, B256, U64};
 use axolotl_common::Height;
+use axolotl_jsonrpc::reasons::NO_ADDRESS_INDEX;
 use serde::Deserialize;
 
 use super::{
@@ -16,8 +17,6 @@ use super::{
 const DEFAULT_LIMIT: u64 = 25;
 /// Most transactions in an answer: each may lie in a block of its own, which has to be read.
 const MAX_LIMIT: u64 = 100;
-/// Stable reason of a node without the index: the gateway asks another one then.
-const NO_INDEX: &str = "no_address_index";
 
 #[derive(Default, Deserialize)]
 struct Page {
@@ -70,7 +69,7 @@ impl Request {
         let found = found.ok_or_else(|| {
             let message =
                 "address index: not kept by this node; ask an observer, or set ADDRESS_INDEX=true";
-            RpcError::server(message.into()).because(NO_INDEX)
+            RpcError::server(message.into()).because(NO_ADDRESS_INDEX)
         })?;
         let mut answer = rpc.answer();
         answer.push(b"{\"completeFrom\":")?;

@@ -1,92 +1,29 @@
 //! The context of one call: the node's parts, and its deadline.
 
-use std::{
-    ops::Deref,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
+pub(super) use axolotl_jsonrpc::deadline::CallDeadline;
+use axolotl_jsonrpc::subscriptions::Subscriber;
 use axolotl_ledger::TimeLimit;
-use axolotl_service::panics;
+use axolotl_service::{panics, request_id::RequestId};
 
 use super::{
     Answer, Rpc,
-    answers::{AnswerBuffer, GrowingMemory, Reserved},
+    answers::{AnswerBuffer, Reserved},
     error::RpcError,
-    places::Places,
-    subscriptions::Caller,
+    places::{Client, Places},
+    trace_memory::GrowingMemory,
 };
 
-/// When a call must end, and whether its client still waits for it.
-#[derive(Clone, Debug)]
-pub(super) struct CallDeadline {
-    at: Instant,
-    abandoned: Arc<AtomicBool>,
-}
-
-impl CallDeadline {
-    /// A call that must end at this time.
-    pub(super) fn at(at: Instant) -> Self {
-        Self {
-            at,
-            abandoned: Arc::default(),
-        }
-    }
-
-    /// The same, but no later than after `most`.
-    pub(super) fn within(&self, most: Duration) -> Self {
-        Self {
-            at: self.at.min(Instant::now() + most),
-            abandoned: Arc::clone(&self.abandoned),
-        }
-    }
-
-    /// When the call must end.
-    pub(super) fn instant(&self) -> Instant {
-        self.at
-    }
-
-    /// Returns whether the deadline has passed or the client is gone.
-    pub(super) fn is_over(&self) -> bool {
-        self.abandoned.load(Ordering::Relaxed) || Instant::now() >= self.at
-    }
-
-    /// Refuses when [`Self::is_over`].
-    ///
-    /// # Errors
-    /// [`RpcError::timeout`].
-    pub(super) fn check(&self) -> Result<(), RpcError> {
-        match self.is_over() {
-            true => Err(RpcError::timeout("request timed out".into())),
-            false => Ok(()),
-        }
-    }
-
-    /// Ends the call when the guard is dropped: its client is gone or has its answer.
-    pub(super) fn abandon_on_drop(&self) -> AbandonGuard {
-        AbandonGuard(Arc::clone(&self.abandoned))
-    }
-}
-
-impl TimeLimit for CallDeadline {
-    fn left(&self) -> Option<Duration> {
-        if self.abandoned.load(Ordering::Relaxed) {
-            return Some(Duration::ZERO);
-        }
-        Some(self.at.saturating_duration_since(Instant::now()))
-    }
-}
-
-/// Marks a call as abandoned on drop.
-pub(super) struct AbandonGuard(Arc<AtomicBool>);
-
-impl Drop for AbandonGuard {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
+/// Who made a call.
+#[derive(Clone, Default)]
+pub(super) struct Caller {
+    /// Address of the client.
+    pub(super) client: Client,
+    /// The connection's subscriptions, where there can be any.
+    pub(super) subscriber: Option<Subscriber>,
+    /// The request, or the one with which a WebSocket began.
+    pub(super) request: Option<RequestId>,
 }
 
 /// One call. Handlers reach the chain, the pool and the limits through it.
@@ -105,6 +42,12 @@ impl Deref for RpcCall {
 
     fn deref(&self) -> &Rpc {
         &self.rpc
+    }
+}
+
+impl TimeLimit for RpcCall {
+    fn left(&self) -> Option<Duration> {
+        Some(self.call_deadline.left())
     }
 }
 
@@ -136,7 +79,11 @@ impl RpcCall {
 
     /// Memory for what a large result is made from.
     pub(super) fn memory(&self) -> GrowingMemory {
-        GrowingMemory::new(&self.answers, self.limits().max_response_bytes)
+        GrowingMemory::new(
+            &self.answers,
+            self.limits().max_response_bytes,
+            self.answer(),
+        )
     }
 
     /// Takes bytes of the budget for answers for what a result is made from.
@@ -157,9 +104,10 @@ impl RpcCall {
     }
 
     /// Runs a call of the EVM or a log search on a blocking thread.
-    pub(super) async fn heavy<F>(&self, work: F) -> Answer
+    pub(super) async fn heavy<T, F>(&self, work: F) -> Result<T, RpcError>
     where
-        F: FnOnce(&Self) -> Answer + Send + 'static,
+        T: Send + 'static,
+        F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
         self.run_contained(&self.heavy, work).await
     }
@@ -174,9 +122,10 @@ impl RpcCall {
     }
 
     /// Runs work that only reads the chain. Clients choose its code, state and header freely, so a panic fails the call alone.
-    async fn run_contained<F>(&self, places: &Arc<Places>, work: F) -> Answer
+    async fn run_contained<T, F>(&self, places: &Arc<Places>, work: F) -> Result<T, RpcError>
     where
-        F: FnOnce(&Self) -> Answer + Send + 'static,
+        T: Send + 'static,
+        F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
         let contained = |call: &Self| panics::contain(|| work(call)).map_err(RpcError::internal)?;
         self.run(places, contained).await

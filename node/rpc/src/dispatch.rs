@@ -6,6 +6,11 @@
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 
 use alloy_primitives::{B256, U64, U256};
+use axolotl_jsonrpc::{
+    log_query::LogQuery,
+    methods::{FilterCall, routing},
+    subscriptions::unsubscribe,
+};
 use serde_json::Value;
 
 use super::{
@@ -14,14 +19,14 @@ use super::{
     debug::{flat, raw, state, traces},
     envelope,
     error::RpcError,
-    eth::{accounts, blocks, calls, config, fees, logs, polling, pool, send, simulate},
+    eth::{accounts, blocks, calls, config, fees, logs, pool, send, simulate},
     own,
     params::{AddressParam, BlockParam, Data, HashParam, Params, Quantity},
-    subscriptions,
 };
 
 /// Executes one call.
 pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+    routing(method).ok_or_else(|| envelope::unknown_method(method))?;
     let _memory = rpc.params.reserve(rpc.caller.client, params).await?;
     match method.split_once('_') {
         Some(("eth", _)) => eth(rpc, method, params).await,
@@ -57,7 +62,6 @@ async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "eth_maxPriorityFeePerGas" => fees::priority_fee,
         "eth_baseFee" => fees::base_fee,
         "eth_blobBaseFee" => fees::blob_base_fee,
-        "eth_newBlockFilter" => polling::new_block_filter,
         // Invalid blocks are not kept.
         "debug_getBadBlocks" => |rpc| rpc.json::<[()]>(&[]),
         _ => return Err(envelope::unknown_method(method)),
@@ -96,6 +100,8 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
 }
 
 async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+    let filter = |call| rpc.filters.answer(rpc, rpc.caller.client, call, params);
+    let subscriber = rpc.caller.subscriber.as_ref();
     match method {
         "eth_getBalance" => accounts::balance(rpc, params),
         "eth_getTransactionCount" => accounts::transaction_count(rpc, params),
@@ -163,22 +169,17 @@ async fn eth(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         }
 
         "eth_getLogs" => {
-            let query = logs::Query::read(params)?;
-            rpc.heavy(move |rpc| query.answer(rpc)).await
+            let query = LogQuery::read(params)?;
+            rpc.heavy(move |rpc| logs::answer(rpc, &query)).await
         }
-        "eth_newFilter" => polling::new_filter(rpc, params),
-        "eth_newPendingTransactionFilter" => polling::new_transaction_filter(rpc, params),
-        "eth_uninstallFilter" => polling::uninstall(rpc, polling::id(params)?),
-        "eth_getFilterChanges" => {
-            let id = polling::id(params)?;
-            rpc.heavy(move |rpc| polling::changes(rpc, id)).await
-        }
-        "eth_getFilterLogs" => {
-            let id = polling::id(params)?;
-            rpc.heavy(move |rpc| polling::all_logs(rpc, id)).await
-        }
-        "eth_subscribe" => subscriptions::subscribe(rpc, params),
-        "eth_unsubscribe" => subscriptions::unsubscribe(rpc, params),
+        "eth_newFilter" => filter(FilterCall::NewLogs).await,
+        "eth_newBlockFilter" => filter(FilterCall::NewBlocks).await,
+        "eth_newPendingTransactionFilter" => filter(FilterCall::NewTransactions).await,
+        "eth_uninstallFilter" => filter(FilterCall::Uninstall).await,
+        "eth_getFilterChanges" => filter(FilterCall::Changes).await,
+        "eth_getFilterLogs" => filter(FilterCall::AllLogs).await,
+        "eth_subscribe" => rpc.subscriptions.subscribe(rpc, subscriber, params).await,
+        "eth_unsubscribe" => unsubscribe(rpc, subscriber, params),
         _ => of_block(rpc, method, params).await,
     }
 }

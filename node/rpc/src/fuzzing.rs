@@ -2,6 +2,7 @@
 
 use alloy_primitives::{Address, B256};
 use axolotl_common::{Approval, genesis::DEV_CHAIN_ID};
+use axolotl_jsonrpc::{log_query::LogQuery, subscriptions};
 use serde_json::{Value, json};
 
 use super::{
@@ -9,7 +10,7 @@ use super::{
     debug::{flat, state, traces},
     envelope::{Body, Call, parse},
     eth::{
-        accounts, fees, logs,
+        accounts, fees,
         request::{BlockOverrides, Description, overrides_at},
         simulate,
     },
@@ -26,7 +27,9 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
         Body::Batch(calls) => calls,
     };
     for call in calls {
-        if let Ok((_, params)) = Call::read(call).content {
+        if let Ok((_, params)) = Call::read(call).content
+            && let Ok(params) = Params::parse(params)
+        {
             params.decoded_bytes().ok()?;
             read_as_every_method(&params);
         }
@@ -49,7 +52,8 @@ fn read_as_every_method(params: &Params<'_>) {
     let _ = by_address::Request::read(params);
     let _ = fees::History::read(params);
     let _ = flat::Filter::read(params);
-    let _ = logs::Query::read(params);
+    let _ = LogQuery::read(params);
+    let _ = subscriptions::is_valid(params);
     let _ = simulate::Request::read(params);
     let _ = state::Accounts::read(params);
     let _ = state::Storage::read(params);

@@ -18,7 +18,7 @@ use super::{Rpc, error::RpcError, http::refuse};
 /// Longest time that a request waits for the head that its client has seen: nodes are some milliseconds apart.
 const WAIT: Duration = Duration::from_millis(500);
 
-fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
+pub(super) fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
     let genesis = rpc.chain().spec().chain.genesis;
     HeadMark::new(&genesis, head.validators.epoch(), head.height())
 }
@@ -32,7 +32,7 @@ pub(super) async fn around(State(rpc): State<Arc<Rpc>>, request: Request, next: 
         Some(seen) if !reach(&rpc, &seen).await => {
             let head = rpc.head_height();
             let text = format!(
-                "this node is at block {head}, and the client has seen block {}; ask again, or another node",
+                "this node is at block {head}, and the client has seen block {}; retry, or use another node",
                 seen.height()
             );
             refuse(StatusCode::SERVICE_UNAVAILABLE, RpcError::limit(text))

@@ -24,6 +24,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
+use serde_json::value::RawValue;
 use tokio::{
     net::TcpListener,
     time::{Instant, timeout_at},
@@ -34,14 +35,14 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 use super::{
     Answer, Rpc, RpcContext,
     answers::AnswerBuffer,
-    call::{CallDeadline, RpcCall},
+    call::{CallDeadline, Caller, RpcCall},
     dispatch,
     envelope::{self, Body as Calls, Call},
     error::RpcError,
     heads,
     params::Params,
-    subscriptions::Caller,
-    websocket,
+    response,
+    websocket::Socket,
 };
 
 /// Time for which a browser may cache the answer to a preflight.
@@ -92,7 +93,7 @@ pub fn serve(
         head_timeout: rpc.limits().header_timeout,
         write_timeout: rpc.limits().write_timeout,
     };
-    tracing::info!(%address, tls = tls.is_some(), "JSON-RPC is open");
+    tracing::info!(%address, tls = tls.is_some(), "JSON-RPC is listening");
     let routes = routes(rpc);
     Ok(match tls {
         Some(tls) => server.serve_tls(listener, tls, routes, shutdown),
@@ -106,7 +107,8 @@ fn strange_page(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
     if rpc.context.origins.allow(origin) {
         return None;
     }
-    let text = format!("a page of {origin:?} may not use this node; RPC_CORS names those that may");
+    let text =
+        format!("origin {origin:?} may not use this node; RPC_CORS lists the allowed origins");
     let error = RpcError::invalid_request(text);
     Some(refuse(StatusCode::FORBIDDEN, error))
 }
@@ -139,17 +141,29 @@ async fn greet(
         return refusal;
     }
     let Some(place) = rpc.websockets.take(connection.address()) else {
-        let text = "limit exceeded: the node has as many WebSocket connections as it may, or as your address may; use HTTP, \
-                    or another node";
+        let text = "limit exceeded: too many WebSocket connections to the node, in total or from your address; use HTTP, or another node";
         return refuse(
             StatusCode::SERVICE_UNAVAILABLE,
             RpcError::limit(text.into()),
         );
     };
-    let (served, asked) = (connection.clone(), request.extensions().get().cloned());
-    upgrade(request, &connection, move |reader, writer| {
-        websocket::serve(rpc, served, asked, reader, writer, place)
-    })
+    let caller = Caller {
+        client: Some(connection.address()),
+        subscriber: None,
+        request: request.extensions().get().cloned(),
+    };
+    let (socket, served) = (Socket { rpc, caller }, connection.clone());
+    upgrade(
+        request,
+        &connection,
+        move |mut reader, mut writer| async move {
+            let server = &socket.rpc.sockets;
+            server
+                .serve(&socket, &served, &mut reader, &mut writer)
+                .await;
+            drop(place);
+        },
+    )
 }
 
 /// Answers one POST.
@@ -169,7 +183,8 @@ async fn handle(
     let client = connection.as_ref().map(|connection| connection.address());
     let caller = Caller {
         request: asked,
-        ..Caller::from(client)
+        client,
+        subscriber: None,
     };
     let busy = connection.map(|Extension(connection)| connection.busy());
     let reply = process(&rpc, &caller, &body).await;
@@ -219,7 +234,7 @@ pub(super) fn refuse(status: StatusCode, error: RpcError) -> Response {
         ),
         (header::CONNECTION, HeaderValue::from_static("close")),
     ];
-    (status, headers, envelope::failure(&error)).into_response()
+    (status, headers, response::failure(&error)).into_response()
 }
 
 /// Answers a body; `None` when it held only notifications.
@@ -250,7 +265,7 @@ async fn answer(
             let Some(id) = call.id else {
                 return Ok(None);
             };
-            return Ok(match envelope::write(&mut reply, id, result) {
+            return Ok(match response::write(&mut reply, id, result) {
                 Ok(()) => Some(reply),
                 Err(error) => alone(rpc, id, error),
             });
@@ -275,7 +290,7 @@ async fn answer(
         if reply.len() > 1 {
             reply.push(b",")?;
         }
-        envelope::write(&mut reply, id, result)?;
+        response::write(&mut reply, id, result)?;
     }
     reply.push(b"]")?;
     Ok((reply.len() > 2).then_some(reply))
@@ -284,7 +299,7 @@ async fn answer(
 /// The answer to a request as one error.
 fn alone(rpc: &Rpc, id: &str, error: RpcError) -> Option<AnswerBuffer> {
     let mut reply = AnswerBuffer::reply(&rpc.answers);
-    let written = envelope::write(&mut reply, id, Err(error));
+    let written = response::write(&mut reply, id, Err(error));
     written.is_ok().then_some(reply)
 }
 
@@ -303,10 +318,11 @@ const ABORT_SLACK: Duration = Duration::from_millis(500);
 async fn perform(
     rpc: &Arc<Rpc>,
     caller: &Caller,
-    content: Result<(Cow<'_, str>, Params<'_>), RpcError>,
+    content: Result<(Cow<'_, str>, Option<&RawValue>), RpcError>,
     deadline: Instant,
 ) -> Answer {
     let metrics = &rpc.context.metrics;
+    let content = content.and_then(|(method, params)| Ok((method, Params::parse(params)?)));
     let (method, params) = content.inspect_err(|error| metrics.unreadable(error))?;
     let began = Instant::now();
     if !rpc.context.access.methods.allow(&method) {

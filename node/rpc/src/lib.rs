@@ -8,8 +8,8 @@
 //! budget; `envelope` cuts it into calls without building a tree; `dispatch` finds the method; the modules under
 //! `eth` answer from [`Chain`] and [`TxPool`]. Expensive work runs on blocking threads, a bounded number at a time,
 //! within a time and a gas limit. `answers` holds the results, within a budget of bytes, until they have been
-//! written; a connection starts no further request before that. `websocket` has the same for connections that stay, with
-//! notifications from `feed`; `docs/json-rpc.md` lists the methods.
+//! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
+//! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods.
 //!
 //! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
 //! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
@@ -17,17 +17,12 @@
 //! Deviations from geth: `safe` and `finalized` are `latest`, since every visible block is final;
 //! `pending` is `latest` but for nonces; state is kept as far back as the node's settings say.
 
-mod answers;
 mod by_address;
 mod call;
 mod convert;
 mod debug;
 mod dispatch;
-mod envelope;
-mod error;
 mod eth;
-mod feed;
-mod filters;
 #[doc(hidden)]
 pub mod fuzzing;
 mod groups;
@@ -35,12 +30,14 @@ mod heads;
 mod http;
 mod metrics;
 mod own;
-mod params;
+mod params_budget;
 mod places;
+mod response;
+mod source;
 mod state;
-mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod trace_memory;
 mod websocket;
 mod yielding;
 
@@ -60,8 +57,16 @@ use axolotl_service::{
     rpc_access::RpcAccess,
 };
 use axolotl_txpool::TxPool;
+use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
+use axolotl_jsonrpc::{
+    answers, envelope, error,
+    filters::Filters,
+    params,
+    subscriptions::{MAX_LAG, Subscriptions},
+    websocket::{PING_INTERVAL, SocketConfig, SocketServer},
+};
 pub use axolotl_service::origins::{Origins, ParseOriginsError};
 pub use error::{ErrorKind, RpcError};
 pub use http::serve;
@@ -69,9 +74,7 @@ pub use metrics::{ReadTimes, RpcMetrics};
 
 use answers::{AnswerBudget, AnswerBuffer};
 use eth::fees::TipCache;
-use feed::Feed;
-use filters::Filters;
-use params::ParamsBudget;
+use params_budget::ParamsBudget;
 use places::Places;
 
 /// Limits on the resources that clients use. A busy honest client does not reach the defaults.
@@ -114,17 +117,8 @@ pub struct RpcLimits {
     pub max_log_blocks: u64,
     /// Logs in one answer.
     pub max_logs: usize,
-    /// Installed filters. Beyond this number, the client with the most bytes of filters loses the one that it has not
-    /// polled for longest.
-    pub max_filters: usize,
-    /// Memory of installed filters, bytes; beyond it as for their number.
-    pub max_filters_bytes: usize,
-    /// A filter that was not polled for this long is removed.
-    pub filter_idle: Duration,
     /// WebSocket connections; further ones are refused.
     pub max_websockets: usize,
-    /// Subscriptions of one connection.
-    pub max_subscriptions: usize,
     /// Blocks that a subscription may be behind the head before its connection is closed, and how far back a new one may
     /// begin.
     pub max_subscription_lag: u64,
@@ -159,17 +153,10 @@ impl Default for RpcLimits {
             // Time bounds a search.
             max_log_blocks: u64::MAX,
             max_logs: 10_000,
-            max_filters: 1_000,
-            // Some dozens of the largest; a usual one takes some hundred bytes.
-            max_filters_bytes: 16 << 20,
-            filter_idle: Duration::from_secs(300),
             // The rest is left to HTTP.
             max_websockets: max_connections / 4 * 3,
-            // Wallets and indexers have some; ethers opens one for each event that is listened to.
-            max_subscriptions: 256,
-            // Half a minute of a busy chain; every node has these blocks in memory.
-            max_subscription_lag: 128,
-            ping_interval: Duration::from_secs(30),
+            max_subscription_lag: MAX_LAG,
+            ping_interval: PING_INTERVAL,
         }
     }
 }
@@ -222,7 +209,7 @@ type Answer = Result<AnswerBuffer, RpcError>;
 /// Everything the handlers share.
 struct Rpc {
     context: RpcContext,
-    filters: Mutex<Filters>,
+    filters: Filters<broadcast::Receiver<Tx>>,
     tips: Mutex<TipCache>,
     connections: Arc<Connections>,
     heavy: Arc<Places>,
@@ -233,8 +220,8 @@ struct Rpc {
     params: ParamsBudget,
     /// Budget for answers.
     answers: Arc<AnswerBudget>,
-    /// Notifications of new blocks.
-    feed: Feed,
+    subscriptions: Subscriptions,
+    sockets: SocketServer,
     /// Places of WebSocket connections.
     websockets: Arc<SocketPlaces>,
     /// Cancelled when the node shuts down.
@@ -246,20 +233,23 @@ impl Rpc {
         let limits = &context.limits;
         let (heavy, reads) = (limits.max_heavy_calls, limits.max_reads);
         let bodies = BodyBudget::new(limits.max_bodies_bytes, 0);
-        let filters = Filters::new(
-            limits.max_filters,
-            limits.max_filters_bytes,
-            limits.filter_idle,
-        );
         let connections = Connections::new(ConnectionLimits::total(limits.max_connections));
         let answers = AnswerBudget::new(limits.max_answers_bytes, Arc::clone(&connections));
         let websockets = SocketPlaces::new(limits.max_websockets);
-        let mut salt = [0; 32];
-        // Without randomness the numbers of subscriptions can be guessed, which harms nobody.
-        let _ = getrandom::fill(&mut salt);
+        let subscriptions = Subscriptions::new(Arc::clone(&answers), limits.max_subscription_lag);
+        let sockets = SocketServer::new(SocketConfig {
+            name: "node",
+            bodies: bodies.clone(),
+            max_body_bytes: limits.max_body_bytes,
+            body_timeout: limits.body_timeout,
+            notifications: Arc::clone(&answers),
+            max_lag: limits.max_subscription_lag,
+            ping_interval: limits.ping_interval,
+            closing: closing.clone(),
+        });
         Arc::new(Self {
             context,
-            filters: Mutex::new(filters),
+            filters: Filters::default(),
             tips: Mutex::default(),
             connections,
             heavy: Places::new(heavy),
@@ -269,7 +259,8 @@ impl Rpc {
             bodies,
             params: ParamsBudget::new(),
             answers,
-            feed: Feed::new(salt),
+            subscriptions,
+            sockets,
             websockets,
             closing,
         })

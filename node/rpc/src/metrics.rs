@@ -103,13 +103,13 @@ impl RpcMetrics {
         catalog.histogram(
             "axolotl_rpc_call_seconds",
             &["method"],
-            "Duration of JSON-RPC calls, waiting for a place included; `unknown` for methods that do not exist",
+            "Duration of JSON-RPC calls, including queueing; `unknown` for methods that do not exist",
             self.durations.clone(),
         );
         catalog.counter(
             "axolotl_rpc_errors_total",
             &["method", "code"],
-            "JSON-RPC calls that were answered with an error, by its code",
+            "JSON-RPC calls that returned an error, by code",
             self.errors.clone(),
         );
     }

@@ -6,13 +6,10 @@ use alloy_consensus::Header;
 use alloy_primitives::{Address, B256};
 use axolotl_chain::{StateUnavailable, StorageError, StoredBlock};
 use axolotl_common::Height;
+use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD};
 use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
 
 use super::{Rpc, error::RpcError, params::BlockParam};
-
-/// Stable reason of a node that lacks a block or its receipts, or may lack the block of an unknown hash: the gateway asks
-/// another one then.
-pub(super) const NOT_HELD: &str = "block_not_held";
 
 /// geth's message while it does not know all transactions yet. web3.py goes on waiting for a receipt when it reads this.
 const INDEXING: &str = "transaction indexing is in progress";
@@ -63,10 +60,10 @@ impl Rpc {
         let found = self.chain().height_of(hash).map_err(RpcError::internal)?;
         if found.is_none() && lacks_history {
             let message = format!(
-                "block {hash} is not known: this node still fetches the blocks before {}; ask another node, or again later",
+                "block {hash} is not known: this node is still backfilling the blocks before {}; ask another node, or retry later",
                 self.chain().oldest_block()
             );
-            return Err(RpcError::server(message).because(NOT_HELD));
+            return Err(RpcError::server(message).because(BLOCK_NOT_HELD));
         }
         Ok(found.map(|height| height.0))
     }
@@ -89,22 +86,28 @@ impl Rpc {
         Ok(block)
     }
 
+    /// A block that is known to be at or below the head.
+    pub(super) fn final_block(&self, height: u64) -> Result<Arc<StoredBlock>, RpcError> {
+        self.block_at(height)?
+            .ok_or_else(|| RpcError::internal("a final block is missing"))
+    }
+
     /// The error for a block that is older than those that this node has.
     pub(super) fn not_held(&self, height: u64) -> RpcError {
         let message = format!(
-            "block {height} is not available: this node has blocks {} to {}; older ones were dropped, or are being \
-             fetched: ask another node, or again later",
+            "block {height} is not available: this node has blocks {} to {}; older ones were pruned, or are being backfilled: \
+             ask another node, or retry later",
             self.chain().oldest_block(),
             self.head_height()
         );
-        RpcError::server(message).because(NOT_HELD)
+        RpcError::server(message).because(BLOCK_NOT_HELD)
     }
 
     /// geth's error for an unknown hash. Where this node has dropped older blocks, another one may know it.
     pub(super) fn not_found(&self, message: String) -> RpcError {
         let error = RpcError::server(message);
         match self.chain().oldest_block() > Height(1) {
-            true => error.because(NOT_HELD),
+            true => error.because(BLOCK_NOT_HELD),
             false => error,
         }
     }
@@ -136,7 +139,9 @@ impl Rpc {
         // Both read before the lookup: a transaction leaves the pool after its block is there.
         let may_be_missing = self.context.node.lacks_history() && !self.context.txpool.knows(hash);
         match self.final_transaction(hash)? {
-            None if may_be_missing => Err(RpcError::server(INDEXING.to_owned()).because(NOT_HELD)),
+            None if may_be_missing => {
+                Err(RpcError::server(INDEXING.to_owned()).because(BLOCK_NOT_HELD))
+            }
             found => Ok(found),
         }
     }
@@ -187,7 +192,7 @@ impl Rpc {
 
 /// Returns the error for a state that is not kept any more.
 pub(super) fn no_state(why: StateUnavailable) -> RpcError {
-    RpcError::server(format!("historical state not available: {why}"))
+    RpcError::server(format!("historical state not available: {why}")).because(STATE_NOT_HELD)
 }
 
 /// Returns geth's message for an unknown block.

@@ -40,10 +40,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     NodeHandle, Rpc, RpcContext, RpcError, RpcLimits,
-    call::{CallDeadline, RpcCall},
+    call::{CallDeadline, Caller, RpcCall},
     dispatch,
     params::Params,
-    subscriptions::Caller,
 };
 
 /// Seconds since 1970 of block 0.

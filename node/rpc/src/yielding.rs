@@ -82,7 +82,7 @@ impl TimeLimit for Yielding {
             }
             self.share.set(share.after(now, Instant::now()));
         }
-        self.deadline.left()
+        Some(self.deadline.left())
     }
 }
 

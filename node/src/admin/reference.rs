@@ -13,7 +13,7 @@ use utoipa::{OpenApi, openapi::OpenApi as Document};
 #[openapi(
     info(
         title = "Axolotl node",
-        description = "What a node says of itself. Its JSON-RPC has a port of its own."
+        description = "Health, status and metrics of a node. JSON-RPC is served on a separate port."
     ),
     paths(
         super::livez,

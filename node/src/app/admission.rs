@@ -117,7 +117,7 @@ fn allow_list(
         tracing::warn!(
             left_out,
             max = MAX_ALLOWED_PEERS,
-            "more peers are admitted than may connect; the rest is left out"
+            "more peers are admitted than may connect; ignoring the rest"
         );
     }
     let configured = configured

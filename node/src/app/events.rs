@@ -40,7 +40,7 @@ impl Dispatch {
         while let Some(event) = events.recv().await {
             self.hand_over(event, &mut warnings);
         }
-        bail!("the network ended")
+        bail!("the network stopped")
     }
 
     /// Passes an event on. Never waits: when the receiver's queue is full, the event is dropped.
@@ -49,7 +49,7 @@ impl Dispatch {
             NetworkEvent::Consensus { from, bytes, token } => {
                 if let Err(token) = self.engine.deliver(from, bytes, token) {
                     warnings.log(|| {
-                        tracing::warn!(%from, "messages of consensus are dropped: the engine does not keep up");
+                        tracing::warn!(%from, "dropping consensus messages: the engine is not keeping up");
                     });
                     self.network.ignore(token);
                 }
@@ -143,7 +143,7 @@ impl BlockSource for SyncedChain {
                 })
                 .collect(),
             Err(error) => {
-                tracing::warn!(%first, %error, "blocks that a peer asked for cannot be read");
+                tracing::warn!(%first, %error, "cannot read the blocks that a peer requested");
                 Vec::new()
             }
         }
@@ -151,7 +151,7 @@ impl BlockSource for SyncedChain {
 
     fn receipts(&self, height: Height) -> Option<Bytes> {
         self.chain.raw_receipts(height).unwrap_or_else(|error| {
-            tracing::warn!(%height, %error, "receipts that a peer asked for cannot be read");
+            tracing::warn!(%height, %error, "cannot read the receipts that a peer requested");
             None
         })
     }

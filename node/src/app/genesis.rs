@@ -82,7 +82,7 @@ pub(super) async fn obtain(
         None if document.has_alloc() => {
             data.set_genesis(document.value().to_string().as_bytes())?;
             let head = data.genesis_head()?;
-            head.context("the genesis was stored, and is not there")?
+            head.context("the genesis is missing after it was stored")?
         }
         None => tokio::select! {
             head = describe(config, registry, data, &document) => head?,
@@ -121,12 +121,12 @@ pub(super) async fn download(
     hash: Hash,
 ) -> anyhow::Result<GenesisHead> {
     let path = data.path().join("genesis.download");
-    tracing::info!(%hash, "the genesis is fetched from the registry; millions of accounts take minutes");
+    tracing::info!(%hash, "downloading the genesis from the registry; millions of accounts take minutes");
     let mut backoff = Backoff::new();
     loop {
         match registry.download_genesis(&path).await {
             Err(DownloadError::Call(error)) if error.retryable() => {
-                tracing::warn!(%error, "the genesis did not arrive whole; it is fetched again");
+                tracing::warn!(%error, "the genesis download was incomplete; retrying");
                 tokio::time::sleep(backoff.next_delay()).await;
             }
             outcome => break outcome?,
@@ -135,8 +135,8 @@ pub(super) async fn download(
     let head = read_in_background(&path, data).await??;
     ensure!(
         head.document.hash() == hash,
-        "REGISTRY_URL={}: it names the genesis {hash}, and sends {}; put the right document into the registry's \
-         directory, or name it in GENESIS_FILE",
+        "REGISTRY_URL={}: the registry announces genesis {hash}, but sends {}; put the correct document into the registry's \
+         directory, or set GENESIS_FILE",
         registry.url(),
         head.document.hash()
     );
@@ -206,7 +206,7 @@ pub(super) fn warn_about(spec: &ChainSpec, has_dev_accounts: bool) {
     }
     if spec.genesis.axolotl().authority_key.is_none() {
         tracing::warn!(
-            "the genesis names no authority key: the membership of this chain is fixed for ever"
+            "the genesis names no authority key: the membership of this chain is fixed permanently"
         );
     }
 }
@@ -222,8 +222,8 @@ pub(super) fn check_trusted(chain: &Chain, trusted: Option<TrustedBlock>) -> any
     match found {
         None => Ok(()),
         Some(found) => bail!(
-            "TRUSTED_BLOCK={height}:{hash}: the chain of this node has block {found} there; correct the setting, or wipe the \
-             data directory to let the node join again"
+            "TRUSTED_BLOCK={height}:{hash}: this node's chain has block {found} at that height; correct the setting, or wipe \
+             the data directory to let the node rejoin"
         ),
     }
 }

@@ -34,7 +34,7 @@ use axolotl_ledger::ChainSpec;
 use axolotl_metrics::{Catalog, spans::Spans};
 use axolotl_network::{Network, NetworkConfig};
 use axolotl_rpc::{RpcContext, RpcMetrics};
-use axolotl_service::{control_socket, http_server, password};
+use axolotl_service::{control_socket, http_server, password, watchdog::Watchdog};
 use axolotl_storage::{ConsensusLog, DataDir, data_dir::CONFLICT_RECORD, record_log::OpenReport};
 use axolotl_txpool::{JournalOptions, TxPool, TxPoolLimits};
 use futures::future::BoxFuture;
@@ -97,9 +97,11 @@ pub fn run(config: Config) -> BoxFuture<'static, anyhow::Result<()>> {
 /// SIGTERM and SIGINT ask for an orderly end; SIGHUP does nothing, so that a node outlives the
 /// terminal it was started from.
 fn stop_on_signals(shutdown: CancellationToken) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("signal handlers cannot be set")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("signal handlers cannot be set")?;
-    let mut hangup = signal(SignalKind::hangup()).context("signal handlers cannot be set")?;
+    let mut terminate =
+        signal(SignalKind::terminate()).context("cannot install signal handlers")?;
+    let mut interrupt =
+        signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
+    let mut hangup = signal(SignalKind::hangup()).context("cannot install signal handlers")?;
     tokio::spawn(async move {
         loop {
             tokio::select! {
@@ -108,10 +110,22 @@ fn stop_on_signals(shutdown: CancellationToken) -> anyhow::Result<()> {
                 _ = hangup.recv() => tracing::info!("SIGHUP is ignored"),
             }
         }
-        tracing::info!("asked to stop");
+        tracing::info!("shutdown requested");
         shutdown.cancel();
     });
     Ok(())
+}
+
+/// Notifies systemd while the consensus thread responds and the locks behind the node's status can be taken.
+fn watchdog(node: Arc<OnceLock<Arc<Node>>>) -> Watchdog {
+    Watchdog::start(move || {
+        let started = node.get().cloned();
+        async move {
+            let node = started?;
+            node.engine.ping().await;
+            Some(node.status())
+        }
+    })
 }
 
 /// Returns the error for an address that cannot be listened on.
@@ -123,7 +137,8 @@ fn taken(
     move |error| {
         let advice = match error.kind() {
             ErrorKind::AddrNotAvailable => {
-                "BIND_ADDR is no address of this machine; 0.0.0.0 listens on all that it has".into()
+                "BIND_ADDR is not an address of this machine; 0.0.0.0 listens on all interfaces"
+                    .into()
             }
             ErrorKind::PermissionDenied => {
                 format!("Choose another {flag}: this user may not listen on it")
@@ -145,15 +160,16 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     let key = data.key().clone();
     tracing::info!(
         peer_id = %key.public().peer_id(), volume = %data.volume_id(), incarnation = data.incarnation(),
-        version = env!("CARGO_PKG_VERSION"), "node starts"
+        version = env!("CARGO_PKG_VERSION"), "node starting"
     );
     let mut critical = Critical::new();
 
     // Probes are answered from the first moment on.
     let (readiness, ready) = watch::channel(Readiness::Starting(Starting::JustStarted));
     let status: Arc<OnceLock<Arc<Node>>> = Arc::new(OnceLock::new());
+    let _watchdog = watchdog(Arc::clone(&status));
     let http = http_server::bind(config.http).map_err(taken(
-        "the node's HTTP",
+        "the node's HTTP server",
         config.http,
         "HTTP_PORT",
     ))?;
@@ -167,7 +183,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         .map_err(taken("libp2p", config.p2p, "PORT"))?
         .local_addr()?;
     let http_address = http.local_addr()?;
-    tracing::info!(address = %http_address, "the node's HTTP is open");
+    tracing::info!(address = %http_address, "HTTP server is listening");
     let rpc_address = rpc_listener.local_addr()?;
     let metrics: Arc<OnceLock<Arc<Metrics>>> = Arc::new(OnceLock::new());
     let own = {
@@ -188,7 +204,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             let routes = admin::router(ready, source, text, read_token);
             let serve = |listener| Ok(admin::server().serve(listener, routes, shutdown));
             let server = server_runtime::run("http", 1, http, serve);
-            server.await.context("the node's HTTP failed")
+            server.await.context("the node's HTTP server failed")
         });
         own
     };
@@ -239,7 +255,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     let (log, report) = ConsensusLog::open(&data.consensus_dir())?;
     let unfit = fitness(&data, &report)?;
     if let Some(reason) = &unfit {
-        tracing::error!(%reason, code = reason.code(), "this node follows and does not vote; wipe its data directory to let it join again");
+        tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting; wipe its data directory to let it rejoin");
     }
     readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));
     let (txpool, readmission) = open_pool(&config, &data, &chain).await?;
@@ -274,7 +290,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         &mut metrics_registry,
     )
     .await
-    .context("the network does not start; is another node running? Choose another PORT")?;
+    .context("cannot start the network; is another node running? Choose another PORT")?;
     critical.spawn(async move { network_task.await.context("the network failed") });
     let spans = match &config.traces {
         Some(traces) => Spans::new(traces.share),
@@ -378,6 +394,8 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         sync: sync.clone(),
         trust,
         keep: config.history_blocks,
+        keeps_all_state: config.state_history == axolotl_chain::StateHistory::All,
+        data: Arc::clone(&data),
         pace: Pace::default(),
         resources: ResourceMeter::new(data.path().to_owned(), finality, reads),
     });
@@ -466,7 +484,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         ended = &mut engine_end => ended,
         Some(ended) = critical.join_next() => {
             let error = match ended {
-                Ok(Ok(())) => anyhow::anyhow!("a task of the node ended by itself"),
+                Ok(Ok(())) => anyhow::anyhow!("a task of the node exited unexpectedly"),
                 Ok(Err(error)) => error,
                 Err(error) => error.into(),
             };
@@ -489,7 +507,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         let ((), settled) = tokio::join!(node.engine.hand_over(), settled);
         if settled.is_err() {
             tracing::info!(
-                "not everything that clients sent is in a block; the rest is left to the other nodes"
+                "some client transactions are not in a block yet; leaving them to the other nodes"
             );
         }
     }
@@ -503,8 +521,8 @@ async fn wait_for(
     end: tokio::sync::oneshot::Receiver<Result<(), axolotl_engine::engine::EngineError>>,
 ) -> anyhow::Result<()> {
     match end.await {
-        Ok(outcome) => outcome.context("consensus cannot go on"),
-        Err(_) => bail!("the engine's thread is gone"),
+        Ok(outcome) => outcome.context("consensus cannot continue"),
+        Err(_) => bail!("the engine thread exited"),
     }
 }
 
@@ -518,23 +536,23 @@ async fn stop(mut critical: Critical, sync: Option<&SyncHandle>, chain: Chain, t
         while critical.join_next().await.is_some() {}
         let close = move || {
             if let Err(error) = txpool.flush() {
-                tracing::warn!(%error, "the journal of accepted transactions lacks the last ones");
+                tracing::warn!(%error, "the transaction journal lacks the most recent transactions");
             }
             chain.close()
         };
         match tokio::task::spawn_blocking(close).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(%error, "no checkpoint was written; the next start replays");
+                tracing::warn!(%error, "no checkpoint was written; the next start replays blocks");
             }
             Err(error) => {
-                tracing::warn!(%error, "no checkpoint was written; the next start replays");
+                tracing::warn!(%error, "no checkpoint was written; the next start replays blocks");
             }
         }
     };
     let most = SHUTDOWN_MAX.saturating_sub(HANDOVER_TIMEOUT);
     if tokio::time::timeout(most, orderly).await.is_err() {
-        tracing::warn!("the orderly end took too long; the next start replays");
+        tracing::warn!("graceful shutdown timed out; the next start replays blocks");
     }
 }
 

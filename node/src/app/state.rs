@@ -101,7 +101,7 @@ pub(super) async fn build_missing(
             continue;
         }
         tracing::warn!(
-            "no peer gives its state; it is built from the genesis and the blocks of this node"
+            "no peer serves its state; rebuilding it from the genesis and this node's blocks"
         );
         if let Some(registry) = registry.as_ref().filter(|_| !data.genesis_path().exists()) {
             download(registry, &data, node.chain.spec().chain.genesis).await?;

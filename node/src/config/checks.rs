@@ -12,7 +12,7 @@ use std::{
 };
 
 use axolotl_common::{Hash, PublicKey, genesis::GenesisDocument};
-use axolotl_service::password;
+use axolotl_service::{password, user_file};
 use axolotl_storage::{DataDir, genesis_file::MAX_DOCUMENT_BYTES};
 
 use super::{SettingFault, ValueFault};
@@ -31,7 +31,7 @@ pub(super) fn registry_url(url: &str) -> Result<(), SettingFault> {
         Err(error) => fault(&error),
         Ok(_) if !url.contains("://") => fault(&"it does not begin with http://"),
         Ok(parsed) if !["http", "https"].contains(&parsed.scheme()) => {
-            fault(&"it is no address of HTTP")
+            fault(&"it is not an HTTP URL")
         }
         Ok(parsed) if parsed.host_str().is_none() => fault(&"no host"),
         Ok(parsed) if parsed.path() != "/" || parsed.query().is_some() => fault(&"it has a path"),
@@ -48,7 +48,7 @@ where
 {
     let fault =
         |why: &dyn fmt::Display| ValueFault::unreadable(why).of(name, &file.display().to_string());
-    let text = fs::read_to_string(file).map_err(|error| fault(&error))?;
+    let text = user_file::read(file).map_err(|error| fault(&error))?;
     text.parse::<T>().map_err(|error| fault(&error))
 }
 
@@ -84,10 +84,10 @@ pub(super) fn peer_address(address: &str) -> Result<(), SettingFault> {
         _ => return fault(&format!("/{kind}/ is not spoken")),
     };
     if !fits {
-        return fault(&format!("{host:?} is no host of that kind"));
+        return fault(&format!("{host:?} is not a valid host of that kind"));
     }
     if !port.parse::<u16>().is_ok_and(|port| port > 0) {
-        return fault(&format!("{port:?} is no port"));
+        return fault(&format!("{port:?} is not a valid port"));
     }
     match PublicKey::from_peer_id(peer_id) {
         Ok(_) => Ok(()),
@@ -115,7 +115,7 @@ pub(crate) fn pinned(
 }
 
 /// Advice for a GENESIS_FILE of another chain.
-pub(crate) const OTHER_FILE: &str = "name the file of that chain";
+pub(crate) const OTHER_FILE: &str = "specify the file of that chain";
 /// Advice for a DATA_DIR of another chain.
 pub(crate) const OTHER_DIRECTORY: &str = "choose another data directory";
 
@@ -156,9 +156,9 @@ pub(super) fn genesis_file(path: &Path, hash: Option<Hash>) -> Result<(), Settin
         Ok(found) if found.len() > MAX_CHECKED_BYTES => return Ok(()),
         Ok(_) => {}
     }
-    match fs::read(path) {
+    match user_file::read(path) {
         Err(error) => fault(ValueFault::unreadable(&error)),
-        Ok(text) => match GenesisDocument::parse(&text) {
+        Ok(text) => match GenesisDocument::parse(text.as_bytes()) {
             Err(error) => fault(ValueFault::unreadable(&error)),
             Ok(document) => hash.map_or(Ok(()), |hash| {
                 let place = format!("GENESIS_FILE={file}");
@@ -192,7 +192,7 @@ mod tests {
         for (url, why) in [
             ("registry:9090", "does not begin with http://"),
             ("registry", "relative URL"),
-            ("ftp://registry:9090", "no address of HTTP"),
+            ("ftp://registry:9090", "not an HTTP URL"),
             ("http://", "empty host"),
             ("http://registry:9090/api", "path"),
             ("http://registry:9090/?a=b", "path"),
@@ -214,9 +214,15 @@ mod tests {
             ("node1".to_owned(), "these parts"),
             ("/ip4/10.0.0.1/tcp/1".to_owned(), "these parts"),
             (format!("/ip4/10.0.0.1/udp/1/p2p/{id}"), "these parts"),
-            (format!("/ip4/node1/tcp/1/p2p/{id}"), "no host of that kind"),
-            (format!("/ip4/10.0.0.1/tcp/70000/p2p/{id}"), "no port"),
-            (format!("/ip4/10.0.0.1/tcp/0/p2p/{id}"), "no port"),
+            (
+                format!("/ip4/node1/tcp/1/p2p/{id}"),
+                "not a valid host of that kind",
+            ),
+            (
+                format!("/ip4/10.0.0.1/tcp/70000/p2p/{id}"),
+                "not a valid port",
+            ),
+            (format!("/ip4/10.0.0.1/tcp/0/p2p/{id}"), "not a valid port"),
             (format!("/unix/x/tcp/1/p2p/{id}"), "/unix/ is not spoken"),
             ("/ip4/10.0.0.1/tcp/1/p2p/12D3".to_owned(), "BOOTSTRAP_PEERS"),
         ] {

@@ -41,13 +41,13 @@ pub enum SettingFault {
     #[error("PORT, HTTP_PORT and RPC_PORT must differ")]
     SamePorts,
     /// The node has no label.
-    #[error("NODE_ID is not set, and without REGISTRY_URL nobody assigns one")]
+    #[error("NODE_ID is not set, and is required without REGISTRY_URL")]
     NoLabel,
     /// The node has no genesis.
     #[error("GENESIS_FILE is not set, and neither is REGISTRY_URL: the node would have no genesis")]
     NoGenesis,
     /// The node has no directory.
-    #[error("DATA_DIR is empty; leave it out to get the default")]
+    #[error("DATA_DIR is empty; omit it to use the default")]
     NoDataDir,
 }
 
@@ -55,7 +55,7 @@ pub enum SettingFault {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueFault {
     /// The value is empty.
-    #[error("it is empty; leave it out to get the default")]
+    #[error("it is empty; omit it to use the default")]
     Empty,
     /// Zero makes no sense.
     #[error("must be above 0")]

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use axolotl_chain::{MIN_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
+use axolotl_service::user_file;
 
 /// The value of `STATE_HISTORY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +22,7 @@ impl FromStr for StateKept {
                 _ => Err("expected 128 blocks at least"),
             };
         }
-        let time = humantime::parse_duration(text);
+        let time = user_file::value::duration(text);
         let expected = "expected a time such as 30m, a number of blocks, or all";
         Ok(Self(StateHistory::Time(time.map_err(|_| expected)?)))
     }

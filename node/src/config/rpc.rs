@@ -19,35 +19,35 @@ const OTHER_ANSWERS_BYTES: usize = 16 << 20;
 /// Bounds of JSON-RPC.
 #[derive(Args, Clone, Debug)]
 pub(super) struct RpcArgs {
-    /// Time for one call of JSON-RPC: a search, trace or simulation that takes longer ends with an error.
+    /// Timeout per JSON-RPC call; a log query, trace or simulation that exceeds it returns an error.
     #[arg(long, env = "RPC_TIMEOUT", default_value = "5s")]
     rpc_timeout: Given<Span>,
-    /// Largest answer of JSON-RPC, MiB; the node may hold 16 MiB of others beside it.
+    /// Maximum JSON-RPC response size in MiB; the node may buffer another 16 MiB of other responses.
     #[arg(long, env = "RPC_MAX_ANSWER_MIB", default_value = "32")]
     rpc_max_answer_mib: Given<u16>,
-    /// Most logs in one answer.
+    /// Maximum number of logs per response.
     #[arg(long, env = "RPC_MAX_LOGS", default_value = "10000")]
     rpc_max_logs: Given<usize>,
-    /// Most blocks in one search for logs; unset: as many as RPC_TIMEOUT allows.
+    /// Maximum block range of a log query; if unset, limited only by RPC_TIMEOUT.
     #[arg(long, env = "RPC_MAX_LOG_BLOCKS")]
     rpc_max_log_blocks: Option<Given<u64>>,
-    /// File with the token that callers of JSON-RPC must show, as `Authorization: Bearer …`; unset: anybody who reaches the
-    /// port may call. A gateway before this node needs the same file.
+    /// File with the token that JSON-RPC clients must send as `Authorization: Bearer …`; if unset, no token is
+    /// required. A gateway in front of this node needs the same file.
     #[arg(long, env = "RPC_TOKEN_FILE")]
     rpc_token_file: Option<OsString>,
-    /// File with the secret of JSON Web Tokens (HS256, 32 bytes in hexadecimal), as clients of the Engine API make them;
-    /// they open JSON-RPC, too.
+    /// File with the secret for Engine API style JSON Web Tokens (HS256, 32 bytes in hex), which JSON-RPC then also
+    /// accepts.
     #[arg(long, env = "RPC_JWT_SECRET_FILE")]
     rpc_jwt_secret_file: Option<OsString>,
-    /// Methods of JSON-RPC that may be called, separated by commas: whole names, prefixes such as `eth_`, or `*` for all. A
-    /// gateway before this node needs `eth_` and `axolotl_status`.
+    /// Allowed JSON-RPC methods, comma-separated: full names, prefixes such as `eth_`, or `*` for all. A gateway in
+    /// front of this node needs `eth_` and `axolotl_status`.
     #[arg(long, env = "RPC_METHODS", default_value = "*")]
     rpc_methods: Given<AllowedMethods>,
-    /// File with a certificate (PEM, intermediate ones after it): JSON-RPC is then called by https. A new one is taken without a
+    /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS for JSON-RPC. Reloaded without a
     /// restart.
     #[arg(long, env = "TLS_CERT_FILE")]
     tls_cert_file: Option<OsString>,
-    /// File with the key of that certificate (PEM).
+    /// TLS private key file (PEM).
     #[arg(long, env = "TLS_KEY_FILE")]
     tls_key_file: Option<OsString>,
 }

@@ -47,10 +47,10 @@ impl FromStr for Share {
 /// Settings of traces.
 #[derive(Args, Clone, Debug)]
 pub(super) struct TraceArgs {
-    /// Collector that gets the way of transactions as traces, by OTLP over HTTP: http://host:4318; unset: there are none.
+    /// OTLP/HTTP endpoint for transaction traces, such as http://host:4318; if unset, tracing is off.
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT")]
     otlp_endpoint: Option<Given<Endpoint>>,
-    /// Share of the transactions that are traced, from 0 to 1. Nodes with the same share choose the same ones.
+    /// Fraction of transactions to trace, from 0 to 1. Nodes with the same ratio sample the same transactions.
     #[arg(long, env = "OTEL_TRACES_SAMPLER_ARG", default_value = "1")]
     trace_share: Given<Share>,
 }

@@ -23,6 +23,7 @@ use axolotl_common::{
 use axolotl_service::{
     http_client::{ServerFault, Trust, read_body, trusting},
     request_id::REQUEST_ID_HEADER,
+    user_file,
 };
 use axolotl_storage::genesis_file::GenesisSummary;
 use reqwest::{Method, Response, StatusCode, Url, header};
@@ -39,7 +40,7 @@ pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
     /// The registry answered, and refused.
-    #[error("the registry refuses ({}): {}", .0.status, .0.detail)]
+    #[error("the registry refused the request ({}): {}", .0.status, .0.detail)]
     Refused(Box<Problem>),
     /// No answer.
     #[error("the registry cannot be reached: {detail}")]
@@ -48,16 +49,16 @@ pub enum CallError {
         detail: String,
     },
     /// No whole answer in time.
-    #[error("the registry cannot be reached: no answer in time")]
+    #[error("the registry cannot be reached: request timed out")]
     Late,
     /// An answer that cannot be read.
-    #[error("the registry's answer cannot be read: {detail}")]
+    #[error("invalid response from the registry: {detail}")]
     Unreadable {
         /// Error of the decoder.
         detail: String,
     },
     /// An answer that is too long.
-    #[error("the registry's answer cannot be read: above {0} bytes")]
+    #[error("invalid response from the registry: larger than {0} bytes")]
     TooLong(usize),
 }
 
@@ -165,8 +166,8 @@ fn token_in(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
     let Some(file) = file else {
         return Ok(None);
     };
-    let line = Zeroizing::new(std::fs::read_to_string(file)?);
-    Ok(Some(line.trim().parse()?))
+    let line = Zeroizing::new(user_file::read(file)?);
+    Ok(Some(Token::from_file_content(&line)?))
 }
 
 impl RegistryClient {

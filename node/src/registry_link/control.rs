@@ -36,7 +36,7 @@ const _: () = assert!(MAX_PEERS_DIRECTIVE_BYTES < MAX_LINE_BYTES);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectiveFault {
     /// Not readable.
-    #[error("it cannot be read: {detail}")]
+    #[error("it is malformed: {detail}")]
     Unreadable {
         /// Error of the decoder.
         detail: String,
@@ -51,7 +51,7 @@ pub enum DirectiveFault {
         obeyed: u64,
     },
     /// Of another chain.
-    #[error("it is of chain {0}")]
+    #[error("it belongs to chain {0}")]
     Chain(u64),
     /// Not signed by the authority.
     #[error("the authority did not sign it")]
@@ -197,7 +197,7 @@ enum Ended {
 enum StreamEnd {
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("it was silent for too long")]
+    #[error("idle timeout")]
     Silent,
     #[error("the registry closed it")]
     Closed,
@@ -216,7 +216,7 @@ async fn read_stream(
     let response = match client.open_control(context.last).await {
         Ok(response) => response,
         Err(error @ CallError::Refused(_)) => {
-            tracing::warn!(%error, "no control stream; tried again");
+            tracing::warn!(%error, "no control stream; retrying");
             return Ok(Ended::Stream(error.into()));
         }
         Err(error) => return Ok(Ended::Stream(error.into())),
@@ -245,7 +245,7 @@ async fn read_stream(
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "a directive of the registry is not carried out: {error}");
+                tracing::warn!(%error, "rejected a directive from the registry: {error}");
             }
         }
     }

@@ -28,7 +28,7 @@ enum DirectiveRefusal {
     #[error(transparent)]
     Directive(#[from] DirectiveError),
     /// The registry's current start was refused. It may introduce itself again.
-    #[error("this start of the registry is refused: {0}")]
+    #[error("rejected this registry start: {0}")]
     Registry(DirectiveError),
 }
 
@@ -65,10 +65,7 @@ impl Servant {
             // A record of another authority may have become final while the directive waited.
             let appointment = signed.appointment.as_deref();
             if self.authority.appointed(appointment).is_none() {
-                tracing::warn!(
-                    number,
-                    "a directive of a replaced authority is not carried out"
-                );
+                tracing::warn!(number, "rejected a directive from a replaced authority");
                 continue;
             }
             let introduced = matches!(signed.directive, Directive::Meet { .. });
@@ -110,7 +107,7 @@ impl Servant {
                 tracing::debug!(%error, "a directive was not answered");
             }
             if let Some(reason) = stop {
-                tracing::info!(%reason, "the registry orders this node to stop");
+                tracing::info!(%reason, "the registry ordered this node to stop");
                 self.shutdown.cancel();
             }
         }
@@ -205,7 +202,7 @@ pub(crate) fn last_directive(data: &DataDir) -> anyhow::Result<LastDirective> {
     match borsh::from_slice(&bytes) {
         Ok(last) => Ok(last),
         Err(_) => bail!(
-            "record `{DIRECTIVE_RECORD}` of the data directory: not readable; wipe the directory to let the node join again"
+            "record `{DIRECTIVE_RECORD}` of the data directory: not readable; wipe the directory to let the node rejoin"
         ),
     }
 }

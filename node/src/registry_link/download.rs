@@ -18,7 +18,7 @@ pub(crate) enum DownloadError {
     #[error(transparent)]
     Call(#[from] CallError),
     /// The file cannot be written.
-    #[error("{path}: {source}; the genesis needs room in the data directory")]
+    #[error("{path}: {source}; the genesis needs free space in the data directory")]
     File {
         /// The file.
         path: String,
@@ -26,7 +26,7 @@ pub(crate) enum DownloadError {
         source: std::io::Error,
     },
     /// The registry sends more than a genesis may have.
-    #[error("the registry sends more than the {MAX_DOCUMENT_BYTES} bytes of a genesis")]
+    #[error("the genesis from the registry exceeds the limit of {MAX_DOCUMENT_BYTES} bytes")]
     TooLong,
 }
 
@@ -47,11 +47,11 @@ impl RegistryLink {
             match self.client.genesis_summary().await {
                 Ok(summary) => break summary,
                 Err(error) if !is_passing(&error) => {
-                    tracing::info!(%error, "the registry gives no summary of the genesis");
+                    tracing::info!(%error, "the registry provides no genesis summary");
                     return None;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the summary of the genesis is asked for again");
+                    tracing::warn!(%error, "retrying the download of the genesis summary");
                     tokio::time::sleep(backoff.next_delay()).await;
                 }
             }
@@ -59,11 +59,11 @@ impl RegistryLink {
         match summary.check() {
             Ok(document) if document.hash() == hash => Some(summary),
             Ok(document) => {
-                tracing::warn!(found = %document.hash(), expected = %hash, "the registry gives the summary of another genesis");
+                tracing::warn!(found = %document.hash(), expected = %hash, "the registry sent the summary of another genesis");
                 None
             }
             Err(fault) => {
-                tracing::warn!(%fault, "the registry gives a wrong summary of the genesis");
+                tracing::warn!(%fault, "the registry sent an invalid genesis summary");
                 None
             }
         }

@@ -33,8 +33,7 @@ pub(crate) fn route(registry: Option<&RegistryLink>, node: Arc<OnceLock<Arc<Node
 
 async fn drain(State(leaving): State<Leaving>) -> Response {
     let Some(registry) = &leaving.registry else {
-        let text =
-            "this node has no registry that could give its seat to another; stop its process";
+        let text = "this node has no registry that could replace it; stop its process";
         return problem(StatusCode::CONFLICT, Notice::new("no_registry", text));
     };
     let Some(node) = leaving.node.get() else {

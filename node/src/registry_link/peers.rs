@@ -67,7 +67,7 @@ impl PeerList {
             Some(Err(error)) => {
                 tracing::warn!(
                     %error,
-                    "the list of registered nodes that was kept is not usable; they are let in when the registry sends a newer one"
+                    "the stored list of registered nodes is unusable; they are admitted once the registry sends a newer one"
                 );
                 None
             }
@@ -147,7 +147,7 @@ fn admitted(signed: &SignedDirective) -> Addresses {
         tracing::warn!(
             listed = peers.len(),
             max = MAX_LISTED_PEERS,
-            "the registry's list of nodes is too long; the rest is left out"
+            "the registry's list of nodes is too long; ignoring the rest"
         );
     }
     let mut admitted = Addresses::new();

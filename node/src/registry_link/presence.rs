@@ -265,21 +265,22 @@ where
                             return Err(error);
                         }
                         tracing::error!(
-                            "this validator runs on although it is refused: stop the other process with its key; if there is none, the authority's key is stolen"
+                            "this validator keeps running although the registry refuses it: stop the other process with its \
+                             key; if there is none, the authority's key is stolen"
                         );
                     }
-                    tracing::warn!(%error, "the registry does not take this node: {error}");
+                    tracing::warn!(%error, "the registry rejected this node: {error}");
                     sleep(backoff.next_delay()).await;
                 }
                 Err(error) if error.retryable() => {
                     refused_since = None;
                     if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(%error, "not registered, tried again; blocks go on");
+                        tracing::warn!(%error, "registration failed, retrying; block production is unaffected");
                     }
                     sleep(backoff.next_delay()).await;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the registry does not take this node: {error}");
+                    tracing::warn!(%error, "the registry rejected this node: {error}");
                     self.tell(PresenceUpdate::Refused(error));
                     sleep(REFUSED_INTERVAL).await;
                 }
@@ -296,7 +297,7 @@ where
             match self.client.heartbeat(&beat).await {
                 Ok(health) => {
                     if std::mem::take(&mut warned) {
-                        tracing::info!("the registry hears this node again");
+                        tracing::info!("heartbeats reach the registry again");
                     }
                     backoff.reset();
                     if health.epoch > beat.epoch {
@@ -311,7 +312,7 @@ where
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(%error, "a heartbeat failed, tried again; blocks go on");
+                        tracing::warn!(%error, "heartbeat failed, retrying; block production is unaffected");
                     }
                     sleep(backoff.next_delay().min(interval)).await;
                     if error.unknown_node() || !error.retryable() {

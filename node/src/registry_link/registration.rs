@@ -160,6 +160,6 @@ impl RegistryLink {
     }
 
     pub(super) fn not_taken(&self) -> String {
-        format!("the registry {} does not take this node", self.settings.url)
+        format!("the registry {} rejected this node", self.settings.url)
     }
 }

@@ -149,6 +149,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let (status, head) = (node.status(), node.chain.head());
     let engine = node.engine.status();
     let evidence = engine.borrow().evidence.values().cloned().collect();
+    let pool = node.txpool.stats();
     Heartbeat {
         node_id: node.label(),
         incarnation: node.incarnation,
@@ -158,7 +159,10 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         epoch: head.validators.epoch(),
         record: Some(head.validators.record_hash()),
         leader: status.leader,
-        tx_pool_size: status.tx_pool_size,
+        tx_pool_size: pool.count,
+        tx_pool_queued: pool.count - pool.executable,
+        data_lost: node.data.has_vanished(),
+        archive: node.keeps_all_state && status.oldest_state <= Height(1),
         peers: status.peers,
         reachable: status.reachable,
         syncing: is_behind(node, status.syncing, status.height),
@@ -220,9 +224,9 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
     loop {
         tokio::select! {
             _ = look.tick() => {}
-            changed = engine.changed() => changed.context("the engine ended")?,
-            changed = sync.changed() => changed.context("sync ended")?,
-            changed = peers.changed() => changed.context("the network ended")?,
+            changed = engine.changed() => changed.context("the engine stopped")?,
+            changed = sync.changed() => changed.context("sync stopped")?,
+            changed = peers.changed() => changed.context("the network stopped")?,
         }
         engine.borrow_and_update();
         sync.borrow_and_update();
@@ -247,7 +251,7 @@ async fn listen(mut received: mpsc::Receiver<PresenceUpdate>, trust: Trust) -> a
             }
             PresenceUpdate::NewerEpoch(epoch) => {
                 trust.reported(epoch);
-                tracing::info!(%epoch, "the registry knows a newer epoch; sync will bring it");
+                tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
             }
             PresenceUpdate::Refused(error) => tracing::debug!(%error, "refused"),
         }
@@ -305,7 +309,7 @@ async fn watch_blocks(
         let report = ConsensusFailure {
             node_id: Some(node.label()),
             reason: format!(
-                "no block for {:.1} s although there is work",
+                "no block for {:.1} s despite pending work",
                 age.as_secs_f64()
             ),
             epoch: engine.epoch,

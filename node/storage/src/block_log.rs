@@ -27,9 +27,8 @@ use std::{
 use alloy_consensus::Header;
 use alloy_primitives::Address;
 use alloy_rlp::{Decodable, Header as RlpHeader};
-use axolotl_common::{BlockProof, Height, limits::BLOCK_RECORD_PREFIX_BYTES};
+use axolotl_common::{BlockProof, Height, legacy, limits::BLOCK_RECORD_PREFIX_BYTES};
 use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptError};
-use borsh::BorshDeserialize;
 
 use self::heights::HeightIndex;
 use super::{
@@ -91,13 +90,13 @@ pub enum RecordFault {
     #[error("the version of the record is unknown")]
     Version,
     /// The lengths in the record do not match its size.
-    #[error("the lengths in the record do not fit")]
+    #[error("the record's lengths are inconsistent")]
     Lengths,
     /// The proof cannot be decoded.
     #[error("proof: {0}")]
     Proof(Arc<io::Error>),
     /// The receipts end too early.
-    #[error("receipts: cut short")]
+    #[error("receipts: truncated")]
     ReceiptsCut,
     /// A receipt cannot be decoded.
     #[error(transparent)]
@@ -109,10 +108,10 @@ pub enum RecordFault {
     #[error(transparent)]
     Transaction(Box<TransactionError>),
     /// There are more or fewer senders than transactions.
-    #[error("it names another number of senders")]
+    #[error("the number of senders does not match")]
     Senders,
     /// The parts belong to different blocks.
-    #[error("block, proof and record do not belong together")]
+    #[error("block, proof and record do not match")]
     Mixed,
 }
 
@@ -201,7 +200,7 @@ impl BlockRecord {
     /// When it cannot be decoded.
     pub fn proof(&self) -> Result<BlockProof, RecordFault> {
         let from = PREFIX_BYTES + self.lengths[0];
-        BlockProof::try_from_slice(&self.payload[from..from + self.lengths[1]])
+        legacy::decode_proof(&self.payload[from..from + self.lengths[1]])
             .map_err(|e| RecordFault::Proof(Arc::new(e)))
     }
 
@@ -353,10 +352,7 @@ impl BlockLog {
             return Err(error.into());
         }
         for position in bad {
-            tracing::warn!(
-                position,
-                "a record of the block log is no block; it is ignored"
-            );
+            tracing::warn!(position, "ignoring a block log record that is not a block");
         }
         let mut missing: Vec<(Height, Height)> = Vec::new();
         for height in (from.0 + 1).max(index.oldest().0)..=index.top().0 {

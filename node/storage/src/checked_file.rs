@@ -41,7 +41,7 @@ const SECTOR_BYTES: usize = 512;
 
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the block at byte {offset} is missing or does not have its checksum")]
+#[error("the block at byte {offset} is missing or fails its checksum")]
 pub struct DamagedBlock {
     /// Place in the file.
     pub offset: u64,
@@ -125,6 +125,18 @@ impl CheckedFile {
     fn drop_header(&self) -> io::Result<()> {
         self.file.write_all_at(&[0; SECTOR_BYTES], 0)
     }
+}
+
+/// Returns whether redb wrote a file without this backend: it has redb's magic number, and zeros for the header's checksum.
+pub(crate) fn is_plain_redb(path: &Path) -> io::Result<bool> {
+    use io::ErrorKind::{NotFound, UnexpectedEof};
+    let mut sector = [0; SECTOR_BYTES];
+    match File::open(path).and_then(|file| file.read_exact_at(&mut sector, 0)) {
+        Err(error) if matches!(error.kind(), NotFound | UnexpectedEof) => return Ok(false),
+        read => read?,
+    }
+    let (data, sum) = sector.split_at(SECTOR_BYTES - CHECKSUM_BYTES);
+    Ok(data.starts_with(b"redb") && sum == [0; CHECKSUM_BYTES] && sum != checksum(0, data))
 }
 
 fn checksum(seed: u64, data: &[u8]) -> [u8; CHECKSUM_BYTES] {

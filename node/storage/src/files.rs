@@ -31,7 +31,7 @@ pub fn hint(error: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull => " (the disk is full: free some space and start again)",
         io::ErrorKind::QuotaExceeded => " (the disk quota is used up: raise it and start again)",
         io::ErrorKind::PermissionDenied => {
-            " (the directory must belong to the user of this program)"
+            " (the directory must belong to the user running this program)"
         }
         io::ErrorKind::ReadOnlyFilesystem => " (the file system is mounted read-only)",
         _ => "",
@@ -93,12 +93,12 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     replace(path, &mut |file| file.write_all(bytes).at("write", path))
 }
 
-/// Replaces a file by a copy of another one, as [`write_atomic`] does. Neither is held in memory.
+/// Replaces a file by the text of another one in plain UTF-8, as [`write_atomic`] does. Neither is held in memory.
 ///
 /// # Errors
 /// When the system refuses; the error names the file.
-pub fn copy_atomic(from: &Path, path: &Path) -> Result<(), FileError> {
-    let mut source = File::open(from).at("open", from)?;
+pub fn copy_text(from: &Path, path: &Path) -> Result<(), FileError> {
+    let mut source = axolotl_userfile::decoded(File::open(from).at("open", from)?);
     replace(path, &mut |file| {
         io::copy(&mut source, file).at("write", path).map(drop)
     })
@@ -142,7 +142,7 @@ fn replace(
 pub fn read_if_there(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, FileError> {
     match fs::metadata(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(e).at("look at", path),
+        Err(e) => return Err(e).at("stat", path),
         Ok(meta) if meta.len() > max_bytes => {
             let why = format!("{} bytes, expected at most {max_bytes}", meta.len());
             return Err(io::Error::new(io::ErrorKind::InvalidData, why)).at("read", path);

@@ -18,6 +18,7 @@ mod tests;
 
 use std::{
     fs::{self, File},
+    io::Read,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -120,7 +121,7 @@ pub struct GenesisFileError {
 #[derive(Debug, thiserror::Error)]
 pub enum GenesisFileFault {
     /// The document ends too early.
-    #[error("line {line}: the document ends here, before it is complete; copy the file again")]
+    #[error("line {line}: the document is truncated; copy the file again")]
     Cut {
         /// The last line.
         line: usize,
@@ -212,13 +213,13 @@ fn at(path: &Path, why: GenesisFileFault) -> GenesisFileError {
     GenesisFileError { path, why }
 }
 
-fn open(path: &Path) -> Result<File, GenesisFileFault> {
+fn open(path: &Path) -> Result<impl Read, GenesisFileFault> {
     let file = File::open(path).at("open", path)?;
     let bytes = file.metadata().at("look at", path)?.len();
     if bytes > MAX_DOCUMENT_BYTES {
         return Err(GenesisFileFault::TooLarge(bytes));
     }
-    Ok(file)
+    Ok(axolotl_userfile::decoded(file))
 }
 
 fn read_with(path: &Path, sorter: &dyn Fn() -> Sorter) -> Result<GenesisHead, GenesisFileFault> {

@@ -20,6 +20,7 @@ mod damage_tests;
 pub mod data_dir;
 pub mod files;
 pub mod genesis_file;
+pub mod legacy_state;
 pub mod record_log;
 pub mod schema;
 mod sorter;

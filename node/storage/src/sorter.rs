@@ -145,7 +145,7 @@ impl Sorter {
             .and_then(|()| out.flush())
             .at("write a file for sorting in", &directory)?;
         drop(out);
-        let end = file.metadata().at("look at a file in", &directory)?.len();
+        let end = file.metadata().at("stat a file in", &directory)?.len();
         self.ends.push(end);
         Ok(())
     }

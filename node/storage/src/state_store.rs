@@ -58,7 +58,7 @@ pub enum StoreError {
     },
     /// The store is damaged.
     #[error(
-        "state store {} is damaged: {why}; the next start of the node builds it again from the blocks",
+        "state store {} is damaged: {why}; the node rebuilds it from the blocks at its next start",
         path.display()
     )]
     Damaged {

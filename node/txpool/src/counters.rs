@@ -50,43 +50,43 @@ impl PoolCounters {
         catalog.counter(
             "axolotl_pool_refused_total",
             &["reason"],
-            "Transactions of clients and peers that the pool refused, by the codes of docs/transaction-codes.md",
+            "Transactions from clients and peers that the pool rejected, by code (docs/transaction-codes.md)",
             self.refused.clone(),
         );
         catalog.counter(
             "axolotl_pool_dropped_total",
             &["reason"],
-            "Transactions that left the pool without a block, by the codes of `txpool_dropped`",
+            "Transactions dropped from the pool without inclusion, by the codes of `txpool_dropped`",
             self.dropped.clone(),
         );
         catalog.counter(
             "axolotl_pool_marked_heavy_total",
             &[],
-            "Transactions whose execution did not end in time, kept for one more attempt, alone and last",
+            "Transactions whose execution timed out, kept for one retry in isolation, at the lowest priority",
             self.marked_heavy.clone(),
         );
         catalog.counter(
             "axolotl_pool_set_aside_total",
             &[],
-            "Transactions dropped because their execution did not end in time twice",
+            "Transactions dropped because their execution timed out twice",
             self.set_aside.clone(),
         );
         catalog.gauge(
             "axolotl_pool_journal_bytes",
             &[],
-            "Size of the journal of accepted transactions",
+            "Size of the transaction journal",
             self.journal_bytes.clone(),
         );
         catalog.counter(
             "axolotl_pool_journal_failures_total",
             &[],
-            "Attempts to write the journal of accepted transactions that failed",
+            "Failed writes to the transaction journal",
             self.journal_failures.clone(),
         );
         catalog.counter(
             "axolotl_pool_journal_damaged_total",
             &[],
-            "Damaged records that were passed over when the journal was read at start",
+            "Damaged journal records skipped at startup",
             self.journal_damaged.clone(),
         );
     }

@@ -16,16 +16,16 @@ pub const DROPPED_MAX: usize = 8_192;
 #[strum(serialize_all = "snake_case")]
 pub enum DropReason {
     /// Another one took its place.
-    #[error("another transaction with its nonce pays more")]
+    #[error("replaced by a transaction with the same nonce and a higher fee")]
     Replaced,
     /// The pool was full.
-    #[error("the pool filled with transactions that pay more")]
+    #[error("evicted from the full pool by transactions with higher fees")]
     Evicted,
     /// The balance fell.
-    #[error("its account cannot pay for it any more")]
+    #[error("its account can no longer pay for it")]
     InsufficientFunds,
     /// The account lost its role.
-    #[error("its account may not send it any more")]
+    #[error("its account is no longer permitted to send it")]
     NotPermitted,
     /// Empty blocks passed while it was executable.
     #[error("no block included it, though blocks had room")]
@@ -34,7 +34,7 @@ pub enum DropReason {
     #[error("an earlier nonce of its account was missing for too long")]
     Expired,
     /// Its execution did not end in time, twice.
-    #[error("its execution does not end in the time of a block")]
+    #[error("its execution exceeds the time limit of a block")]
     SetAside,
     /// No block can hold it.
     #[error("no block can hold it")]

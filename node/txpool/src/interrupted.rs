@@ -49,11 +49,13 @@ impl std::fmt::Display for InterruptReason {
             Self::ExecutionTime { limit } => {
                 write!(
                     f,
-                    "its execution did not end within {} ms",
+                    "its execution did not finish within {} ms",
                     limit.as_millis()
                 )
             }
-            Self::BlockNotDecided => f.write_str("the validators did not decide the block with it"),
+            Self::BlockNotDecided => {
+                f.write_str("the validators did not finalise the block that contained it")
+            }
         }
     }
 }

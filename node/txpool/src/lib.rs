@@ -125,12 +125,12 @@ impl TxPool {
             return Ok(());
         }
         // The complete check names what is wrong with bytes that are no transaction, and what is known already.
-        let Some(fees) = FeeCaps::read(raw) else {
+        let Some((fees, nonce)) = FeeCaps::read_with_nonce(raw) else {
             return Ok(());
         };
         let hash = keccak256(raw);
         let pool = lock(&self.pool);
-        if pool.room().is_open_to(fees) || pool.knows(&hash) {
+        if pool.room().is_open_to(fees) || pool.knows(&hash) || pool.has_gap_at(nonce) {
             return Ok(());
         }
         drop(pool);
@@ -285,7 +285,7 @@ impl TxPool {
         let Some(noted) = lock(&self.pool).mark_heavy(hash) else {
             return false;
         };
-        tracing::info!(%hash, sender = %noted.sender, nonce = noted.nonce, "a transaction did not end in time; it is tried once more, alone and last");
+        tracing::info!(%hash, sender = %noted.sender, nonce = noted.nonce, "a transaction timed out; retrying it once in isolation, at the lowest priority");
         self.counters.marked_heavy.inc();
         if let Some(journal) = &self.journal {
             journal.push_interrupted(noted);

@@ -12,7 +12,7 @@ pub struct TxPoolLimits {
     pub max_count: usize,
     /// Memory in all, bytes, estimated: as above.
     pub max_bytes: usize,
-    /// Transactions of one sender: more are refused.
+    /// Transactions of one sender: more are refused, except those that its queued ones wait for.
     pub max_per_sender: usize,
     /// How far a nonce may lie above the account's: further ones are refused.
     pub max_nonce_gap: u64,
@@ -149,7 +149,8 @@ pub enum TxPoolError {
     SetAside(InterruptReason),
     /// The journal cannot be written: an accepted transaction would be lost when the process ends.
     #[error(
-        "transaction not accepted: this node's journal of accepted transactions cannot be written: {0}; send it to another node, or again later"
+        "transaction not accepted: this node's journal of accepted transactions cannot be written: {0}; send it to another \
+         node, or retry later"
     )]
     Journal(#[from] JournalFailure),
 }

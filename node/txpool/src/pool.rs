@@ -55,6 +55,8 @@ pub struct Pool {
     senders: BTreeMap<Address, Queue>,
     heads: BTreeSet<HeadKey>,
     tails: BTreeSet<TailKey>,
+    /// The [`Queue::gap`] of each sender that has one.
+    gaps: BTreeSet<(u64, Address)>,
     mined: RecentHashes,
     pub(super) dropped: DroppedSet,
     interrupted: InterruptedSet,
@@ -77,6 +79,7 @@ impl Pool {
             senders: BTreeMap::new(),
             heads: BTreeSet::new(),
             tails: BTreeSet::new(),
+            gaps: BTreeSet::new(),
             mined: RecentHashes::default(),
             dropped: DroppedSet::default(),
             interrupted: InterruptedSet::default(),
@@ -156,6 +159,12 @@ impl Pool {
         (queue.ready > queue.state.nonce).then_some(queue.ready)
     }
 
+    /// Whether this nonce would make some sender's queued transactions executable.
+    pub(crate) fn has_gap_at(&self, nonce: u64) -> bool {
+        let next = self.gaps.range((nonce, Address::ZERO)..).next();
+        next.is_some_and(|(gap, _)| *gap == nonce)
+    }
+
     /// Size of the pool.
     pub fn stats(&self) -> PoolStats {
         PoolStats {
@@ -215,27 +224,7 @@ impl Pool {
         if cost > balance {
             return Err(TxPoolError::InsufficientFunds { balance, cost });
         }
-        let old = known.and_then(|queue| queue.txs.get(&nonce));
-        if old.is_some_and(|old| !replaces(&tx, &old.tx)) {
-            return Err(TxPoolError::ReplacementUnderpriced);
-        }
-        let old_cost = old.map_or(U256::ZERO, |old| old.tx.max_cost());
-        let queued = known.map_or(U256::ZERO, |q| q.cost.saturating_sub(old_cost));
-        if queued.saturating_add(cost) > balance {
-            return Err(TxPoolError::Overdraft {
-                balance,
-                queued,
-                cost,
-            });
-        }
-        let count = known.map_or(0, |queue| queue.txs.len());
-        if old.is_none() && count >= self.limits.max_per_sender {
-            return Err(TxPoolError::SenderLimit(count));
-        }
-        if origin == Origin::Local && old.is_none() {
-            let is_behind_gap = nonce > known.map_or(next, |queue| queue.ready);
-            self.room().check(tx.fee_caps(), count, is_behind_gap)?;
-        }
+        self.check_place(&tx, origin, state)?;
         let before = known.map_or(next, |queue| queue.ready);
         // `state` may be older than the last block, which then held the transactions before this one.
         let may_be_next = known.is_none() && nonce > next;
@@ -285,6 +274,67 @@ impl Pool {
         })
     }
 
+    /// Checks a transaction against the others of its sender, and against the room for clients.
+    ///
+    /// Queued transactions never count against an executable one: they wait for it, so the account would be locked.
+    /// `max_nonce_gap` still bounds what a sender holds.
+    fn check_place(&self, tx: &Tx, origin: Origin, state: SenderState) -> Result<(), TxPoolError> {
+        let empty = Queue {
+            ready: state.nonce,
+            ..Queue::default()
+        };
+        let queue = self.senders.get(&tx.sender()).unwrap_or(&empty);
+        let old = queue.txs.get(&tx.nonce());
+        let is_behind_gap = tx.nonce() > queue.ready;
+        // Where gas is free an account may have nothing to bid with, so the newer of two queued transactions wins. Not
+        // of executable ones: concurrent payments that read the same nonce would all get a hash, and one be paid.
+        let is_free = |old: &Pooled| {
+            let was_replaced = self.dropped(&tx.hash()) == Some(DropReason::Replaced);
+            is_behind_gap && old.tx.max_fee_per_gas() == 0 && !was_replaced
+        };
+        if old.is_some_and(|old| !replaces(tx, &old.tx) && !is_free(old)) {
+            return Err(TxPoolError::ReplacementUnderpriced);
+        }
+        let (balance, cost) = (state.balance, tx.max_cost());
+        let mut queued = queue
+            .cost
+            .saturating_sub(old.map_or(U256::ZERO, |old| old.tx.max_cost()));
+        if queued.saturating_add(cost) > balance && !is_behind_gap {
+            // Closing a gap may have overdrawn the account. Its later transactions must not block a fee bump then.
+            let first = match queue.cost > balance {
+                true => tx.nonce().saturating_add(1),
+                false => queue.ready,
+            };
+            let waiting = queue
+                .txs
+                .range(first..)
+                .map(|(_, pooled)| pooled.tx.max_cost());
+            queued = waiting.fold(queued, U256::saturating_sub);
+        }
+        if queued.saturating_add(cost) > balance {
+            return Err(TxPoolError::Overdraft {
+                balance,
+                queued,
+                cost,
+            });
+        }
+        let closes_gap = !is_behind_gap && queue.txs.contains_key(&tx.nonce().saturating_add(1));
+        if old.is_some() || closes_gap {
+            return Ok(());
+        }
+        let count = match is_behind_gap {
+            true => queue.txs.len(),
+            false => (queue.ready - state.nonce) as usize,
+        };
+        if count >= self.limits.max_per_sender {
+            return Err(TxPoolError::SenderLimit(count));
+        }
+        match origin {
+            Origin::Local => self.room().check(tx.fee_caps(), count, is_behind_gap),
+            Origin::Peer | Origin::Returned => Ok(()),
+        }
+    }
+
     /// Inserts a transaction at a free nonce.
     fn put(&mut self, pooled: Pooled, state: SenderState) {
         let (sender, nonce) = (pooled.tx.sender(), pooled.tx.nonce());
@@ -326,7 +376,7 @@ impl Pool {
         self.take(&sender, nonce, true).map(|pooled| pooled.tx)
     }
 
-    /// Brings `ready` and the two indexes up to date with a queue; an empty one is removed.
+    /// Brings `ready` and the indexes up to date with a queue; an empty one is removed.
     fn reindex(&mut self, sender: &Address) {
         let Some(queue) = self.senders.get_mut(sender) else {
             return;
@@ -345,6 +395,16 @@ impl Pool {
             queue.tail.take().map(|old| self.tails.remove(&old));
             self.tails.extend(tail);
             queue.tail = tail;
+        }
+        let gap =
+            Some(queue.ready).filter(|ready| queue.txs.contains_key(&ready.saturating_add(1)));
+        if queue.gap != gap {
+            queue
+                .gap
+                .take()
+                .map(|old| self.gaps.remove(&(old, *sender)));
+            self.gaps.extend(gap.map(|nonce| (nonce, *sender)));
+            queue.gap = gap;
         }
         if queue.txs.is_empty() {
             self.senders.remove(sender);

@@ -110,6 +110,8 @@ pub(super) struct Queue {
     pub(super) ready: u64,
     pub(super) head: Option<HeadKey>,
     pub(super) tail: Option<TailKey>,
+    /// The missing nonce that would make queued transactions executable.
+    pub(super) gap: Option<u64>,
 }
 
 impl Queue {

@@ -247,7 +247,7 @@ fn clients_leave_room_for_what_other_nodes_accept() {
     // Then nothing behind a gap, and a share for each sender.
     assert_eq!(client(1, 1, 1), Err(TxPoolError::Full));
     client(1, 0, 1).unwrap();
-    assert_eq!(client(0, 5, 1), Err(TxPoolError::SenderLimit(6)));
+    assert_eq!(client(0, 5, 1), Err(TxPoolError::SenderLimit(5)));
     client(2, 0, 1).unwrap();
     client(3, 0, 1).unwrap();
     // Then only what pays more; what the pool has is refused for that reason.
@@ -266,6 +266,23 @@ fn clients_leave_room_for_what_other_nodes_accept() {
     let mined: Vec<Tx> = (0..5).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     pool.on_block(&mined, &|_| rich(5), BASE_FEE);
     client(6, 0, 1).unwrap();
+}
+
+#[test]
+fn a_pool_without_room_admits_what_closes_a_gap() {
+    let pool = txpool(limits(32));
+    let cheap = |from, nonce| tx(from, nonce, 9 * GWEI, GWEI);
+    for from in 0..8 {
+        add(&pool, &cheap(from, 0)).unwrap();
+    }
+    let (closing, other) = (cheap(8, 0), cheap(9, 0));
+    assert_eq!(pool.check_room(closing.raw()), Err(TxPoolError::Full));
+    add(&pool, &cheap(8, 1)).unwrap();
+    pool.check_room(closing.raw()).unwrap();
+    let local = |tx: &Tx| pool.add(tx.clone(), Origin::Local, rich(0), BASE_FEE);
+    assert_eq!(local(&other), Err(TxPoolError::Full));
+    assert_eq!(local(&closing).unwrap().promoted.len(), 2);
+    assert_eq!(pool.check_room(other.raw()), Err(TxPoolError::Full));
 }
 
 #[test]

@@ -7,9 +7,21 @@
 //!
 //! ```text
 //!  call, change, time ──> Core ──> [ Persist, Event, NotifyStreams, … ] ──> answer
-//!                          │ one handler for each concern, which borrows what it may touch
-//!                          └ rules: planner, registration, liveness, votes, recovery
 //! ```
+//!
+//! # Layers
+//! A module imports only from those listed below it; `tidy` checks that.
+//!
+//! | module | job |
+//! |---|---|
+//! | `owner` | [`Core`]: dispatches each input |
+//! | `handlers` | change the state in response to an input |
+//! | `views` | render the state for the HTTP API |
+//! | `observe` | derive the inputs of the planner and of recoveries |
+//! | [`planner`] | from desired and observed state to actions |
+//! | [`state`] | holds the parts; queries across them |
+//! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`] | the parts, each with private state |
+//! | [`types`] | plain data |
 //!
 //! # What callers keep
 //! - Effects are performed in order, and a write is durable before any later effect. So nothing is visible
@@ -22,68 +34,46 @@
 //! This is enough to survive a kill at any instruction: each handler emits a write before the effects that
 //! depend on it, and a process that starts continues from any prefix of the writes.
 
-mod announce;
-pub mod chain;
-pub mod desired;
-pub mod disks;
-pub mod disruption;
-mod effect;
-pub mod equivocation;
-pub mod forming;
-mod healing;
-mod heartbeats;
-mod history;
-pub mod instance;
-mod inventory;
-pub mod kept;
-mod lease;
-mod lifecycle;
-pub mod liveness;
-mod membership;
+pub mod fleet;
+mod handlers;
+pub mod membership;
 #[cfg(mutants)]
 pub mod mutants;
-mod notices;
-pub mod observed;
-pub mod observers;
-pub mod occurrence;
-mod operator;
+pub mod nodes;
+mod observe;
 mod owner;
-pub mod placement;
-pub mod plan;
 pub mod planner;
-pub mod rate;
-pub mod reason;
 pub mod recovery;
-mod registrar;
-pub mod registration;
-pub mod restart;
-pub mod rights;
-mod signer;
 pub mod state;
-pub mod stored;
-pub mod streams;
-mod succession;
+pub mod types;
 pub mod upgrade;
-pub mod view;
-pub mod votes;
-mod warnings;
-pub mod zones;
+mod views;
 
-pub use effect::{Count, Effect, Moment, Outcome};
-pub use healing::ReportAnswer;
-pub use owner::{CallError, Core, Settings, Signed};
-pub use signer::AuthoritySigner;
-pub use warnings::Warning;
-
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use axolotl_common::{
-    PublicKey, Zone, mutant,
+    mutant,
     registry_api::{MAX_LISTED_PEERS, MAX_PEER_ADDRESS_BYTES, MAX_PEER_ADDRESSES},
 };
 
-/// Time since the start of this process, on the monotonic clock.
-pub type Now = Duration;
+pub use self::{
+    handlers::{
+        healing::ReportAnswer,
+        streams::{ControlStream, Sent},
+    },
+    observe::forming::Forming,
+    owner::Core,
+    types::{
+        call::{CallError, Signed},
+        effect::{Count, Effect, Moment, Outcome},
+        instance, occurrence, plan, reason,
+        rules::Rules,
+        settings::{AuthoritySigner, Settings},
+        stored,
+        timings::Timings,
+    },
+    views::{disks::DiskWarning, warnings::Warning},
+};
 
 /// Most nodes that the registry keeps on record, superseded ones included.
 pub const MAX_NODES_KNOWN: usize = 1_024;
@@ -99,9 +89,12 @@ pub const MAX_ADDRESSES: usize = 8;
 pub const MAX_ADDRESS_LEN: usize = 256;
 /// Bytes that `/p2p/` and a peer id add to an address.
 const PEER_ID_BYTES: usize = 57;
+
 // The list of peers that nodes receive is complete: no address is left out.
 const _: () = assert!(MAX_NODES_KNOWN <= MAX_LISTED_PEERS);
+
 const _: () = assert!(MAX_ADDRESSES <= MAX_PEER_ADDRESSES);
+
 const _: () = assert!(MAX_ADDRESS_LEN + PEER_ID_BYTES <= MAX_PEER_ADDRESS_BYTES);
 /// Longest version text, bytes.
 pub const MAX_VERSION_LEN: usize = 64;
@@ -110,76 +103,5 @@ pub const MAX_REPORTED_PEERS: usize = 256;
 /// Longest free text in a request, bytes.
 pub const MAX_TEXT_LEN: usize = 1_024;
 
-/// A report is recent when it is no older than the heartbeat interval and this slack.
-const SILENCE_SLACK: Duration = Duration::from_secs(2);
-
-/// Settings that the rules depend on.
-#[derive(Clone, Debug)]
-pub struct Rules {
-    /// Lower bound for scaling.
-    pub min_nodes: usize,
-    /// Upper bound for scaling.
-    pub max_nodes: usize,
-    /// Desired number of voting members.
-    pub target_nodes: usize,
-    /// Nodes that must register before the genesis is built.
-    pub genesis_nodes: usize,
-    /// Interval at which nodes send heartbeats.
-    pub heartbeat_interval: Duration,
-    /// A node that is silent for this long is no longer healthy.
-    pub unhealthy_after: Duration,
-    /// Nothing is started for the genesis before this time when others start its nodes; zero when the
-    /// registry does.
-    pub genesis_timeout: Duration,
-    /// How long a peer's report that it reaches a node counts.
-    pub peer_word: Duration,
-    /// How far the survivors of a lost quorum are trusted.
-    pub trust: recovery::Trust,
-    /// Whether unknown keys may register without the join token.
-    pub open_registration: bool,
-    /// Whether other machines can call by plain HTTP although no operator has said that they are meant to.
-    pub plain_http: bool,
-    /// Keys that may become validators although the registry does not run their nodes.
-    pub approved_keys: BTreeSet<PublicKey>,
-    /// For how long the data of a replaced validator is kept.
-    pub keep_replaced: Duration,
-    /// How many observers there are, and what they bear.
-    pub observers: observers::ObserverRules,
-    /// Space that the data of one node may take, bytes: the registry warns before it is used up.
-    pub node_disk: Option<u64>,
-    /// Zones in which the runtime can start nodes; none where it has no choice.
-    pub zones: BTreeSet<Zone>,
-    /// Whether a lease decides which of several running registries may act: see [`Core::hold_lease`].
-    pub takes_lease: bool,
-}
-
-impl Rules {
-    /// Returns the rules of a network with `n` validators, which has neither observers nor zones: what tests and simulations
-    /// begin with.
-    pub fn for_validators(n: usize) -> Self {
-        Self {
-            min_nodes: 1,
-            max_nodes: 10,
-            target_nodes: n,
-            genesis_nodes: n,
-            heartbeat_interval: Duration::from_secs(5),
-            unhealthy_after: Duration::from_secs(15),
-            genesis_timeout: Duration::ZERO,
-            peer_word: Duration::from_secs(10),
-            trust: recovery::Trust::Crash,
-            open_registration: false,
-            plain_http: false,
-            approved_keys: BTreeSet::new(),
-            keep_replaced: Duration::from_secs(3_600),
-            observers: observers::ObserverRules::default(),
-            node_disk: None,
-            zones: BTreeSet::new(),
-            takes_lease: false,
-        }
-    }
-
-    /// Whether a report of this time is no older than a heartbeat, with some slack.
-    pub fn is_news(&self, at: Now, now: Now) -> bool {
-        now.saturating_sub(at) < self.heartbeat_interval + SILENCE_SLACK
-    }
-}
+/// Time since the start of this process, on the monotonic clock.
+pub type Now = Duration;

@@ -1,235 +1,315 @@
-//! Membership: records to sign, and the epochs that nodes report.
+//! The genesis, the epoch records, and the validator set in force.
 //!
 //! A record is durable, once per number, before it leaves the process. It is in force when more of its
 //! members report it than may lie.
 
+pub mod chain;
+pub mod conduct;
+pub mod disruption;
+mod succession;
+pub mod votes;
+
 use axolotl_common::{
-    Epoch, Fork, ForkActivation, ForkChange, Height, Member, NodeId, SignedRecord,
-    registry_api::Directive,
+    Epoch, Hash, Height, PublicKey, Signature, SignedRecord, ValidatorSet,
+    genesis::{GenesisDocument, GenesisError},
+    recovery::Ballot,
 };
 
+use self::{
+    chain::{Chain, ChainReport, EpochNews},
+    succession::Succession,
+};
 use crate::{
-    Now, Settings,
-    chain::{ChainReport, EpochNews},
-    effect::{Effect, Output},
-    occurrence::Occurrence,
-    plan::{SeatChange, Waiting},
-    reason::Fence,
-    recovery::Recovery,
-    registration::Refusal,
-    state::State,
-    stored::{StoredEpoch, Write},
+    Now,
+    types::{
+        effect::{Effect, Output},
+        occurrence::Occurrence,
+        rules::Rules,
+        stored::{Stored, StoredEpoch, StoredGenesis, StoredTarget, Write},
+    },
 };
 
-/// Fewest blocks from the head to the first one that follows a fork. A record is in one of the next blocks; a busy chain has
-/// made some more by then.
-const FORK_NOTICE_BLOCKS: u64 = 10;
+/// A planned record that waited for its signature for longer is void: the nodes may be in another state than when it was
+/// decided. Far more than a signature takes, and less than it takes to lose sight of what was decided.
+const SIGNATURE_TIMEOUT: Now = Now::from_secs(30);
 
-/// Signs planned records, and tracks them until they are in force or void.
-pub(crate) struct Membership<'a> {
-    pub(crate) state: &'a mut State,
-    pub(crate) settings: &'a Settings,
-    pub(crate) out: &'a mut Output,
+/// The chain and its validator set. Every change is persisted as it is applied.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    chain: Option<Chain>,
+    foreign: Option<Hash>,
+    is_foreign_stored: bool,
+    target: usize,
+    entered: (Epoch, Height),
+    succession: Succession,
 }
 
-impl State {
-    /// Returns the heads and epochs of nodes that report in time.
-    fn reports(&self, now: Now) -> Vec<ChainReport> {
-        let in_time = |at: &Now| now.saturating_sub(*at) < self.rules.unhealthy_after;
-        self.nodes
-            .values()
-            .filter_map(|node| {
-                let (at, beat) = node.live.beat.as_ref()?;
-                in_time(at).then_some(ChainReport {
-                    key: node.record.public_key,
-                    height: beat.height,
-                    epoch: beat.epoch,
-                    record: beat.record,
-                })
-            })
-            .collect()
+impl Membership {
+    pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Result<Self, GenesisError> {
+        let mut chain = None;
+        if let Some(genesis) = &stored.genesis {
+            let chain = chain.insert(Chain::new(genesis.read()?, genesis.record.clone()));
+            for record in stored.records.values() {
+                chain.add(record.clone());
+            }
+            chain.enter(stored.epoch.in_force);
+            chain.pending = stored
+                .epoch
+                .pending
+                .and_then(|number| chain.records.get(&number).cloned());
+        }
+        let requested = stored
+            .target
+            .filter(|stored| stored.setting == rules.target_nodes);
+        Ok(Self {
+            chain,
+            foreign: stored.foreign,
+            is_foreign_stored: stored.foreign.is_some(),
+            target: requested.map_or(rules.target_nodes, |stored| {
+                stored.target.clamp(rules.min_nodes, rules.max_nodes)
+            }),
+            entered: (Epoch(0), Height(0)),
+            succession: Succession::default(),
+        })
     }
 
-    /// Returns the change of forks that is to be signed again, because another record was carried in its place.
-    pub(crate) fn displaced_fork(&self, now: Now) -> Option<ForkChange> {
-        let change = self.chain.as_ref()?.displaced_fork()?;
-        self.check_forks(change, now).is_ok().then_some(change)
+    /// Returns the chain, once its genesis is formed.
+    pub fn chain(&self) -> Option<&Chain> {
+        self.chain.as_ref()
     }
 
-    /// Checks that the forks of the chain may be changed like this.
-    fn check_forks(&self, change: ForkChange, now: Now) -> Result<(), Refusal> {
-        let head = self.head(now);
-        let Some(chain) = &self.chain else {
-            return Err(Refusal::StillForming);
-        };
-        if let ForkChange::Activate(ForkActivation { fork, height }) = change {
-            let members = chain.validators.members().iter();
-            let lack = members.filter(|member| {
-                let node = self.by_key(&member.public_key);
-                node.is_none_or(|node| node.record.versions.fork < fork)
+    /// Returns the hash of a genesis that a node showed although this store has none.
+    pub fn foreign(&self) -> Option<Hash> {
+        self.foreign
+    }
+
+    /// Returns the desired number of validators: the setting, or an operator's later request.
+    pub fn target(&self) -> usize {
+        self.target
+    }
+
+    /// Returns the epoch in force, and the head when this process first saw it in force.
+    pub(crate) fn entered(&self) -> (Epoch, Height) {
+        self.entered
+    }
+
+    /// Whether an epoch of the chain has named this key as a validator.
+    pub fn has_named(&self, key: &PublicKey) -> bool {
+        let chain = self.chain.as_ref();
+        chain.is_some_and(|chain| chain.has_named(key))
+    }
+
+    /// Whether a key votes in the epoch in force, or will by a record that is signed.
+    pub fn has_or_gets_seat(&self, key: &PublicKey) -> bool {
+        self.chain.as_ref().is_some_and(|chain| {
+            chain.validators.contains(key) || chain.called().any(|member| member.public_key == *key)
+        })
+    }
+
+    pub(crate) fn set_target(&mut self, target: StoredTarget, out: &mut Output) {
+        out.persist(Write::Target(target));
+        self.target = target.target;
+    }
+
+    pub(crate) fn set_entered(&mut self, epoch: Epoch, head: Height) {
+        self.entered = (epoch, head);
+    }
+
+    /// Records that a node showed a genesis although this store has none, which rules out forming one. Only a trusted node's
+    /// claim outlasts this process, so that a stranger cannot spoil the store.
+    pub(crate) fn note_foreign(
+        &mut self,
+        genesis: Hash,
+        is_trusted: bool,
+        key: &PublicKey,
+        out: &mut Output,
+    ) {
+        if is_trusted && !self.is_foreign_stored {
+            out.persist(Write::ForeignGenesis(genesis));
+            self.is_foreign_stored = true;
+        }
+        if self.foreign.is_none() {
+            self.foreign = Some(genesis);
+            out.event(&Occurrence::StoreLost {
+                peer_id: key.peer_id(),
+                genesis,
             });
-            let nodes: Vec<NodeId> = lack.map(|member| member.node_id.clone()).collect();
-            if !nodes.is_empty() {
-                return Err(Refusal::ForkUnknown { fork, nodes });
-            }
-            let earliest = Height(head.0 + FORK_NOTICE_BLOCKS);
-            if height < earliest {
-                return Err(Refusal::ForkTooSoon { height, earliest });
-            }
         }
-        let of_genesis = Fork::of_genesis(&chain.document);
-        let changed = chain.forks.with(change, head.next(), of_genesis);
-        changed.map_err(|fault| Refusal::ForkRefused { fault })?;
-        Ok(())
     }
 
-    /// Returns a reason when this store is older than the chain: then the members must not be changed.
-    pub(crate) fn outdated(&self, now: Now) -> Option<Fence> {
-        let chain = self.chain.as_ref()?;
-        let reported = chain.is_outdated(&self.reports(now))?;
-        Some(Fence::OldStore { reported })
+    /// Stores the genesis.
+    pub(crate) fn form(
+        &mut self,
+        document: GenesisDocument,
+        record: SignedRecord,
+        out: &mut Output,
+    ) {
+        out.persist(Write::Genesis(Box::new(StoredGenesis {
+            document: document.value().clone(),
+            hash: None,
+            record: record.clone(),
+        })));
+        self.chain = Some(Chain::new(document, record));
     }
 
-    /// Returns a reason to create no node when too few validators have called this process. On a copy of the store all
-    /// nodes on record seem to be gone: they run elsewhere, and call the registry that they know.
-    pub(crate) fn no_contact(&self) -> Option<Waiting> {
-        let set = &self.chain.as_ref()?.validators;
-        let has_called = |member: &&Member| {
-            let node = self.by_key(&member.public_key);
-            node.is_some_and(|node| node.live.heard.is_some() || node.live.called_before)
-        };
-        let have = set.members().iter().filter(has_called).count();
-        let needed = match self.recovering {
-            // An operator may accept that a single survivor goes on.
-            Some(_) => 1,
-            None => set.rule().byzantine_faults(set.len()) + 1,
-        };
-        (have < needed).then_some(Waiting::Contact { have, needed })
-    }
-
-    /// Returns why the registry must not act on nodes or validators, if so: its store is older than the
-    /// chain, the validators refuse it, or another registry may hold the lease.
-    pub(crate) fn fence(&self, recovery: &Recovery, now: Now) -> Option<Fence> {
-        let refused = || recovery.refused(&self.chain.as_ref()?.validators);
-        self.outdated(now)
-            .or_else(refused)
-            .or_else(|| self.lapsed(now))
-    }
-}
-
-impl Membership<'_> {
-    /// Checks whether the pending record has come into force or become void, and whether the store lacks an epoch.
-    pub(crate) fn follow_epochs(&mut self) {
-        let reports = self.state.reports(self.out.at.now);
-        let Some(chain) = self.state.chain.as_mut() else {
-            return;
-        };
-        let Some(news) = chain.news(&reports) else {
-            return self.catch_up();
-        };
-        let in_force = match news {
-            EpochNews::InForce(epoch) => epoch,
-            EpochNews::Void(_) => chain.validators.epoch(),
-        };
-        self.out.persist(Write::Epoch(StoredEpoch {
+    /// Stores a record that is not in force yet.
+    pub(crate) fn add(&mut self, signed: SignedRecord, source: Source, out: &mut Output) {
+        let Some(chain) = &mut self.chain else { return };
+        let in_force = chain.validators.epoch();
+        let pending = |chain: &Chain| chain.pending.as_ref().map(|signed| signed.record.number);
+        match source {
+            Source::Reported
+                if pending(chain).max(Some(in_force)) >= Some(signed.record.number) => {}
+            Source::Planner | Source::Recovery(_) | Source::Reported => {
+                chain.pending = Some(signed.clone());
+            }
+            Source::AdoptedBlock => chain.pending = None,
+        }
+        if source == Source::Planner {
+            chain.pending_since = out.at.now;
+        }
+        chain.add(signed.clone());
+        let signed = Box::new(signed);
+        let epoch = StoredEpoch {
             in_force,
-            pending: None,
-        }));
+            pending: pending(chain),
+        };
+        out.persist(match source {
+            Source::Planner | Source::Reported => Write::Record { signed, epoch },
+            Source::Recovery(ballot) => Write::RecoveryRecord {
+                ballot,
+                signed,
+                epoch,
+            },
+            Source::AdoptedBlock => Write::Learned { signed, epoch },
+        });
+        out.push(Effect::NotifyStreams);
+    }
+
+    /// Adds the signature of the record that waits for it. One that ends a recovery is never too late, since its members have
+    /// staged it. Any other signature changes nothing.
+    pub(crate) fn put_signature(
+        &mut self,
+        authority: &PublicKey,
+        number: Epoch,
+        signature: Signature,
+        out: &mut Output,
+    ) {
+        let Some(chain) = self.chain.as_mut() else {
+            return;
+        };
+        let waiting = chain.unsigned();
+        let waiting = waiting.filter(|signed| signed.record.number == number);
+        let Some(mut signed) = waiting.cloned() else {
+            return;
+        };
+        signed.signature = signature;
+        if !signed.verify(&chain.document.chain(), authority) {
+            return;
+        }
+        out.persist(Write::Signature(Box::new(signed.clone())));
+        chain.add(signed.clone());
+        let age = out.at.now.saturating_sub(chain.pending_since);
+        if signed.record.kind.is_planned() && age > SIGNATURE_TIMEOUT {
+            chain.pending = None;
+            out.persist(Write::Epoch(StoredEpoch {
+                in_force: chain.validators.epoch(),
+                pending: None,
+            }));
+            out.event(&Occurrence::EpochVoid { epoch: number });
+        } else {
+            chain.pending_since = out.at.now;
+            chain.pending = Some(signed);
+        }
+        out.push(Effect::NotifyStreams);
+        out.push(Effect::Replan);
+    }
+
+    /// Applies what nodes report about the pending record. Returns whether it took force or expired.
+    pub(crate) fn follow(&mut self, reports: &[ChainReport], out: &mut Output) -> bool {
+        let Some(chain) = &mut self.chain else {
+            return false;
+        };
+        let Some(news) = chain.news(reports) else {
+            return false;
+        };
+        let settled = |in_force| {
+            Write::Epoch(StoredEpoch {
+                in_force,
+                pending: None,
+            })
+        };
         match news {
-            EpochNews::InForce(epoch) => self.enter(epoch),
+            EpochNews::InForce(epoch) => {
+                out.persist(settled(epoch));
+                enter(chain, epoch, out);
+            }
             EpochNews::Void(epoch) => {
+                out.persist(settled(chain.validators.epoch()));
                 chain.pending = None;
-                self.out.push(Effect::NotifyStreams);
-                self.out.push(Effect::Replan);
-                self.out.event(&Occurrence::EpochVoid { epoch });
+                out.push(Effect::NotifyStreams);
+                out.push(Effect::Replan);
+                out.event(&Occurrence::EpochVoid { epoch });
             }
         }
+        true
     }
 
-    /// Puts an epoch into force that is durable.
-    pub(crate) fn enter(&mut self, epoch: Epoch) {
-        let Some(chain) = self.state.chain.as_mut() else {
-            return;
-        };
-        chain.enter(epoch);
-        let set = &chain.validators;
-        let members = set.members().iter();
-        let happened = Occurrence::EpochInForce {
-            epoch,
-            validators: members.map(|member| member.node_id.clone()).collect(),
-            quorum: set.quorum(),
-        };
-        self.out.push(Effect::NotifyStreams);
-        self.out.push(Effect::Replan);
-        self.out.event(&happened);
+    /// Returns the validators to ask for the record that succeeded theirs, unless they were asked a moment ago.
+    pub(crate) fn ask_successor(&mut self, now: Now) -> Option<&ValidatorSet> {
+        let chain = self.chain.as_ref()?;
+        self.succession.ask(now).then_some(&chain.validators)
     }
 
-    /// Asks every node for a heartbeat, except for nodes to which an earlier request has not been sent yet.
-    pub(crate) fn probe(&mut self) {
-        for node in self.state.nodes.values_mut() {
-            if !node.live.orders.contains(&Directive::Probe) && node.live.stream != 0 {
-                node.live.orders.push_back(Directive::Probe);
-            }
-        }
-        self.out.push(Effect::NotifyStreams);
-    }
-
-    /// Signs a record with these members, unless the pending one names them. One that changes forks replaces no other.
-    pub(crate) fn propose(&mut self, members: Vec<Member>, why: SeatChange) {
-        let now = self.out.at.now;
-        // Earlier actions of the plan may have taken longer than the lease lasts.
-        if self.state.lapsed(now).is_some() {
-            return;
-        }
-        let head = self.state.head(now);
-        let Some(chain) = &self.state.chain else {
-            return;
+    /// Counts a validator's answer to that question. Returns whether the record took force.
+    pub(crate) fn learn(&mut self, key: PublicKey, signed: SignedRecord, out: &mut Output) -> bool {
+        let Some(chain) = &mut self.chain else {
+            return false;
         };
-        let signed = match why {
-            SeatChange::Fork { .. } if chain.pending.is_some() => None,
-            SeatChange::Fork { change } => Some(chain.sign_fork(change, head, self.settings)),
-            _ => chain.sign_next(members, head, self.settings),
+        let Some(signed) = self.succession.count(chain, key, signed) else {
+            return false;
         };
-        let Some(signed) = signed else {
-            return;
-        };
-        let epoch = signed.record.number;
-        self.put(signed);
-        self.out.event(&Occurrence::EpochSigned { epoch, why });
-    }
-
-    /// Signs a record that activates a fork, or cancels that. The caller reports the decision.
-    pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<Occurrence, Refusal> {
-        let now = self.out.at.now;
-        self.state.check_forks(change, now)?;
-        let chain = self.state.chain.as_ref();
-        let chain = chain.filter(|chain| chain.pending.is_none());
-        let Some(chain) = chain.filter(|_| self.state.recovering.is_none()) else {
-            return Err(Refusal::ValidatorsChange);
-        };
-        let signed = chain.sign_fork(change, self.state.head(now), self.settings);
-        let epoch = signed.record.number;
-        self.put(signed);
-        let why = SeatChange::Fork { change };
-        Ok(Occurrence::EpochSigned { epoch, why })
-    }
-
-    /// Stores a planned record, and has it sent to the nodes.
-    fn put(&mut self, signed: SignedRecord) {
-        let Some(chain) = self.state.chain.as_mut() else {
-            return;
-        };
-        let number = signed.record.number;
-        self.out.persist(Write::Record {
+        let in_force = signed.record.number;
+        tracing::warn!(epoch = %in_force, "the store was missing an epoch; learned it from the validators");
+        out.persist(Write::Learned {
             signed: Box::new(signed.clone()),
             epoch: StoredEpoch {
-                in_force: chain.validators.epoch(),
-                pending: Some(number),
+                in_force,
+                pending: None,
             },
         });
-        chain.add(signed.clone());
-        chain.pending = Some(signed);
-        chain.pending_since = self.out.at.now;
-        self.out.push(Effect::NotifyStreams);
+        chain.add(signed);
+        enter(chain, in_force, out);
+        true
     }
+}
+
+/// Where a new record comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// This registry planned it.
+    Planner,
+    /// It completes this registry's recovery under a ballot.
+    Recovery(Ballot),
+    /// A node reported it, with proof.
+    Reported,
+    /// The block that a recovery adopts carries it, which voids this store's own planned records.
+    AdoptedBlock,
+}
+
+/// Puts an epoch into force that is durable.
+fn enter(chain: &mut Chain, epoch: Epoch, out: &mut Output) {
+    chain.enter(epoch);
+    let set = &chain.validators;
+    out.push(Effect::NotifyStreams);
+    out.push(Effect::Replan);
+    out.event(&Occurrence::EpochInForce {
+        epoch,
+        validators: set
+            .members()
+            .iter()
+            .map(|member| member.node_id.clone())
+            .collect(),
+        quorum: set.quorum(),
+    });
 }

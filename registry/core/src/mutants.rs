@@ -49,4 +49,16 @@ axolotl_common::mutants! {
     LockedRecordIgnored,
     /// The registry learns a missing epoch from the first validator that answers.
     LiarsNameSuccessor,
+    /// A start of the registry leaves stopped validators stopped, although the chain is halted.
+    StartKeepsStopped,
+    /// The registry starts no node that its store does not know.
+    DisksNotAdopted,
+    /// The lease on a single machine gives a restarted registry no right to recover.
+    LocalLeaseIgnored,
+    /// A restored registry acts before a take-over.
+    RestoredActs,
+    /// The registry forms a genesis although the runtime holds node data of a chain.
+    OrphansIgnored,
+    /// The registry adds nodes although the runtime cannot start any.
+    RefusalIgnored,
 }

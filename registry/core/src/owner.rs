@@ -1,101 +1,59 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
 use axolotl_common::{
-    Appointment, ChainRef, EpochRecord, Member, NodeId, PublicKey, SignedRecord,
-    genesis::{GenesisError, GenesisTemplate},
-    recovery::StartId,
+    Epoch, ForkChange, Member, NodeId, ProcessId, PublicKey, Signature,
+    genesis::GenesisError,
+    recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
         Coded, ConsensusFailure, ControlAnswer, DiscoverResponse, Event, HealthResponse, Heartbeat,
-        MembershipResponse, Notice, RefusalProof, RegisterRequest, RegisterResponse,
-        SignedDirective, StatusResponse,
+        MembershipResponse, Notice, PlanResponse, RecoverRequest, RegisterRequest,
+        RegisterResponse, SignedDirective, StatusResponse, TokensResponse, UpgradeRequest,
+        refusal_sign_bytes,
     },
     tokens::TokenId,
 };
 
 use crate::{
-    Now, Rules,
-    announce::{Announced, Announcer},
-    effect::{Effect, Moment, Outcome, Output},
-    healing::{self, Healing, Progress},
-    instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance},
-    inventory::{Inventory, Sightings},
-    lifecycle::Lifecycle,
-    membership::Membership,
-    observed::KeptStep,
-    occurrence::Occurrence,
-    operator::Operator,
-    plan::{Action, Plan, SeatChange, Waiting},
+    Now,
+    handlers::{
+        announce::{Announced, Announcer},
+        healing,
+        healing::{Healing, Progress},
+        instances::Instances,
+        inventory::{Inventory, Sightings},
+        misconduct,
+        operator::Operator,
+        planning, records,
+        records::Records,
+        registrar::Registrar,
+        streams::{ControlStream, Sent, Streams},
+        upgrading::Upgrader,
+    },
+    membership::disruption::Budget,
+    observe::{budget, expiry, fences},
+    planner::observed::KeptStep,
     recovery::Recovery,
-    registrar::Registrar,
-    registration::Refusal,
-    signer::AuthoritySigner,
     state::State,
-    stored::{StartRecord, Stored, Write},
-    streams::{ControlStream, Sent, Streams},
-    upgrade::steps::Upgrader,
-    view::Overview,
+    types::{
+        call::{CallError, Signed},
+        effect::{Effect, Moment, Outcome, Output},
+        instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance},
+        node::Leaving,
+        occurrence::Occurrence,
+        plan::{Action, Plan, SeatChange, Waiting},
+        reason::Fence,
+        refusal::Refusal,
+        rights::{Standing, ValidatorToken},
+        settings::Settings,
+        stored::{StartRecord, Stored, Write},
+        upgrade::UpgradeChange,
+    },
+    views::{discovery, disks, status, status::Overview, warnings},
 };
-
-mod data;
-mod engine;
-mod operators;
-mod signing;
 
 /// Events of one start of the registry are numbered `start << 32 | n`: the numbers grow across restarts without a
 /// write for each.
 const NUMBERS_PER_START_BITS: u32 = 32;
-
-/// Settings that do not change while the process runs.
-#[derive(Debug)]
-pub struct Settings {
-    /// Settings of the rules.
-    pub rules: Rules,
-    /// What a genesis formed here is made from.
-    pub genesis: GenesisTemplate,
-    /// What signs for the authority.
-    pub authority: AuthoritySigner,
-    /// Its appointment by the offline keys, unless the key is the one in the genesis.
-    pub appointment: Option<Box<Appointment>>,
-}
-
-impl Settings {
-    /// Signs a record.
-    pub fn sign(&self, chain: &ChainRef, record: EpochRecord) -> SignedRecord {
-        let signature = self.authority.sign(&record.sign_bytes(chain));
-        SignedRecord {
-            appointment: self.appointment.clone(),
-            ..record.with_signature(signature)
-        }
-    }
-}
-
-/// Signer and counter of a request. The signature was checked.
-#[derive(Clone, Copy, Debug)]
-pub struct Signed {
-    /// The signer.
-    pub key: PublicKey,
-    /// Counter of the request.
-    pub counter: u64,
-}
-
-/// Why a call failed.
-#[derive(Debug, thiserror::Error)]
-pub enum CallError {
-    /// The caller is at fault, or called at the wrong time.
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// Another process holds the caller's key.
-    #[error("{refusal}")]
-    OtherProcess {
-        /// The refusal.
-        refusal: Refusal,
-        /// The authority's signature over the refusal.
-        proof: Box<RefusalProof>,
-    },
-    /// The genesis that was built is invalid: a fault of this program, after which it ends.
-    #[error("the genesis that was built: {0}")]
-    Genesis(#[from] GenesisError),
-}
 
 /// The registry's state. The documentation of the crate lists the obligations of callers.
 #[derive(Debug)]
@@ -111,6 +69,9 @@ pub struct Core {
     runtime_fault: Option<Notice>,
     /// Why nobody signs for the authority now, if it is so.
     signing_fault: Option<Notice>,
+    /// Size of the registry's back-up in its cluster; 0 where there is none.
+    backup_bytes: usize,
+    reports: warnings::ShellReports,
     announced: Announced,
     /// Reasons for waiting in the last plan.
     waiting: Vec<Waiting>,
@@ -122,7 +83,7 @@ impl Core {
     /// Restores the core from a store. `fresh` names this start.
     ///
     /// # Errors
-    /// When the stored genesis, or the one that is formed now, is invalid.
+    /// When the stored genesis is invalid.
     pub fn open(
         mut stored: Stored,
         settings: Settings,
@@ -142,8 +103,8 @@ impl Core {
             effects.push(Effect::Persist(Write::JoinToken(token.clone())));
             stored.join_token = Some(token);
         }
-        let recovery = Recovery::new(stored.recovery());
-        let state = stored.restore(&settings.rules, at.wall_ms)?;
+        let recovery = Recovery::new(stored.recovery(), settings.rules.timings);
+        let state = State::restored(stored, &settings.rules, at.wall_ms)?;
         let mut core = Self {
             sightings: Sightings::new(state.max_number()),
             state,
@@ -154,18 +115,18 @@ impl Core {
             next_stream: 1,
             runtime_fault: None,
             signing_fault: None,
+            backup_bytes: 0,
+            reports: warnings::ShellReports::default(),
             announced: Announced::default(),
             waiting: Vec::new(),
             logged: None,
         };
         let started = core.turn(at, |core, out| {
-            if let Some(warning) = core.state.trust_warning() {
+            if let Some(warning) = warnings::trust_warning(&core.state) {
                 tracing::warn!(code = warning.code(), "{warning}");
             }
             out.event(&core.started());
-            core.registrar(out).form_if_ready()
         });
-        started.answer?;
         effects.extend(started.effects);
         Ok(Outcome {
             effects,
@@ -175,8 +136,8 @@ impl Core {
 
     fn started(&self) -> Occurrence {
         let (state, start) = (&self.state, self.start.counter);
-        let nodes = state.nodes.len();
-        match (&state.chain, state.foreign) {
+        let nodes = state.nodes.all().len();
+        match (state.membership.chain(), state.membership.foreign()) {
             (Some(chain), _) => Occurrence::Started {
                 start,
                 chain_id: chain.document.chain().id,
@@ -218,15 +179,15 @@ impl Core {
         }
     }
 
-    fn lifecycle<'a>(&'a mut self, out: &'a mut Output) -> Lifecycle<'a> {
-        Lifecycle {
+    fn instances<'a>(&'a mut self, out: &'a mut Output) -> Instances<'a> {
+        Instances {
             state: &mut self.state,
             out,
         }
     }
 
-    fn membership<'a>(&'a mut self, out: &'a mut Output) -> Membership<'a> {
-        Membership {
+    fn records<'a>(&'a mut self, out: &'a mut Output) -> Records<'a> {
+        Records {
             state: &mut self.state,
             settings: &self.settings,
             out,
@@ -372,7 +333,22 @@ impl Core {
 impl Core {
     /// Handles the first answer of the runtime, or its return after changes may have been missed.
     pub fn meet_runtime(&mut self, at: Moment, runtime: Capabilities) -> Outcome<()> {
-        self.turn(at, |core, out| core.lifecycle(out).bootstrap(runtime))
+        self.turn(at, |core, _| {
+            if runtime.starts_nodes {
+                core.state.fleet.enable();
+                core.sightings.makes_genesis_nodes = runtime.makes_genesis_nodes;
+            }
+        })
+    }
+
+    /// Records the nodes whose data the runtime holds. It takes effect with the next [listing](Self::observe).
+    pub fn note_data(&mut self, labels: Vec<NodeId>) {
+        self.sightings.data = labels.into_iter().collect();
+    }
+
+    /// Records why the runtime could not start a new node now, or that it could.
+    pub fn runtime_checked(&mut self, at: Moment, fault: Option<Notice>) -> Outcome<()> {
+        self.turn(at, |core, _| core.state.fleet.checked(fault, at.now))
     }
 
     /// Records the fault of the runtime, or that there is none.
@@ -398,14 +374,16 @@ impl Core {
         at: Moment,
         found: Vec<Found>,
         missed: bool,
-    ) -> Outcome<Vec<Instance>> {
+    ) -> Outcome<Result<Vec<Instance>, CallError>> {
         self.turn(at, |core, out| {
-            Inventory {
+            let doubles = Inventory {
                 state: &mut core.state,
                 sightings: &mut core.sightings,
                 out,
             }
-            .observe(found, missed)
+            .observe(found, missed);
+            core.registrar(out).form_if_ready()?;
+            Ok(doubles)
         })
     }
 
@@ -413,28 +391,15 @@ impl Core {
     pub fn changed(&mut self, at: Moment, change: Change) -> Outcome<()> {
         self.turn(at, |core, out| {
             let since = core.sightings.since(at.now);
-            let mut lifecycle = core.lifecycle(out);
-            match change {
-                // The report may be late: it does not say that the instance runs on.
-                Change::Started(found) if lifecycle.is_stopping(&found.instance) => {}
-                Change::Started(found) => lifecycle.runs(found, since),
-                Change::Ended { node, token, exit } => {
-                    let managed = lifecycle.state.managed.get(&node);
-                    let runs = managed.is_some_and(|managed| managed.running.is_some());
-                    // What was found to have ended is reported once more.
-                    if runs && lifecycle.is_present(&node, &token) {
-                        lifecycle.ended(&node, exit);
-                    }
-                }
-                Change::Removed { node, token } => lifecycle.vanished(&node, &token),
-                Change::Look => {}
-            }
+            core.instances(out).changed(change, since);
         })
     }
 
     /// Returns the plan for now. Each new reason for waiting becomes one event.
     pub fn plan(&mut self, at: Moment) -> Outcome<Plan> {
         self.turn(at, |core, out| {
+            let is_starting = core.state.fleet.was_shut_down();
+            core.state.fleet.note_startup(is_starting, out);
             let plan = core.current_plan(at.now);
             let proposes = |action: &Action| matches!(action, Action::Propose { .. });
             if !plan.actions.iter().any(proposes) {
@@ -454,31 +419,31 @@ impl Core {
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
     pub fn begin(&mut self, at: Moment, action: Action) -> Outcome<Option<Command>> {
         self.turn(at, |core, out| match action {
-            Action::Start(label) => core.lifecycle(out).start(&label),
-            Action::Stop(label) => core.lifecycle(out).stop(&label),
-            Action::Remove { label, why } => core.lifecycle(out).remove(&label, why),
-            Action::Dismiss(label) => core.lifecycle(out).dismiss(&label),
+            Action::Start(label) => core.instances(out).start(&label),
+            Action::Stop(label) => core.state.fleet.stop(&label).map(Command::Stop),
+            Action::Remove { label, why } => core.instances(out).remove(&label, why),
+            Action::Dismiss(label) => core.instances(out).dismiss(&label),
             Action::Spawn { why } => {
-                core.lifecycle(out).add(why);
+                core.instances(out).add(why);
                 None
             }
             Action::Propose { members, why } => {
-                if core.state.is_protected(&members, out) {
-                    core.state.note_swap(&why, out);
-                    core.membership(out).propose(members, why);
+                if records::is_protected(&mut core.state, &members, out) {
+                    misconduct::note_swap(&mut core.state, &why, out);
+                    core.records(out).propose(members, why);
                 }
                 None
             }
-            Action::DestroyKey(label) => core
-                .state
-                .is_due(&label, KeptStep::DestroyKey, out.at.now)
-                .then_some(Command::DestroyKey(label)),
-            Action::Erase(label) => core
-                .state
-                .is_due(&label, KeptStep::Erase, out.at.now)
-                .then_some(Command::Erase(label)),
+            Action::DestroyKey(label) => {
+                expiry::is_due(&core.state, &label, KeptStep::DestroyKey, out.at.now)
+                    .then_some(Command::DestroyKey(label))
+            }
+            Action::Erase(label) => {
+                expiry::is_due(&core.state, &label, KeptStep::Erase, out.at.now)
+                    .then_some(Command::Erase(label))
+            }
             Action::Probe => {
-                core.membership(out).probe();
+                core.state.nodes.probe(out);
                 None
             }
             Action::Upgrade(step) => core.upgrader(out).perform(step),
@@ -487,24 +452,20 @@ impl Core {
 
     /// The runtime completed [`Command::Spawn`].
     pub fn spawned(&mut self, at: Moment, instance: Instance) -> Outcome<()> {
-        self.turn(at, |core, out| core.lifecycle(out).started(instance))
+        self.turn(at, |core, out| core.state.fleet.spawned(instance, out))
     }
 
     /// The runtime could not start a node; it is tried again after a growing back-off.
     pub fn spawn_failed(&mut self, at: Moment, label: &NodeId, fault: Notice) -> Outcome<()> {
         self.turn(at, |core, out| {
-            if let Some(managed) = core.state.managed.get_mut(label) {
-                // The registry may have stopped the last instance, and not this one.
-                managed.stopping = false;
-            }
             let how = Crash::StartFailed { fault };
-            core.lifecycle(out).ended(label, Exit::Crash(how));
+            core.instances(out).ended(label, Exit::Crash(how));
         })
     }
 
     /// The runtime completed [`Command::Remove`]; `has_data` says whether data of the node is left.
     pub fn removed(&mut self, at: Moment, label: &NodeId, has_data: bool) -> Outcome<()> {
-        self.turn(at, |core, out| core.lifecycle(out).removed(label, has_data))
+        self.turn(at, |core, out| core.instances(out).removed(label, has_data))
     }
 }
 
@@ -517,15 +478,15 @@ impl Core {
 
     /// Signs a record with these members, unless one is pending.
     pub fn propose(&mut self, at: Moment, members: Vec<Member>, why: SeatChange) -> Outcome<()> {
-        self.turn(at, |core, out| core.membership(out).propose(members, why))
+        self.turn(at, |core, out| core.records(out).propose(members, why))
     }
 }
 
 /// Views of the state.
 impl Core {
     fn current_plan(&mut self, now: Now) -> Plan {
-        let fence = self.state.fence(&self.recovery, now);
-        self.state.plan(now, fence)
+        let fence = fences::fence(&self.state, &self.recovery, now);
+        planning::plan(&mut self.state, now, fence)
     }
 
     /// `GET /status`. The caller passes the newest decisions and steps of recoveries from the store, newest
@@ -538,8 +499,20 @@ impl Core {
     ) -> Outcome<StatusResponse> {
         self.turn(at, |core, _| {
             let mut warnings = core.obstacles(at.now);
-            warnings.extend(core.state.warnings().iter().map(Notice::from));
-            warnings.extend(core.state.disk_warnings().iter().map(Notice::from));
+            // No obstacle: nodes must reach the registry before it can take over.
+            warnings.extend(
+                core.state
+                    .provenance
+                    .is_unconfirmed()
+                    .then(|| Notice::from(&Fence::TakeOverNeeded)),
+            );
+            warnings.extend(warnings::warnings(&core.state).iter().map(Notice::from));
+            warnings.extend(core.reports.warnings().map(|found| Notice::from(&found)));
+            warnings.extend(
+                disks::disk_warnings(&core.state, core.backup_bytes)
+                    .iter()
+                    .map(Notice::from),
+            );
             let plan = core.current_plan(at.now);
             warnings.extend(plan.alerts());
             let overview = Overview {
@@ -548,32 +521,37 @@ impl Core {
                 decisions,
                 recovery: healing::shown(&core.recovery, steps),
             };
-            core.state.status(at.now, overview)
+            status::status(&core.state, at.now, overview)
         })
     }
 
     /// `GET /discover`.
     pub fn discover(&self, now: Now) -> DiscoverResponse {
-        self.state.discover(now)
+        discovery::discover(&self.state, now)
     }
 
     /// `GET /membership`. The caller passes the newest steps of recoveries from the store, newest first.
     pub fn membership_shown(&self, steps: Vec<Event>) -> MembershipResponse {
         let recovery = healing::shown(&self.recovery, steps);
         let authority = self.settings.authority.public();
-        self.state.membership(authority, recovery)
+        discovery::membership(&self.state, authority, recovery)
+    }
+
+    /// `GET /tokens`.
+    pub fn tokens_shown(&self) -> TokensResponse {
+        discovery::tokens_shown(&self.state)
     }
 
     /// Returns the genesis document, once formed.
     pub fn genesis(&self) -> Option<&serde_json::Value> {
-        let chain = self.state.chain.as_ref()?;
+        let chain = self.state.membership.chain()?;
         Some(chain.document.value())
     }
 
     /// Returns the obstacles to the registry's work; empty when there are none.
     pub fn obstacles(&self, now: Now) -> Vec<Notice> {
         let faults = self.runtime_fault.iter().chain(&self.signing_fault);
-        self.state.obstacles(&self.recovery, faults, now)
+        warnings::obstacles(&self.state, &self.recovery, faults, now)
     }
 
     /// Returns the state of nodes and chain.
@@ -584,6 +562,328 @@ impl Core {
     /// Returns the state of recoveries.
     pub fn recovery(&self) -> &Recovery {
         &self.recovery
+    }
+}
+
+/// Data of removed nodes: results of the runtime, and the space that is left.
+impl Core {
+    /// The runtime completed [`Command::DestroyKey`](crate::types::instance::Command::DestroyKey).
+    pub fn key_destroyed(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+        self.turn(at, |core, out| {
+            core.state.retention.key_destroyed(label, out);
+        })
+    }
+
+    /// The runtime completed [`Command::Erase`](crate::types::instance::Command::Erase).
+    pub fn erased(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+        self.turn(at, |core, out| core.state.retention.erased(label, out))
+    }
+
+    /// The runtime could do neither; it is tried again later.
+    pub fn data_stays(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
+        self.turn(at, |core, _| core.state.retention.postpone(label, at.now))
+    }
+
+    /// Records whether the disk of the registry is nearly full: then data is not kept for its own sake.
+    pub fn note_space(&mut self, is_short: bool) {
+        self.state.retention.note_space(is_short);
+    }
+
+    /// Records the size of the registry's back-up in its cluster, bytes.
+    pub fn note_backup(&mut self, bytes: usize) {
+        self.backup_bytes = bytes;
+    }
+
+    /// Records why the last alert was not delivered; `None` when it was.
+    pub fn note_delivery(&mut self, failure: Option<String>) {
+        self.reports.delivery_failure = failure;
+    }
+
+    /// Records the running nodes that were started with other settings than the current ones.
+    pub fn note_stale(&mut self, mut nodes: Vec<NodeId>) {
+        nodes.sort_by_key(|node| (node.number(), node.clone()));
+        self.reports.stale_nodes = nodes;
+    }
+
+    /// `POST /nodes/{id}/prune`: releases the data of a removed node.
+    pub fn prune(
+        &mut self,
+        at: Moment,
+        label: &NodeId,
+        force: bool,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| core.operator(out).prune(label, force))
+    }
+}
+
+/// The lease and the budget of an engine that moves nodes, and this registry, between machines.
+impl Core {
+    /// Returns this start of the registry, which takes the lease.
+    pub fn start(&self) -> Option<RegistryStart> {
+        self.recovery.memory().starts.last().copied()
+    }
+
+    /// Records that this start holds the lease until this time; when it has passed, the lease is lost. `named` is the
+    /// ballot that the lease names; returns the one that its next renewal should name.
+    ///
+    /// `until` counts from before the renewal was sent, so that a late answer does not extend it.
+    pub fn hold_lease(
+        &mut self,
+        at: Moment,
+        until: Now,
+        named: Option<Ballot>,
+    ) -> Outcome<Result<Option<Ballot>, CallError>> {
+        self.turn(at, |core, out| {
+            let was_lapsed = core.state.lapsed(at.now).is_some();
+            core.state.leased_until = until;
+            if core.state.lapsed(at.now).is_some() {
+                return Ok(None);
+            }
+            if was_lapsed {
+                out.push(Effect::Replan);
+                // Nodes may have registered meanwhile.
+                core.registrar(out).form_if_ready()?;
+            }
+            let set = core.state.membership.chain().map(|chain| &chain.validators);
+            Ok(core.recovery.read_lease(set, named))
+        })
+    }
+
+    /// Records the ballot that the lease of a single machine names, and returns the one that it should name. From the first call
+    /// on, a ballot sends no directive before the lease names it.
+    pub fn read_local_lease(&mut self, named: Option<Ballot>) -> Option<Ballot> {
+        let State {
+            membership,
+            nodes,
+            fleet,
+            ..
+        } = &self.state;
+        let chain = membership.chain();
+        let is_local = |member: &Member| {
+            nodes
+                .by_key(&member.public_key)
+                .and_then(|node| node.record.instance.as_ref())
+                .is_some_and(|instance| fleet.managed().contains_key(instance))
+        };
+        let counts = chain.is_some_and(|chain| {
+            chain
+                .validators
+                .members()
+                .iter()
+                .chain(chain.called())
+                .all(is_local)
+        });
+        self.recovery
+            .read_local_lease(chain.map(|chain| &chain.validators), named, counts)
+    }
+
+    /// Returns the budget that the engine should have.
+    pub fn budget(&self) -> Budget {
+        budget::budget(&self.state)
+    }
+
+    /// Records that the engine has this budget. From the first call on, records wait for theirs.
+    pub fn budget_applied(&mut self, at: Moment, budget: Budget) -> Outcome<()> {
+        self.turn(at, |core, out| {
+            if core.state.disruption.apply(budget) {
+                out.push(Effect::Replan);
+            }
+        })
+    }
+}
+
+/// Calls of operators.
+impl Core {
+    /// `POST /scale`: sets the desired number of validators.
+    pub fn scale(&mut self, at: Moment, target: usize) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| core.operator(out).scale(target))
+    }
+
+    /// `POST /scale`: sets the number of observers that run at least.
+    pub fn scale_observers(
+        &mut self,
+        at: Moment,
+        requested: usize,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| {
+            core.operator(out).scale_observers(requested)
+        })
+    }
+
+    /// Removes a node from the validators and then stops it.
+    pub fn leave(
+        &mut self,
+        at: Moment,
+        label: &NodeId,
+        how: Leaving,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| core.operator(out).leave(label, how))
+    }
+
+    /// As [`Self::leave`], for a node that asks for itself: its data is kept.
+    pub fn leave_itself(
+        &mut self,
+        at: Moment,
+        signed: Signed,
+        label: &NodeId,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| {
+            let state = &mut core.state;
+            state.nodes.count(at.now, &signed.key, signed.counter)?;
+            state.nodes.speaks_for(&signed.key, label)?;
+            core.operator(out).leave(label, Leaving::Drain)
+        })
+    }
+
+    /// `POST /upgrade`: gives every node another release, one after the other. `release` is the requested one, as the
+    /// runtime starts it.
+    pub fn upgrade(
+        &mut self,
+        at: Moment,
+        request: &UpgradeRequest,
+        release: String,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| core.operator(out).upgrade(request, release))
+    }
+
+    /// `POST /upgrade/pause`, `/upgrade/resume` and `/upgrade/abort`.
+    pub fn change_upgrade(
+        &mut self,
+        at: Moment,
+        change: UpgradeChange,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| core.operator(out).change_upgrade(change))
+    }
+
+    /// `POST /forks` and `DELETE /forks`: signs a record that activates a fork of Ethereum, or cancels that.
+    pub fn change_forks(
+        &mut self,
+        at: Moment,
+        change: ForkChange,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| {
+            if fences::fence(&core.state, &core.recovery, at.now).is_some()
+                || core.state.provenance.is_unconfirmed()
+            {
+                return Err(Refusal::ValidatorsChange.into());
+            }
+            let decided = core.records(out).change_forks(change)?;
+            Ok(core.operator(out).plan_response(&decided))
+        })
+    }
+
+    /// `POST /nodes/{id}/start`.
+    pub fn start_node(
+        &mut self,
+        at: Moment,
+        label: &NodeId,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| core.operator(out).start(label))
+    }
+
+    /// Returns the decision to kill a node on request, and its instance.
+    pub fn kill(
+        &mut self,
+        at: Moment,
+        label: &NodeId,
+    ) -> Outcome<Result<(PlanResponse, Instance), CallError>> {
+        self.turn(at, |core, out| core.operator(out).kill(label))
+    }
+
+    /// Decides whether a node may become a validator; the genesis is formed when it waited for that.
+    pub fn decide(
+        &mut self,
+        at: Moment,
+        label: &NodeId,
+        standing: Standing,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| {
+            let decided = core.operator(out).decide(label, standing)?;
+            core.registrar(out).form_if_ready()?;
+            Ok(decided)
+        })
+    }
+
+    /// Replaces the token with which any node may connect.
+    pub fn rotate_join_token(&mut self, at: Moment, fresh: TokenId) -> Outcome<()> {
+        self.turn(at, |core, out| core.state.tokens.rotate(fresh, out))
+    }
+
+    /// Issues a token for one validator.
+    pub fn issue_token(
+        &mut self,
+        at: Moment,
+        token: ValidatorToken,
+    ) -> Outcome<Result<(), CallError>> {
+        self.turn(at, |core, out| core.state.tokens.issue(token, out))
+    }
+
+    /// Revokes a token for a validator.
+    pub fn revoke_token(&mut self, at: Moment, id: &TokenId) -> Outcome<Result<(), CallError>> {
+        self.turn(at, |core, out| core.state.tokens.revoke(id, out))
+    }
+
+    /// `POST /shutdown`: stops managed nodes in order and starts none any more. Returns the decision.
+    pub fn shut_down(&mut self, at: Moment) -> Outcome<Notice> {
+        self.turn(at, |core, out| core.operator(out).shut_down())
+    }
+
+    /// `POST /recover`. Returns the decision. `fresh` names a new start, should one be needed.
+    pub fn grant_recovery(
+        &mut self,
+        at: Moment,
+        request: &RecoverRequest,
+        fresh: StartId,
+    ) -> Outcome<Result<Notice, CallError>> {
+        self.turn(at, |core, out| core.healing(out).grant(request, fresh))
+    }
+}
+
+/// What somebody outside signs for the authority: see [`AuthoritySigner::Outside`](crate::AuthoritySigner::Outside).
+impl Core {
+    /// Returns the authority's public key.
+    pub fn authority_key(&self) -> PublicKey {
+        self.settings.authority.public()
+    }
+
+    /// Returns the number of the record that waits for its signature, and the bytes to be signed.
+    pub fn unsigned(&self, now: Now) -> Option<(Epoch, Vec<u8>)> {
+        let chain = self
+            .state
+            .membership
+            .chain()
+            .filter(|_| self.state.holds_lease(now))?;
+        let record = &chain.unsigned()?.record;
+        Some((record.number, record.sign_bytes(&chain.document.chain())))
+    }
+
+    /// Adds the signature of the record with this number, which is sent then.
+    pub fn put_signature(
+        &mut self,
+        at: Moment,
+        number: Epoch,
+        signature: Signature,
+    ) -> Outcome<()> {
+        self.turn(at, |core, out| {
+            let authority = core.settings.authority.public();
+            if core.state.holds_lease(at.now) {
+                core.state
+                    .membership
+                    .put_signature(&authority, number, signature, out);
+            }
+        })
+    }
+
+    /// Returns what is to be signed for [`CallError::OtherProcess`](crate::CallError::OtherProcess).
+    pub fn refusal_notice(&self, key: &PublicKey, process: &ProcessId) -> Vec<u8> {
+        let chain = self.state.membership.chain();
+        let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
+        refusal_sign_bytes(chain_id, key, process)
+    }
+
+    /// Records why nobody signs for the authority now, or that somebody does.
+    pub fn set_signing_fault(&mut self, fault: Option<Notice>) {
+        self.signing_fault = fault;
     }
 }
 

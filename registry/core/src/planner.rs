@@ -11,25 +11,31 @@
 //! 6. A signed change that the validators do not carry out is replaced when another one is due: what waits for its
 //!    time, or for a validator that came back, must not keep a failed one's seat from another node.
 //! 7. An existing node, caught up or on its way, is used before another is spawned: one replacement for one
-//!    failure. Of several, the one in the best zone is used ([`crate::placement`]).
+//!    failure. Of several, the one in the best zone is used ([`crate::planner::placement`]).
 //! 8. Fewer validators: followers before the leader, those in the fullest zone first, then newest first.
 //! 9. While a lost quorum is being recovered, replacements are prepared as usual; the recovery decides who
 //!    votes.
-//! 10. Nodes without the right to be validators are no candidates, whatever else they are ([`crate::rights`]).
+//! 10. Nodes without the right to be validators are no candidates, whatever else they are ([`crate::types::rights`]).
 //! 11. Nodes that nobody needs are removed after a grace period, if a registry made them. While a validator is started
 //!     again, one is kept: that validator may have to be replaced yet. The data of removed nodes stays for longer
-//!     ([`crate::kept`]).
+//!     (`observe::expiry`).
 //! 12. A node that leaves by the operator's decision, or that nobody needs, runs on while others fetch the older blocks
 //!     that too few hold.
-//! 13. A validator that is alive is replaced last: after those that are gone ([`crate::votes::replacement`]).
+//! 13. A validator that is alive is replaced last: after those that are gone ([`crate::planner::lost_votes`]).
 //! 14. Observers are added and removed by load, and only while nothing is wrong with the validators
 //!     (`planner/observers.rs`).
 //! 15. While a node is restarted for an upgrade, validators are changed only for failures (`planner/upgrades.rs`).
 //! 16. A change of forks that lost its block to a change of the validators is signed again after it.
 //! 17. Before enough validators have called this process, only nodes whose data is here are started, and none is
 //!     created or removed: to a registry on a copy of the store, the nodes of the living one seem to be gone.
+//! 18. The same holds for a restored or adopted store until it has taken over.
+//! 19. No node is added while the runtime cannot start one.
 
+pub mod desired;
+pub mod lost_votes;
+pub mod observed;
 mod observers;
+pub mod placement;
 mod upgrades;
 mod vacancies;
 
@@ -37,17 +43,20 @@ use std::cmp::Reverse;
 
 use axolotl_common::{Member, NodeId};
 
-use super::{
-    Now,
+use self::{
     desired::{Desired, Wish},
-    instance::Origin,
-    mutant,
     observed::{
         Candidate, Condition, KeptStep, NEWS_GRACE, Observed, Place, SURPLUS_GRACE, Seat, Stage,
     },
     placement::Occupancy,
-    plan::{Action, Need, Plan, QuorumLack, SeatChange, Waiting},
-    reason::{Fence, Removal},
+};
+use crate::{
+    Now, mutant,
+    types::{
+        instance::Origin,
+        plan::{Action, Need, Plan, QuorumLack, SeatChange, Waiting},
+        reason::{Fence, Removal},
+    },
 };
 
 /// Interval at which the planner checks whether an epoch that a recovery brought has finalised a block.
@@ -71,6 +80,15 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
     };
     if desired.shutdown {
         shut_down(observed, &mut plan);
+        return plan;
+    }
+    if observed.only_starts {
+        plan.waiting.push(Waiting::Fenced(
+            observed.fence.clone().unwrap_or(Fence::TakeOverNeeded),
+        ));
+        if observed.runs_nodes {
+            start_down(view, &mut plan);
+        }
         return plan;
     }
     if let Some(fence) = &observed.fence {
@@ -134,7 +152,7 @@ fn start_down(view: View<'_>, plan: &mut Plan) {
         .places
         .iter()
         .filter(|place| is_down(view.desired, place) && place.useless.is_none())
-        .filter(|place| place.has_data || observed.no_contact.is_none())
+        .filter(|place| place.has_data || (observed.no_contact.is_none() && !observed.only_starts))
         .filter(|place| observed.forming.is_some() || !replaced(place))
         .filter(|place| !upgrades::has_failed(view, &place.label))
         .collect();
@@ -316,7 +334,7 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
         plan.waiting.push(Waiting::Others { missing });
         return;
     }
-    if observed.no_contact.is_some() {
+    if observed.no_contact.is_some() || observed.is_refused {
         return;
     }
     if let Some(at) = observed.spawn_not_before.filter(|at| *at > now) {

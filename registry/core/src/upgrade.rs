@@ -10,362 +10,47 @@
 //!
 //! The upgrade is durable, with the node whose turn it is; each node's record names the release that it was last started
 //! with. So a registry that starts continues where the last one ended. [`crate::planner`] decides whose turn it is and
-//! when, [`turn`] judges the node whose turn it is, and `steps` performs the steps.
+//! when, `observe::rollout` judges the node whose turn it is, and `handlers::upgrades` performs the steps.
 //!
 //! During its turn a node is away with notice: it is not replaced, and no validator is changed by choice. The turn ends
 //! after a time that the operator may set, and earlier when another validator fails meanwhile.
 
-mod calls;
-pub(crate) mod steps;
-pub mod turn;
+use axolotl_common::{NodeId, registry_api::UpgradePhase};
 
-#[cfg(test)]
-mod tests;
-
-use std::{fmt, time::Duration};
-
-use axolotl_common::{
-    Fork, NodeId,
-    registry_api::{EventKind, Notice, UpgradePhase, UpgradeStatus},
-};
-use serde::{Deserialize, Serialize};
-use strum::{IntoStaticStr, VariantNames};
-
-pub use self::calls::UpgradeChange;
 use crate::{
-    instance::{Crash, Managed, ManagedRecord},
-    plan::QuorumLack,
-    state::State,
+    Now,
+    types::{effect::Output, instance::ManagedRecord, stored::Write, upgrade::Upgrade},
 };
 
-/// Longest name of a release, bytes: the longest path of Linux.
-pub const MAX_RELEASE_LEN: usize = 4_096;
-/// Shortest and longest time, in seconds, in which an operator may want an upgraded node to vote. A process needs a few
-/// seconds to start; a conversion that takes a day is no restart any more.
-pub const NODE_TIMEOUT_S: (u64, u64) = (5, 86_400);
-
-/// Shortest time in which a node must vote on its way back. Its release has proven itself, and a halted upgrade needs an
-/// operator.
-const WAY_BACK: Duration = Duration::from_secs(60);
-
-/// An upgrade, as the store keeps it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Upgrade {
-    /// The release, as the runtime starts it.
-    pub release: String,
-    /// The release, as the operator named it.
-    pub name: String,
-    /// The release before; `None`: the one of the settings.
-    pub previous: Option<String>,
-    /// Phase.
-    pub phase: UpgradePhase,
-    /// Whether the chain may stop while a validator is restarted.
-    pub allow_stop: bool,
-    /// Time in which a restarted node must vote.
-    pub node_timeout: Duration,
-    /// Newest format of a data directory that the release before knows, by the registrations of its nodes.
-    pub data_format: u32,
-    /// Newest fork of Ethereum that the release before can follow from a record on.
-    #[serde(default)]
-    pub fork: Fork,
-    /// The managed node whose turn it is.
-    pub turn: Option<NodeId>,
-    /// The node that did not vote, and why.
-    pub fault: Option<(NodeId, Setback)>,
+/// The last upgrade, and the clock of the node whose turn it is.
+#[derive(Clone, Debug)]
+pub struct Upgrades {
+    upgrade: Option<Upgrade>,
+    turn: Option<Clock>,
 }
 
-impl Upgrade {
-    /// Returns the release that every node is to run in the end.
-    pub fn target(&self) -> Option<&str> {
-        match self.phase {
-            UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::Completed => {
-                Some(&self.release)
-            }
-            UpgradePhase::RollingBack | UpgradePhase::RolledBack | UpgradePhase::Halted => {
-                self.previous.as_deref()
-            }
+impl Upgrades {
+    pub(crate) fn restored(upgrade: Option<Upgrade>) -> Self {
+        Self {
+            upgrade,
+            turn: None,
         }
     }
 
-    /// Returns the time in which a restarted node must vote.
-    fn turn_timeout(&self) -> Duration {
-        match self.phase {
-            UpgradePhase::RollingBack => self.node_timeout.max(WAY_BACK),
-            _ => self.node_timeout,
-        }
+    /// Returns the last upgrade, under way or over.
+    pub fn last(&self) -> Option<&Upgrade> {
+        self.upgrade.as_ref()
     }
 
-    /// Returns the release that a new node runs: one with which others have proven themselves.
-    fn proven(&self) -> Option<&str> {
-        match self.phase {
-            UpgradePhase::Completed => Some(&self.release),
-            _ => self.previous.as_deref(),
-        }
-    }
-}
-
-/// Why the turn of a node ends badly.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, IntoStaticStr, VariantNames)]
-#[serde(tag = "code", content = "data", rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum Setback {
-    /// The process ended, or could not be started.
-    ReleaseCrashed {
-        /// The runtime's observation.
-        how: Crash,
-    },
-    /// The process runs, and did not report in time.
-    ReleaseHangs {
-        /// Seconds since the turn began.
-        seconds: u64,
-    },
-    /// The node reports, and did not vote in time.
-    ReleaseNotVoting {
-        /// Seconds since the turn began.
-        seconds: u64,
-    },
-    /// The release does not speak with that of another validator, or lacks a fork of the chain.
-    ReleaseIncompatible,
-    /// Another validator failed before this one voted.
-    AnotherFailed {
-        /// The other validator.
-        validator: NodeId,
-    },
-    /// The release has converted the node's data, which the earlier release cannot read.
-    DataConverted {
-        /// Format of the data.
-        found: u32,
-        /// Newest format that the earlier release knows.
-        known: u32,
-    },
-    /// The chain has activated a fork that the earlier release cannot follow.
-    ForkActivated {
-        /// The fork.
-        fork: Fork,
-        /// Newest fork that the earlier release knows.
-        known: Fork,
-    },
-}
-
-impl fmt::Display for Setback {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ReleaseCrashed { how } => write!(f, "its process ended: {how}"),
-            Self::ReleaseHangs { seconds } => {
-                write!(f, "its process runs, and did not report for {seconds} s")
-            }
-            Self::ReleaseNotVoting { seconds } => {
-                write!(f, "it reports, and did not vote for {seconds} s")
-            }
-            Self::ReleaseIncompatible => {
-                f.write_str(
-                    "it has no version of the protocol in common with another validator, or does not know a fork that the \
-                     chain has activated",
-                )
-            }
-            Self::AnotherFailed { validator } => {
-                write!(f, "{validator} failed before it voted")
-            }
-            Self::DataConverted { found, known } => write!(
-                f,
-                "its data has format {found} now, and the earlier release knows up to {known}: it cannot go back"
-            ),
-            Self::ForkActivated { fork, known } => write!(
-                f,
-                "the chain has activated {fork} meanwhile, and the earlier release knows up to {known}: no node goes back"
-            ),
-        }
-    }
-}
-
-/// A step of an upgrade that the planner asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum UpgradeStep {
-    /// Stop this node, so that it is started again with the release that it is to run.
-    Restart(NodeId),
-    /// The node has voted for a while.
-    Passed(NodeId),
-    /// Nobody wants the node to run any more.
-    Skip(NodeId),
-    /// The node did not come back as it should.
-    Failed {
-        /// The node.
-        node: NodeId,
-        /// What happened.
-        why: Setback,
-    },
-    /// Every node runs the release that it is to run.
-    Finish,
-}
-
-/// What an upgrade waits for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
-#[serde(tag = "code", content = "data", rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum Hold {
-    /// A node must vote for a while with its release.
-    UpgradeTurn {
-        /// The node.
-        node: NodeId,
-    },
-    /// Another validator does not vote, or the registry does not hear the node itself.
-    UpgradeNeedsValidator {
-        /// The node whose turn is next.
-        node: NodeId,
-        /// The validator.
-        validator: NodeId,
-    },
-    /// The validators are being changed, or nodes started or removed.
-    UpgradeNeedsCalm {
-        /// The node whose turn is next.
-        node: NodeId,
-    },
-    /// The rest would be no quorum, and the operator has not allowed that.
-    UpgradeStopsChain {
-        /// The node whose turn is next.
-        node: NodeId,
-        /// The arithmetic.
-        lack: QuorumLack,
-    },
-}
-
-impl Hold {
-    /// Whether this most likely resolves by itself.
-    pub fn is_passing(&self) -> bool {
-        !matches!(self, Self::UpgradeStopsChain { .. })
-    }
-}
-
-impl fmt::Display for Hold {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UpgradeTurn { node } => write!(
-                f,
-                "{node} is restarted with another release, and votes for a while before the next node has its turn"
-            ),
-            Self::UpgradeNeedsValidator { node, validator } => write!(
-                f,
-                "{node} is restarted with another release as soon as {validator} votes or is replaced"
-            ),
-            Self::UpgradeNeedsCalm { node } => write!(
-                f,
-                "{node} is restarted with another release after the changes under way"
-            ),
-            Self::UpgradeStopsChain { node, lack } => write!(
-                f,
-                "{node} is not restarted with another release: {lack}; add a validator, or begin the upgrade again with \
-                 --allow-stop"
-            ),
-        }
-    }
-}
-
-/// An event of an upgrade.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
-#[serde(tag = "code", content = "data", rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum UpgradeEvent {
-    /// The operator wants another release.
-    UpgradeStarted {
-        /// The release.
-        release: String,
-        /// Number of nodes.
-        nodes: usize,
-    },
-    /// A node is restarted with another release.
-    UpgradeRestarts {
-        /// The node.
-        node: NodeId,
-    },
-    /// A node has voted for a while with its release.
-    NodeUpgraded {
-        /// The node.
-        node: NodeId,
-    },
-    /// A node did not vote with the release: every node goes back.
-    UpgradeFailed {
-        /// The node.
-        node: NodeId,
-        /// What happened.
-        why: Setback,
-    },
-    /// A node cannot go back, or does not vote with the earlier release either.
-    UpgradeHalted {
-        /// The node.
-        node: NodeId,
-        /// What happened.
-        why: Setback,
-    },
-    /// The operator paused the upgrade.
-    UpgradePaused,
-    /// The operator resumed the upgrade.
-    UpgradeResumed,
-    /// The operator aborted the upgrade.
-    UpgradeAborted,
-    /// Every node runs the release.
-    UpgradeCompleted {
-        /// The release.
-        release: String,
-    },
-    /// Every node runs the earlier release again.
-    UpgradeRolledBack,
-}
-
-impl UpgradeEvent {
-    /// Returns the kind of the event.
-    pub fn kind(&self) -> EventKind {
-        match self {
-            Self::UpgradeFailed { .. } | Self::UpgradeHalted { .. } => EventKind::Warning,
-            _ => EventKind::Decision,
-        }
+    /// Returns the release of a node that is added now; `None`: the one of the settings.
+    pub fn proven(&self) -> Option<&str> {
+        self.last()?.proven()
     }
 
-    /// Returns the node that the event concerns, if there is one.
-    pub fn node(&self) -> Option<&NodeId> {
-        match self {
-            Self::UpgradeRestarts { node }
-            | Self::NodeUpgraded { node }
-            | Self::UpgradeFailed { node, .. }
-            | Self::UpgradeHalted { node, .. } => Some(node),
-            _ => None,
-        }
+    pub(crate) fn clock(&self) -> Option<&Clock> {
+        self.turn.as_ref()
     }
-}
 
-impl fmt::Display for UpgradeEvent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UpgradeStarted { release, nodes } => write!(
-                f,
-                "{nodes} nodes are upgraded to {release}, one after the other: followers first, the leader last"
-            ),
-            Self::UpgradeRestarts { node } => {
-                write!(f, "{node} is restarted with another release")
-            }
-            Self::NodeUpgraded { node } => write!(f, "{node} votes with its release"),
-            Self::UpgradeFailed { node, why } => write!(
-                f,
-                "the upgrade is stopped at {node}, and rolled back: {why}"
-            ),
-            Self::UpgradeHalted { node, why } => write!(
-                f,
-                "the upgrade is halted at {node}: {why}; look at the log of {node}, then begin another upgrade, or abort \
-                 this one"
-            ),
-            Self::UpgradePaused => {
-                f.write_str("the upgrade is paused: no further node is restarted")
-            }
-            Self::UpgradeResumed => f.write_str("the upgrade goes on"),
-            Self::UpgradeAborted => f.write_str(
-                "the upgrade is aborted: upgraded nodes go back to the earlier release, one after the other",
-            ),
-            Self::UpgradeCompleted { release } => write!(f, "every node runs {release}"),
-            Self::UpgradeRolledBack => f.write_str("every node runs the earlier release again"),
-        }
-    }
-}
-
-impl State {
     /// Returns the release with which a managed node is started now; `None`: the one of the settings.
     pub(crate) fn release_for(&self, record: &ManagedRecord) -> Option<String> {
         let Some(upgrade) = &self.upgrade else {
@@ -384,37 +69,48 @@ impl State {
         release.map(str::to_owned)
     }
 
-    /// Returns the managed nodes that run another release than they are to run. Nodes that are stopped, or leave, get
-    /// theirs when they are started again.
-    pub(crate) fn runs_other_release(&self, upgrade: &Upgrade) -> Vec<NodeId> {
-        let managed = self.managed.values();
-        let outdated = managed.filter(|managed| {
-            self.is_run(managed) && managed.record.release.as_deref() != upgrade.target()
-        });
-        outdated.map(|m| m.record.label.clone()).collect()
-    }
-
-    /// Whether a node runs, or is started again.
-    fn is_run(&self, managed: &Managed) -> bool {
-        managed.is_wanted() && (managed.running.is_some() || !self.is_given_up(managed))
-    }
-
-    /// Returns the last upgrade as `/status` shows it.
-    pub(crate) fn upgrade_shown(&self) -> Option<UpgradeStatus> {
+    /// Returns until when a validator is away with notice, if it is: it is neither replaced nor given up before.
+    pub(crate) fn excused_until(&self, label: &NodeId) -> Option<Now> {
+        let clock = self.turn.as_ref().filter(|clock| clock.node == *label)?;
         let upgrade = self.upgrade.as_ref()?;
-        let wanted = self.managed.values().filter(|managed| managed.is_wanted());
-        let wanted: Vec<&ManagedRecord> = wanted.map(|managed| &managed.record).collect();
-        let runs = |record: &&&ManagedRecord| record.release.as_ref() == Some(&upgrade.release);
-        Some(UpgradeStatus {
-            release: upgrade.name.clone(),
-            phase: upgrade.phase,
-            upgraded: wanted.iter().filter(runs).count(),
-            nodes: wanted.len(),
-            node: upgrade.turn.clone(),
-            fault: upgrade.fault.as_ref().map(|(node, why)| Notice {
-                message: format!("{node}: {why}"),
-                ..Notice::from(why)
-            }),
-        })
+        Some(clock.began + upgrade.turn_timeout())
+    }
+
+    pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut Output) {
+        out.persist(Write::Upgrade(Box::new(upgrade.clone())));
+        self.upgrade = Some(upgrade);
+    }
+
+    /// Gives the node whose turn it is its full timeout again.
+    pub(crate) fn reset_clock(&mut self) {
+        self.turn = None;
+    }
+
+    /// Records whether the node whose turn it is `works` with its new release.
+    pub(crate) fn tick(&mut self, works: bool, now: Now) {
+        let node = self.last().and_then(|upgrade| upgrade.turn.clone());
+        let before = self
+            .turn
+            .take()
+            .filter(|clock| Some(&clock.node) == node.as_ref());
+        self.turn = node.map(|node| Clock {
+            node,
+            began: before.as_ref().map_or(now, |clock| clock.began),
+            works_since: works.then(|| before.and_then(|clock| clock.works_since).unwrap_or(now)),
+        });
     }
 }
+
+/// The part of a turn that is lost with the process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Clock {
+    /// The managed node.
+    pub node: NodeId,
+    /// When the turn began, or when this process started.
+    pub began: Now,
+    /// Since when the node says that it votes, or has caught up where it has no seat.
+    pub works_since: Option<Now>,
+}
+
+#[cfg(test)]
+mod tests;

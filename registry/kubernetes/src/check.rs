@@ -5,7 +5,7 @@ use std::fmt;
 use axolotl_common::NodeId;
 use axolotl_registry_core::instance::SpawnSpec;
 use axolotl_registry_runtime::RuntimeFault;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, FutureExt, join_all};
 use serde_json::Value;
 
 use super::{
@@ -40,12 +40,12 @@ impl Report {
     }
 
     /// Notes whether the API server would take an object.
-    fn tried(&mut self, what: &str, answer: Result<Value, ClusterError>) {
+    fn tried(&mut self, what: &str, answer: Result<(), ClusterError>) {
         match answer {
-            Err(error) if !error.is_taken() => {
+            Err(error) => {
                 self.add(Mark::Missing, format!("{what}: {error}"));
             }
-            _ => self.add(Mark::Good, format!("{what}: accepted")),
+            Ok(()) => self.add(Mark::Good, format!("{what}: accepted")),
         }
     }
 }
@@ -88,11 +88,11 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
 
     let missing = cluster.missing_rights().await?;
     match missing.is_empty() {
-        true => report.add(Mark::Good, "the Role has every verb that is needed"),
+        true => report.add(Mark::Good, "the Role has all required permissions"),
         false => report.add(Mark::Missing, format!("the Role lacks {}", named(&missing))),
     }
     if !cluster.may(Verb::Create, EVENTS).await? {
-        let line = "the Role lacks create on events: kubectl describe will not say why a node was replaced";
+        let line = "the Role lacks create on events: kubectl describe will not show why a node was replaced";
         report.add(Mark::Unknown, line);
     }
     let policy = cluster.policy_version().await?;
@@ -100,33 +100,56 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
         Some(version) => report.add(Mark::Good, format!("disruption budgets: policy/{version}")),
         None => report.add(
             Mark::Missing,
-            "disruption budgets: the cluster has no policy API, so a drain could take the quorum",
+            "disruption budgets: the cluster has no policy API, so a drain could break the quorum",
         ),
     }
     storage(&cluster, options, &mut report).await;
 
+    for (what, answer) in try_node(&cluster, options, None).await {
+        report.tried(what, answer);
+    }
+    if let Some(version) = policy {
+        let budget = options.budget(version, 3);
+        let budgets = Resource { version, ..BUDGETS };
+        report.tried(
+            "PodDisruptionBudget",
+            cluster.try_create(budgets, &budget).await,
+        );
+    }
+    Ok(report)
+}
+
+/// Dry-runs the objects of one more node, which applies quotas and admission policies. Returns the answer for each.
+pub(super) async fn try_node(
+    cluster: &Cluster,
+    options: &KubernetesOptions,
+    release: Option<&str>,
+) -> Vec<(&'static str, Result<(), ClusterError>)> {
     let spec = SpawnSpec {
         node: NodeId::numbered(1),
         number: 1,
         generation: 1,
         leader: true,
         observer: false,
+        archive: false,
         home: None,
         zones: Vec::new(),
-        release: None,
+        release: release.map(str::to_owned),
     };
-    let claim = options.claim(&spec.node);
-    report.tried("a volume", cluster.try_create(CLAIMS, &claim).await);
-    let secret = options.secret(&spec.node, "check", "check");
-    report.tried("a secret", cluster.try_create(SECRETS, &secret).await);
-    let pod = options.pod(&spec, "check");
-    report.tried("a node", cluster.try_create(PODS, &pod).await);
-    if let Some(version) = policy {
-        let budget = options.budget(version, 3);
-        let budgets = Resource { version, ..BUDGETS };
-        report.tried("a budget", cluster.try_create(budgets, &budget).await);
-    }
-    Ok(report)
+    let files = match options.read_files() {
+        Ok(files) => files,
+        Err(error) => return vec![("node files", Err(error))],
+    };
+    let secret = options.secret(&spec.node, "check", "check", &files);
+    let objects = [
+        ("PersistentVolumeClaim", CLAIMS, options.claim(&spec.node)),
+        ("Secret", SECRETS, secret),
+        ("Pod", PODS, options.pod(&spec, "check", "check")),
+    ];
+    let tried = objects.map(|(what, resource, object)| async move {
+        (what, cluster.try_create(resource, &object).await)
+    });
+    join_all(tried).await
 }
 
 /// Notes whether there is a storage class. Classes belong to the cluster, so an account of one namespace mostly cannot
@@ -144,25 +167,25 @@ async fn storage(cluster: &Cluster, options: &KubernetesOptions, report: &mut Re
         (Ok(_), Some(name)) => report.add(Mark::Good, format!("storage class {name}")),
         (Err(error), Some(name)) if error.is_missing() => {
             let line =
-                format!("storage class {name}: KUBERNETES_STORAGE_CLASS must name one that exists");
+                format!("storage class {name} not found; check KUBERNETES_STORAGE_CLASS");
             report.add(Mark::Missing, line);
         }
         (Ok(all), None) => {
             let mut classes = all["items"].as_array().into_iter().flatten();
             match classes.any(is_default) {
-                true => report.add(Mark::Good, "a default storage class"),
+                true => report.add(Mark::Good, "default storage class"),
                 false => report.add(
                     Mark::Missing,
-                    "there is no default storage class: name one in KUBERNETES_STORAGE_CLASS",
+                    "no default storage class; set KUBERNETES_STORAGE_CLASS",
                 ),
             }
         }
         (Err(ClusterError::Forbidden { .. }), _) => report.add(
             Mark::Unknown,
-            "the storage class: this account may not read them, and need not; see: kubectl get storageclasses",
+            "storage class: not readable by this ServiceAccount (optional); check with `kubectl get storageclasses`",
         ),
         (Err(error), _) => {
-            report.add(Mark::Unknown, format!("the storage class: {error}"));
+            report.add(Mark::Unknown, format!("storage class: {error}"));
         }
     }
 }

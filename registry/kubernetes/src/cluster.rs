@@ -90,26 +90,27 @@ impl fmt::Display for Resource {
 pub(super) enum ClusterError {
     /// There is no ServiceAccount, and no address was given.
     #[error(
-        "this process has no ServiceAccount of a cluster ({cause}); run the registry in a pod, or name an API server in \
-         KUBERNETES_API_URL"
+        "no Kubernetes ServiceAccount found ({cause}); run the registry in a pod, or set KUBERNETES_API_URL"
     )]
     NoAccount {
         /// The client's explanation.
         cause: String,
     },
-    /// A Role lacks a verb.
-    #[error(
-        "the Role of this registry lacks the verb {} on {resource} in namespace {namespace}; add it: axolotl registry \
-         kubernetes check lists all that are missing", verb.as_str()
-    )]
+    /// The Role, a quota or an admission policy forbids the call; only the message says which.
+    #[error("the API server refused to {} {resource}: {message}", verb.as_str())]
     Forbidden {
         verb: Verb,
         resource: Resource,
-        namespace: String,
+        message: String,
     },
+    /// The owner of the pods is being deleted, so the garbage collector would delete a new pod too.
+    #[error(
+        "ConfigMap {name}, which owns the pods, is being deleted; nodes start again once it is gone"
+    )]
+    OwnerDeleted { name: String },
     /// The Role lacks several verbs, as the API server says when it is asked.
     #[error(
-        "the Role of this registry in namespace {namespace} lacks {}; nothing is started before it has them",
+        "the registry's Role in namespace {namespace} lacks {}; grant these permissions so that nodes can start",
         named(missing)
     )]
     RoleIncomplete {
@@ -117,31 +118,31 @@ pub(super) enum ClusterError {
         missing: Vec<(Verb, Resource)>,
     },
     /// The object does not exist.
-    #[error("there is no {resource} {name}")]
+    #[error("{resource} {name} not found")]
     Missing { resource: Resource, name: String },
     /// An object of this name exists.
-    #[error("{resource} {name} exists")]
+    #[error("{resource} {name} already exists")]
     Exists { resource: Resource, name: String },
     /// Another client changed the object in between.
     #[error("{resource} {name} was changed by another client")]
     Conflict { resource: Resource, name: String },
     /// A disruption budget allows no eviction now.
-    #[error("the disruption budget allows no further pod to be stopped now")]
+    #[error("the PodDisruptionBudget currently allows no eviction")]
     BudgetUsedUp,
     /// A pod that counts as ended may still use the node's volume.
     #[error(
-        "pod {pod} counts as ended, and its machine has not said that its process did: the node's volume is left to it, and \
-         another node takes the seat; when the machine is known to be off, delete the pod by hand"
+        "pod {pod} may still be running, because its kubelet has not confirmed termination; it keeps its volume and the \
+         node is replaced; delete the pod once you know that its host is off"
     )]
     MayRun { pod: String },
     /// A pod does not end in time.
-    #[error("pod {pod} has not ended yet; tried again")]
+    #[error("pod {pod} has not terminated yet; retrying")]
     StillRuns { pod: String },
     /// The API server has forgotten the version from which changes were asked for.
-    #[error("the API server no longer has the changes since the last listing")]
+    #[error("the watch has expired (resource version too old)")]
     Expired,
     /// The API server did not answer in time.
-    #[error("the API server did not answer within {} s", CALL_TIMEOUT.as_secs())]
+    #[error("the API server did not respond within {} s", CALL_TIMEOUT.as_secs())]
     Silent,
     /// The API server refused the call.
     #[error("the API server refused to {} {resource} ({status}): {message}", verb.as_str())]
@@ -151,8 +152,11 @@ pub(super) enum ClusterError {
         status: u16,
         message: String,
     },
+    /// A file that a node setting names cannot be read.
+    #[error(transparent)]
+    NodeFile(RuntimeFault),
     /// The connection failed.
-    #[error("the API server does not answer: {cause}")]
+    #[error("the API server is unreachable: {cause}")]
     NoAnswer {
         /// The client's explanation.
         cause: String,
@@ -177,9 +181,12 @@ impl ClusterError {
 
 impl From<ClusterError> for RuntimeFault {
     fn from(error: ClusterError) -> Self {
-        Self::Engine {
-            code: (&error).into(),
-            detail: error.to_string(),
+        match error {
+            ClusterError::NodeFile(fault) => fault,
+            error => Self::Engine {
+                code: (&error).into(),
+                detail: error.to_string(),
+            },
         }
     }
 }
@@ -281,9 +288,13 @@ impl Cluster {
         &self,
         resource: Resource,
         object: &Value,
-    ) -> Result<Value, ClusterError> {
-        self.call(Verb::Create, resource, "", "?dryRun=All", Some(object))
-            .await
+    ) -> Result<(), ClusterError> {
+        let tried = self.call::<Value>(Verb::Create, resource, "", "?dryRun=All", Some(object));
+        match tried.await {
+            // Names are compared after admission.
+            Err(error) if error.is_taken() => Ok(()),
+            tried => tried.map(drop),
+        }
     }
 
     /// Replaces an object. With a `resourceVersion` in it, only if nobody changed it in between.
@@ -412,7 +423,7 @@ impl Cluster {
             403 => ClusterError::Forbidden {
                 verb,
                 resource,
-                namespace: self.namespace.clone(),
+                message: status.message.clone(),
             },
             404 => ClusterError::Missing { resource, name },
             409 if status.reason == "AlreadyExists" => ClusterError::Exists { resource, name },

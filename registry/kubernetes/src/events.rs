@@ -1,7 +1,7 @@
 //! Events of the registry, as `kubectl describe` shows them.
 
 use axolotl_common::registry_api::{Event, EventKind};
-use axolotl_registry_core::view::rfc3339;
+use axolotl_registry_core::types::text::rfc3339;
 use axolotl_registry_runtime::RuntimeFault;
 use futures::future::{BoxFuture, FutureExt};
 

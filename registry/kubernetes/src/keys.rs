@@ -3,7 +3,6 @@
 use std::{fs, io, path::Path, time::Duration};
 
 use axolotl_common::NodeId;
-use axolotl_registry_core::instance::Exit;
 use axolotl_registry_runtime::{KEY_FILE, RuntimeFault};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::time::{Instant, sleep};
@@ -12,7 +11,7 @@ use super::{
     Inner, POLL,
     cluster::{ClusterError, PODS},
     objects::GRACE_S,
-    observe::{Process, identity, process},
+    observe::{Process, has_succeeded, identity, process},
 };
 
 /// Time in which the pod must have done its work: its image is on most machines already.
@@ -37,7 +36,7 @@ impl Inner {
             let instance = format!("pod {}", identity(pod).0);
             return Err(RuntimeFault::Running { instance });
         }
-        let owner = self.owner().await?;
+        let owner = &self.owner().await?;
         let object = self.options.key_pod(node, owner);
         match self.cluster.create(PODS, &object).await {
             Err(error) if !error.is_taken() => return Err(error.into()),
@@ -48,9 +47,9 @@ impl Inner {
         loop {
             let pod: Option<Pod> = self.cluster.pod(&name).await?;
             let state = pod.as_ref().map(process);
-            if let (Some(pod), Some(Process::Ended(exit))) = (&pod, state) {
+            if let (Some(pod), Some(Process::Ended(_))) = (&pod, state) {
                 self.delete(pod, GRACE_S).await?;
-                if exit == Exit::Clean {
+                if has_succeeded(pod) {
                     return Ok(());
                 }
             }

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use axolotl_common::recovery::{Ballot, RegistryStart};
-use axolotl_registry_core::view::rfc3339;
+use axolotl_registry_core::types::text::rfc3339;
 use axolotl_registry_runtime::RuntimeFault;
 use futures::future::{BoxFuture, FutureExt};
 use serde_json::{Value, json};

@@ -14,6 +14,7 @@
 //! period. The key in the data of a removed node stays while its pod is left alone.
 
 mod backup;
+mod blocked;
 mod check;
 mod cluster;
 mod disruptions;
@@ -24,21 +25,29 @@ mod machines;
 mod objects;
 mod observe;
 mod rights;
+mod settings;
+mod template;
 mod tokens;
 mod watch;
 mod zones;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenKey};
 use axolotl_registry_core::instance::{Capabilities, Change, Found, Instance, SpawnSpec};
-use axolotl_registry_runtime::{Attempt, Runtime, RuntimeError, RuntimeFault};
+use axolotl_registry_runtime::{Attempt, NodeFile, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, ready};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::{
+    api::core::v1::{PersistentVolumeClaim, Pod},
+    jiff::Timestamp,
+};
 use tokio::{
     sync::{OnceCell, mpsc},
     time::{Instant, sleep},
@@ -55,6 +64,7 @@ pub use check::{Report, check};
 pub use disruptions::PodBudget;
 pub use keys::destroy_key;
 pub use lease::{Lease, Renewal};
+pub use template::{PodTemplate, PodTemplateError};
 
 /// Time after which a pod that is being stopped must have ended: its grace period, and what the kubelet needs.
 const STOP_TIMEOUT: Duration = Duration::from_secs(GRACE_S as u64 + 5);
@@ -99,6 +109,10 @@ pub struct KubernetesOptions {
     pub tokens: TokenKey,
     /// Further environment of nodes.
     pub environment: Vec<(String, String)>,
+    /// Files that node settings name; each node's Secret holds a copy.
+    pub files: Vec<NodeFile>,
+    /// What the operator adds to every pod.
+    pub template: PodTemplate,
 }
 
 struct Inner {
@@ -108,12 +122,13 @@ struct Inner {
     pods: Mutex<BTreeMap<String, Pod>>,
     /// Zones of machines, as far as this process may read them.
     zones: Mutex<BTreeMap<String, Option<Zone>>>,
-    /// Uid of the ConfigMap that owns the pods.
-    owner: OnceCell<String>,
     /// Version of the policy API; `None` inside: the cluster has none.
     policy: OnceCell<Option<&'static str>>,
     /// Whether the Role was found to be complete, and no call was forbidden since.
     has_rights: AtomicBool,
+    /// Whether this process has listed the pods before.
+    has_listed: AtomicBool,
+    changes: mpsc::Sender<Change>,
 }
 
 /// Starts nodes as pods.
@@ -137,9 +152,10 @@ impl KubernetesRuntime {
             cluster,
             pods: Mutex::default(),
             zones: Mutex::default(),
-            owner: OnceCell::new(),
             policy: OnceCell::new(),
             has_rights: AtomicBool::new(false),
+            has_listed: AtomicBool::new(false),
+            changes: changes.clone(),
         });
         let watcher = tokio::spawn(watch::run(Arc::clone(&inner), changes));
         Ok(Self {
@@ -161,35 +177,70 @@ impl Inner {
         Ok(listed.items)
     }
 
+    async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, ClusterError> {
+        let listed = self.cluster.list(CLAIMS, &self.options.selector()).await?;
+        Ok(listed.items)
+    }
+
     async fn list(&self) -> Result<Vec<Found>, ClusterError> {
         self.check_rights().await?;
         let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
-        let selector = self.options.selector();
-        let claims: Listed<PersistentVolumeClaim> = self.cluster.list(CLAIMS, &selector).await?;
+        let claims = self.claims().await?;
         let store = &self.options.store_id;
-        let mut found = observe::instances(&pods.items, &claims.items, store);
+        let mut found = observe::instances(&pods.items, &claims, store);
         self.read_zones(&pods.items).await;
         for found in &mut found {
             self.locate(found, &pods.items);
         }
+        if !self.has_listed.swap(true, Ordering::Relaxed) {
+            self.delete_blocked(&pods.items, &claims).await;
+        }
+        self.report_blocked(&claims);
         Ok(found)
     }
 
-    /// Returns the uid of the ConfigMap that owns the pods; makes it if it is not there.
-    async fn owner(&self) -> Result<&String, ClusterError> {
-        let make = || async {
-            let object = self.options.owner();
-            let made = match self.cluster.create(CONFIG_MAPS, &object).await {
-                Err(error) if error.is_taken() => {
-                    let name = self.options.owner_name();
-                    self.cluster.get(CONFIG_MAPS, &name).await?
-                }
-                made => made?,
+    /// Deletes the pods that never started under an earlier process, whose settings may have been corrected since.
+    async fn delete_blocked(&self, pods: &[Pod], claims: &[PersistentVolumeClaim]) {
+        for pod in pods {
+            if blocked::fault(pod, claims, Timestamp::now()).is_some()
+                && let Err(error) = self.delete(pod, GRACE_S).await
+            {
+                tracing::warn!(pod = identity(pod).0, %error, "cannot delete a pod that failed to start");
+            }
+        }
+    }
+
+    /// Reports for each pod whether it is blocked. Uses the watch's copies, so that no report overtakes a newer one.
+    fn report_blocked(&self, claims: &[PersistentVolumeClaim]) {
+        let now = Timestamp::now();
+        for pod in self.pods().values() {
+            if let Some(change) = blocked::report(pod, blocked::fault(pod, claims, now)) {
+                // The receiver is waiting for this listing. If its queue is full, the next listing reports again.
+                let _ = self.changes.try_send(change);
+            }
+        }
+    }
+
+    /// Returns the uid of the ConfigMap that owns the pods, and creates it if necessary. Not cached: the garbage collector
+    /// deletes every object that names the uid of a deleted one.
+    async fn owner(&self) -> Result<String, ClusterError> {
+        let name = self.options.owner_name();
+        let mut owner = self.cluster.get(CONFIG_MAPS, &name).await;
+        if owner.as_ref().is_err_and(ClusterError::is_missing) {
+            owner = match self
+                .cluster
+                .create(CONFIG_MAPS, &self.options.owner())
+                .await
+            {
+                Err(error) if error.is_taken() => self.cluster.get(CONFIG_MAPS, &name).await,
+                created => created,
             };
-            let uid = made["metadata"]["uid"].as_str();
-            Ok(uid.unwrap_or_default().to_owned())
-        };
-        self.owner.get_or_try_init(make).await
+        }
+        let metadata = &owner?["metadata"];
+        match metadata["deletionTimestamp"].is_null() {
+            true => Ok(metadata["uid"].as_str().unwrap_or_default().to_owned()),
+            false => Err(ClusterError::OwnerDeleted { name }),
+        }
     }
 
     async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
@@ -237,8 +288,8 @@ impl Inner {
     /// Makes volume, token and pod of a node.
     async fn make(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
         let node = &spec.node;
-        let owner = self.owner().await?;
-        let mut pod = self.options.pod(spec, owner);
+        let owner = &self.owner().await?;
+        let mut pod = self.options.pod(spec, owner, &self.options.digest());
         let claim = match self.cluster.create(CLAIMS, &self.options.claim(node)).await {
             Err(error) if error.is_taken() => {
                 let name = self.options.claim_name(node);
@@ -297,7 +348,7 @@ impl Inner {
             tracing::warn!(
                 node = %instance.node,
                 pod = name,
-                "the machine of {name} does not answer: the pod is left alone, and its data is kept"
+                "the host of pod {name} is unreachable; keeping the pod and its data"
             );
             return self.leave_alone(name).await;
         }
@@ -406,12 +457,35 @@ impl Runtime for KubernetesRuntime {
         ready(Ok(name.to_owned())).boxed()
     }
 
+    fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let tried = check::try_node(&self.inner.cluster, &self.inner.options, release).await;
+            let checked = tried.into_iter().try_for_each(|(_, answer)| answer);
+            let checked = checked.inspect_err(|error| self.inner.note(error));
+            checked.map_err(|error| Attempt::Check.failed(error))
+        }
+        .boxed()
+    }
+
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
+        async move {
+            let claims = self.inner.claims().await;
+            let claims = claims.map_err(|error| Attempt::List.failed(error))?;
+            Ok(claims.iter().filter_map(observe::claimant).collect())
+        }
+        .boxed()
+    }
+
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
         async move {
             let listed = self.inner.list().await;
             listed.map_err(|error| Attempt::List.failed(error))
         }
         .boxed()
+    }
+
+    fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
+        async move { self.inner.stale().await.map_err(RuntimeFault::from) }.boxed()
     }
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {

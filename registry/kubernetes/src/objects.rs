@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::NodeId;
 use axolotl_registry_core::instance::SpawnSpec;
+use axolotl_registry_runtime::node_settings;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
-use super::{KubernetesOptions, backup::BackupFiles};
+use super::{KubernetesOptions, backup::BackupFiles, settings::FileContents};
 
 /// Label of everything that belongs to a chain, and its value.
 const NAME: (&str, &str) = ("app.kubernetes.io/name", "axolotl");
@@ -28,7 +29,24 @@ pub(super) const RELEASE: &str = "release";
 pub(super) const ROLE: &str = "role";
 /// Label with the epoch in force when the role was written.
 const EPOCH: &str = "epoch";
+/// Annotation with the digest of the settings that a pod was created with.
+pub(super) const SETTINGS: &str = "settings";
+/// Labels that a pod template may not set.
+pub(super) const OWN_LABELS: [&str; 8] = [
+    NAME.0,
+    COMPONENT.0,
+    NETWORK,
+    NODE,
+    STORE,
+    GENERATION,
+    ROLE,
+    EPOCH,
+];
+/// Annotations that a pod template may not set.
+pub(super) const OWN_ANNOTATIONS: [&str; 2] = [RELEASE, SETTINGS];
 
+/// Name of the node's container; admission webhooks may add others.
+pub(super) const CONTAINER: &str = "node";
 /// Ports inside a pod.
 const P2P_PORT: u16 = 50_051;
 pub(super) const HTTP_PORT: u16 = 8_080;
@@ -41,6 +59,8 @@ const REQUESTED_MILLICPUS: u32 = 100;
 pub(super) const GRACE_S: u32 = 15;
 /// Key of the token in its Secret, and name of its file.
 const TOKEN: &str = "join_token";
+/// Where a pod mounts its Secret.
+const SECRET_DIR: &str = "/join";
 
 /// What the label `role` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,8 +178,14 @@ impl KubernetesOptions {
         })
     }
 
-    /// Returns the Secret with the token that admits a node.
-    pub(super) fn secret(&self, node: &NodeId, token: &str, owner: &str) -> Value {
+    /// Returns the Secret with the token that admits a node, and the files that its settings name.
+    pub(super) fn secret(
+        &self,
+        node: &NodeId,
+        token: &str,
+        owner: &str,
+        files: &FileContents,
+    ) -> Value {
         json!({
             "apiVersion": "v1",
             "kind": "Secret",
@@ -170,6 +196,7 @@ impl KubernetesOptions {
             },
             "type": "Opaque",
             "stringData": { TOKEN: token },
+            "data": files,
         })
     }
 
@@ -189,8 +216,8 @@ impl KubernetesOptions {
         })
     }
 
-    /// Returns the pod for one start of a node; `owner` is the uid of the ConfigMap.
-    pub(super) fn pod(&self, spec: &SpawnSpec, owner: &str) -> Value {
+    /// Returns the pod for one start of a node; `owner` is the uid of the ConfigMap, `digest` that of the settings.
+    pub(super) fn pod(&self, spec: &SpawnSpec, owner: &str, digest: &str) -> Value {
         let node = &spec.node;
         let mut labels = self.labels_of(node);
         labels[COMPONENT.0] = json!(COMPONENT.1);
@@ -208,7 +235,7 @@ impl KubernetesOptions {
             ("IS_LEADER", spec.leader.to_string()),
             ("ROLE", spec.role().to_owned()),
             ("REGISTRY_URL", self.registry_url.clone()),
-            ("JOIN_TOKEN_FILE", format!("/join/{TOKEN}")),
+            ("JOIN_TOKEN_FILE", format!("{SECRET_DIR}/{TOKEN}")),
             ("PORT", P2P_PORT.to_string()),
             ("HTTP_PORT", HTTP_PORT.to_string()),
             ("RPC_PORT", RPC_PORT.to_string()),
@@ -217,8 +244,19 @@ impl KubernetesOptions {
             ("END_MESSAGE_FILE", "/dev/termination-log".to_owned()),
         ]
         .map(|(name, value)| (name.to_owned(), value));
-        let all = own.iter().chain(&self.environment);
-        environment.extend(all.map(|(name, value)| json!({ "name": name, "value": value })));
+        let files = self.files.iter().map(|file| {
+            let path = format!("{SECRET_DIR}/{}", file.name());
+            (file.setting.clone(), path)
+        });
+        let all = own
+            .into_iter()
+            .chain(node_settings(spec, &self.environment))
+            .chain(files);
+        for (name, value) in all {
+            // The kubelet expands `$(NAME)`, and reduces `$$` to `$`.
+            let value = value.replace('$', "$$");
+            environment.push(json!({ "name": name, "value": value }));
+        }
         let spread = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|key| {
             json!({
                 "maxSkew": 1,
@@ -243,6 +281,7 @@ impl KubernetesOptions {
             "metadata": {
                 "name": format!("{}{node}-g{}", self.prefix, spec.generation),
                 "labels": labels,
+                "annotations": { SETTINGS: digest },
                 "ownerReferences": self.owned_by(owner),
             },
             "spec": self.restricted(&self.claim_name(node)),
@@ -271,11 +310,12 @@ impl KubernetesOptions {
             "periodSeconds": 2,
         });
         if let Some(mounts) = container["volumeMounts"].as_array_mut() {
-            mounts.push(json!({ "name": "join", "mountPath": "/join", "readOnly": true }));
+            mounts.push(json!({ "name": "join", "mountPath": SECRET_DIR, "readOnly": true }));
         }
         if let Some(image) = &spec.release {
-            object["metadata"]["annotations"] = json!({ RELEASE: image });
+            object["metadata"]["annotations"][RELEASE] = json!(image);
         }
+        self.template.apply(&mut object);
         object
     }
 
@@ -293,6 +333,7 @@ impl KubernetesOptions {
         });
         let args = ["registry", "kubernetes", "destroy-key", "/data"];
         object["spec"]["containers"][0]["args"] = json!(args);
+        self.template.apply(&mut object);
         object
     }
 
@@ -326,7 +367,7 @@ impl KubernetesOptions {
                 "seccompProfile": { "type": "RuntimeDefault" },
             },
             "containers": [{
-                "name": "node",
+                "name": CONTAINER,
                 "image": self.image,
                 "imagePullPolicy": "IfNotPresent",
                 "resources": {
@@ -432,10 +473,20 @@ pub(super) fn avoiding(mut pod: Value, machines: &BTreeSet<&str>) -> Value {
     // A requirement on a field takes one value; those of a term must all hold.
     let not_on = |name| json!({ "key": "metadata.name", "operator": "NotIn", "values": [name] });
     let fields: Vec<Value> = machines.iter().map(not_on).collect();
-    if !fields.is_empty() {
-        pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-            json!({ "nodeSelectorTerms": [{ "matchFields": fields }] });
+    if fields.is_empty() {
+        return pod;
     }
+    let affinity = &mut pod["spec"]["affinity"]["nodeAffinity"];
+    let required = &mut affinity["requiredDuringSchedulingIgnoredDuringExecution"];
+    // Terms are alternatives, so each of the template's gets the requirements.
+    let given = required["nodeSelectorTerms"].as_array().cloned();
+    let mut terms = given.unwrap_or_else(|| vec![json!({})]);
+    for term in &mut terms {
+        let mut all = term["matchFields"].as_array().cloned().unwrap_or_default();
+        all.extend_from_slice(&fields);
+        term["matchFields"] = json!(all);
+    }
+    required["nodeSelectorTerms"] = json!(terms);
     pod
 }
 

@@ -13,19 +13,33 @@
 //! | container terminated for good | ended | ended |
 //! | no status of a container, phase `Failed` or `Succeeded` | ended | may run |
 //! | the same without a machine, or a deletion without one | ended | never ran |
+//! | the kubelet rejected the pod, or terminated it before its first start | ended | never ran |
 
 use std::cmp::Reverse;
 
-use axolotl_common::{NodeId, registry_api::RuntimeInfo};
+use axolotl_common::{
+    NodeId,
+    registry_api::{Notice, RuntimeInfo},
+};
 use axolotl_registry_core::instance::{Change, Crash, Exit, Found, Instance, Origin};
+use axolotl_registry_runtime::crash_of;
 use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod,
 };
 
-use super::objects::{GENERATION, NODE, RELEASE, ROLE, Role, STORE};
+use super::objects::{CONTAINER, GENERATION, NODE, RELEASE, ROLE, Role, SETTINGS, STORE};
 
 /// Exit code for wrong settings: the pod is made again with the present ones.
 const EXIT_SETTINGS: i32 = 2;
+/// Values of a pod's `status.reason` that only the kubelet writes, besides `OutOf<resource>`.
+const KUBELET_REASONS: [&str; 6] = [
+    "Evicted",
+    "NodeAffinity",
+    "NodeShutdown",
+    "Shutdown",
+    "Terminated",
+    "UnexpectedAdmissionError",
+];
 
 /// State of a pod's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +98,14 @@ fn release(pod: &Pod) -> Option<&str> {
     annotations.get(RELEASE).map(String::as_str)
 }
 
+/// Whether a pod runs a node with other settings than those of `digest`. A pod that records none does not.
+pub(super) fn is_stale(pod: &Pod, digest: &str) -> bool {
+    let annotations = pod.metadata.annotations.as_ref();
+    let recorded = annotations.and_then(|all| all.get(SETTINGS));
+    let is_running = process(pod) == Process::Runs && !is_retired(pod) && !is_deleted(pod);
+    is_running && recorded.is_some_and(|recorded| recorded != digest)
+}
+
 /// Returns name and uid of a pod.
 pub(super) fn identity(pod: &Pod) -> (&str, &str) {
     (
@@ -103,7 +125,40 @@ pub(super) fn is_deleted(pod: &Pod) -> bool {
 
 fn container(pod: &Pod) -> Option<&ContainerStatus> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
-    statuses.first()
+    statuses.iter().find(|status| status.name == CONTAINER)
+}
+
+/// Whether the container exited with code 0.
+pub(super) fn has_succeeded(pod: &Pod) -> bool {
+    let state = container(pod).and_then(|status| status.state.as_ref());
+    let end = state.and_then(|state| state.terminated.as_ref());
+    end.is_some_and(|end| end.exit_code == 0)
+}
+
+/// Returns the node of a claim that is not being deleted.
+pub(super) fn claimant(claim: &PersistentVolumeClaim) -> Option<NodeId> {
+    let node = claim.metadata.labels.as_ref()?.get(NODE)?.parse().ok();
+    node.filter(|_| claim.metadata.deletion_timestamp.is_none())
+}
+
+/// Returns what Kubernetes says about a pod that does not start.
+pub(super) fn start_fault(code: &str, pod: &Pod, reason: &str, message: Option<&str>) -> Notice {
+    let (name, message) = (identity(pod).0, message.unwrap_or("no details"));
+    Notice::new(code, format!("pod {name}: {reason}: {message}"))
+}
+
+/// Returns the state of a pod that is over although its container was never seen running. Only the kubelet knows that it
+/// never ran: one that is shutting down, for example, rejects the pods that are still scheduled to it.
+fn unstarted(pod: &Pod) -> Process {
+    let status = pod.status.as_ref();
+    match status.and_then(|status| status.reason.as_deref()) {
+        Some(code) if KUBELET_REASONS.contains(&code) || code.starts_with("OutOf") => {
+            let message = status.and_then(|status| status.message.as_deref());
+            let fault = start_fault("kubernetes_pod_rejected", pod, code, message);
+            Process::Ended(Exit::Crash(Crash::StartFailed { fault }))
+        }
+        _ => Process::Unknown,
+    }
 }
 
 /// Whether somebody, not necessarily the kubelet, says that the pod has ended.
@@ -122,7 +177,7 @@ pub(super) fn process(pod: &Pod) -> Process {
         let has_machine = spec.is_some_and(|spec| spec.node_name.is_some());
         return match has_machine {
             // The status of a container may be late, or never come from a machine that is cut off.
-            true if is_over(pod) => Process::Unknown,
+            true if is_over(pod) => unstarted(pod),
             false if is_over(pod) || is_deleted(pod) => {
                 Process::Ended(Exit::Crash(Crash::NeverStarted))
             }
@@ -146,7 +201,7 @@ pub(super) fn process(pod: &Pod) -> Process {
                 end,
                 waiting.reason.as_deref() == Some("CrashLoopBackOff"),
             ),
-            None if is_over(pod) => Process::Unknown,
+            None if is_over(pod) => unstarted(pod),
             None => Process::Awaited,
         },
         _ if is_over(pod) => Process::Unknown,
@@ -176,9 +231,12 @@ fn exit(pod: &Pod, end: &ContainerStateTerminated) -> Exit {
         _ if is_deleted(pod) => Crash::Evicted,
         // The machine was started again, and the kubelet knows nothing of its container.
         (Some("ContainerStatusUnknown"), _) => Crash::Unseen,
-        (_, 0) => return Exit::Clean,
+        // A node that must not be restarted leaves a message (END_MESSAGE_FILE).
+        (_, 0) if end.message.as_ref().is_some_and(|text| !text.is_empty()) => return Exit::Clean,
+        // SIGTERM: the machine shuts down or is short of resources. The pod's `reason` may come later, or never.
+        (_, 0) => Crash::Evicted,
         (_, code @ 129..=192) => Crash::Signal { signal: code - 128 },
-        (_, status) => Crash::ExitCode { status },
+        (_, status) => crash_of(status),
     };
     Exit::Crash(crash)
 }

@@ -1,4 +1,4 @@
-//! The token of each node, in a Secret that its pod mounts.
+//! The token of each node and the files that its settings name, in a Secret that its pod mounts.
 
 use std::collections::BTreeSet;
 
@@ -16,14 +16,16 @@ use super::{
 
 impl Inner {
     /// Returns the Secret with a node's token; `owner` is the uid of the ConfigMap.
-    fn token(&self, node: &NodeId, owner: &str) -> Value {
+    fn token(&self, node: &NodeId, owner: &str) -> Result<Value, ClusterError> {
         let token = self.options.tokens.token(TokenId::Instance(node.clone()));
-        self.options.secret(node, &token.reveal(), owner)
+        let files = self.options.read_files()?;
+        Ok(self.options.secret(node, &token.reveal(), owner, &files))
     }
 
     /// Writes the token of a node that is about to start.
     pub(super) async fn write_token(&self, node: &NodeId, owner: &str) -> Result<(), ClusterError> {
-        let made = self.cluster.create(SECRETS, &self.token(node, owner)).await;
+        let secret = self.token(node, owner)?;
+        let made = self.cluster.create(SECRETS, &secret).await;
         match made {
             Err(error) if error.is_taken() => self.renew_token(node, owner).await,
             made => made.map(drop),
@@ -31,7 +33,7 @@ impl Inner {
     }
 
     async fn renew_token(&self, node: &NodeId, owner: &str) -> Result<(), ClusterError> {
-        let (name, secret) = (self.options.secret_name(node), self.token(node, owner));
+        let (name, secret) = (self.options.secret_name(node), self.token(node, owner)?);
         let renewed = self.cluster.update(SECRETS, &name, &secret).await;
         renewed.map(drop)
     }
@@ -40,7 +42,7 @@ impl Inner {
         let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
         let nodes: BTreeSet<NodeId> = pods.items.iter().filter_map(observe::node).collect();
         for node in &nodes {
-            let owner = self.owner().await?;
+            let owner = &self.owner().await?;
             match self.renew_token(node, owner).await {
                 // Removed meanwhile.
                 Err(error) if error.is_missing() => {}

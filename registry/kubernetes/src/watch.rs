@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{
-    Inner,
+    Inner, blocked,
     cluster::{ClusterError, Listed, PODS, Verb},
     observe,
 };
@@ -127,6 +127,8 @@ async fn watch(
         }
         if is_gone {
             news.extend(observe::gone(&pod));
+        } else {
+            news.extend(blocked::change(before.as_ref(), &pod));
         }
         tracing::debug!(?news, "a pod changed");
         tell(changes, news).await;

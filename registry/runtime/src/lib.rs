@@ -3,6 +3,8 @@
 //! A runtime knows nothing about chains or genesis: it starts an instance for a label and a generation, finds
 //! the instances that an earlier process started, and reports when one ended.
 
+mod node;
+
 use std::{
     error::Error,
     fmt, io,
@@ -11,9 +13,11 @@ use std::{
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::instance::{Capabilities, Change, Found, Instance, SpawnSpec};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt, ready};
 use strum::IntoStaticStr;
 use tokio::sync::mpsc;
+
+pub use node::{NodeFile, crash_of, node_settings, settings_digest};
 
 /// File with the key in a node's data directory.
 pub const KEY_FILE: &str = "node.key";
@@ -42,6 +46,10 @@ pub enum Attempt {
     },
     /// List all instances.
     List,
+    /// Find out whether a new node could be started.
+    Check,
+    /// Read or write the lease.
+    Lease,
 }
 
 impl fmt::Display for Attempt {
@@ -55,6 +63,8 @@ impl fmt::Display for Attempt {
             Self::Erase(node) => write!(f, "removing the data of {node}"),
             Self::Release { name } => write!(f, "release {name}"),
             Self::List => f.write_str("listing nodes"),
+            Self::Check => f.write_str("a new node cannot start"),
+            Self::Lease => f.write_str("the registry's lease"),
         }
     }
 }
@@ -88,13 +98,43 @@ pub enum RuntimeFault {
     #[error(transparent)]
     Secret(Box<dyn Error + Send + Sync>),
     /// The node's program does not start.
-    #[error("{path}: {source}; NODE_BINARY names the node's program")]
+    #[error("{path}: {source}; NODE_BINARY sets the node binary")]
     Program {
         /// Path of the program.
         path: PathBuf,
         /// Cause.
         source: io::Error,
     },
+    /// The program of an upgrade does not start.
+    #[error(
+        "{path}: {source}; an upgrade selected this binary: restore it, or run `axolotl registry upgrade start` \
+         with another"
+    )]
+    Release {
+        /// Path of the program.
+        path: PathBuf,
+        /// Cause.
+        source: io::Error,
+    },
+    /// A disk has too little free space.
+    #[error(
+        "the disk of {path} has {} MiB free, and {} MiB are needed; enlarge it, or delete the data of replaced nodes \
+         with `axolotl registry nodes prune`", free >> 20, needed >> 20
+    )]
+    NoSpace {
+        /// A directory on the disk.
+        path: PathBuf,
+        /// Free bytes.
+        free: u64,
+        /// Required bytes.
+        needed: u64,
+    },
+    /// A node exited for lack of space.
+    #[error("its disk is full; free some space or enlarge the volume")]
+    DiskFull,
+    /// The runtime has no place for a lease.
+    #[error("this runtime cannot store it")]
+    LeaseUnsupported,
     /// A call to the engine failed: to Docker, or to the API server of a Kubernetes cluster.
     #[error("{detail}")]
     Engine {
@@ -104,7 +144,7 @@ pub enum RuntimeFault {
         detail: String,
     },
     /// The file is no program.
-    #[error("{path} is not a program that may be run")]
+    #[error("{path} is not an executable file")]
     NoProgram {
         /// Path of the file.
         path: PathBuf,
@@ -137,13 +177,13 @@ pub enum RuntimeFault {
     #[error("its container was removed while it started")]
     Vanished,
     /// A process survives `SIGKILL`.
-    #[error("process {pid} does not end; it may hang in the system")]
+    #[error("process {pid} did not exit; it may be stuck in the kernel")]
     Undying {
         /// Id of the process.
         pid: u32,
     },
     /// The engine of a machine does not answer.
-    #[error("the machine {machine} does not answer; start it, or take it out of DOCKER_HOSTS")]
+    #[error("the machine {machine} is unreachable; start it, or remove it from DOCKER_HOSTS")]
     MachineAway {
         /// Address of the machine.
         machine: String,
@@ -157,7 +197,7 @@ pub enum RuntimeFault {
         machine: String,
     },
     /// None of several engines answers.
-    #[error("no machine of DOCKER_HOSTS answers")]
+    #[error("no machine in DOCKER_HOSTS is reachable")]
     NoMachine,
     /// The instance belongs to another runtime.
     #[error("it is not a process")]
@@ -218,6 +258,34 @@ pub trait Runtime: Send + Sync {
     /// Finds a release that an operator names: the path of a program, or an image. Returns the name by which
     /// [`SpawnSpec::release`] means exactly this one from now on.
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>>;
+
+    /// Checks that a new node could be started now with this release (`None`: the configured one), as far as that can be
+    /// known without starting one. Cheap enough for every listing.
+    fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>>;
+
+    /// Returns the nodes whose data is here and would be used by [`Self::spawn`], running or not, whichever store created
+    /// them. A Compose file's own volumes are not among them.
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>>;
+
+    /// Returns the running nodes that were started with other settings than a node gets now.
+    fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
+        ready(Ok(Vec::new())).boxed()
+    }
+
+    /// Whether the runtime stores a lease. Only one that is confined to a single machine does.
+    fn keeps_lease(&self) -> bool {
+        false
+    }
+
+    /// Returns the text that [`Self::store_lease`] stored last, unless it was deleted.
+    fn load_lease(&self) -> BoxFuture<'_, Result<Option<String>, RuntimeError>> {
+        ready(Ok(None)).boxed()
+    }
+
+    /// Replaces the lease, atomically and durably. It lies with the nodes' data, so no backup of the registry contains it.
+    fn store_lease<'a>(&'a self, _text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        ready(Err(Attempt::Lease.failed(RuntimeFault::LeaseUnsupported))).boxed()
+    }
 
     /// Lists every instance of this network, running or not, including those that an earlier process of the
     /// registry started; reports changes from now on.

@@ -25,6 +25,10 @@ const REPEAT_AFTER: Duration = Duration::from_secs(600);
 /// Open conditions, and recent events, that are remembered: more than the largest network has nodes. Further ones are
 /// not sent, since so many alerts help nobody.
 const REMEMBERED: usize = 2_048;
+/// Warnings under which the next failure or restart may halt the chain for good.
+const CRITICAL_WARNINGS: [&str; 2] = ["cannot_heal", "data_lost"];
+/// The warning about the receiver itself. It is never sent: each failure to send it would raise it again.
+const UNDELIVERED_WARNING: &str = "alerts_undelivered";
 
 /// How much a person is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -119,7 +123,7 @@ impl AlertBook {
     /// Compares the status with the open alerts. Returns those that have lasted long enough and those that are over.
     pub fn compare(&mut self, now: Now, status: &StatusResponse) -> Vec<Alert> {
         for alert in conditions(status) {
-            if alert.severity < self.least {
+            if alert.severity < self.least || alert.code == UNDELIVERED_WARNING {
                 continue;
             }
             let has_room = self.open.len() < REMEMBERED;
@@ -186,7 +190,11 @@ fn severity_of(kind: EventKind) -> Option<Severity> {
 
 /// Returns the severity of a warning in the status.
 fn severity_of_warning(code: &str) -> Severity {
-    if Warning::VARIANTS.contains(&code) || code == Fence::ShuttingDown.code() {
+    if CRITICAL_WARNINGS.contains(&code) {
+        Severity::Critical
+    } else if code == UNDELIVERED_WARNING {
+        Severity::Warning
+    } else if Warning::VARIANTS.contains(&code) || code == Fence::ShuttingDown.code() {
         // An operator has chosen this.
         Severity::Info
     } else if Fence::VARIANTS.contains(&code) {
@@ -205,12 +213,12 @@ pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
             voting,
             quorum,
         } = margin;
-        let counts = format!("{voting} of {validators} validators vote, {quorum} make a quorum");
+        let counts = format!("{voting} of {validators} validators are voting (quorum {quorum})");
         if !margin.has_quorum() {
-            let text = format!("no block can be decided: {counts}");
+            let text = format!("quorum lost, no block can be finalised: {counts}");
             found.push(Alert::firing(Severity::Critical, "quorum_lost", text));
         } else if margin.is_used_up() {
-            let text = format!("one more failure stops the chain: {counts}");
+            let text = format!("one more failure halts the chain: {counts}");
             found.push(Alert::firing(Severity::Warning, "margin_used_up", text));
         }
     }

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use axolotl_common::crypto::random_bytes;
+use axolotl_common::{crypto::random_bytes, error_chain};
+use axolotl_service::http_client::{ServerFault, trusting};
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use reqwest::{
     StatusCode,
@@ -13,7 +14,7 @@ use reqwest::{
     redirect,
 };
 use tokio::{
-    sync::mpsc,
+    sync::{mpsc, watch},
     time::{Instant, sleep_until},
 };
 
@@ -28,15 +29,20 @@ use crate::metrics::{Delivery, Metrics};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// First and longest pause between two attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// Pauses after which an alert is given up: about half an hour.
+/// Pauses after which giving up on an alert: about half an hour.
 const ATTEMPTS: usize = 35;
 
 /// Why an alert was not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum DeliveryError {
     /// The receiver does not answer.
-    #[error("the receiver does not answer: {0}")]
-    Http(#[source] reqwest::Error),
+    #[error("the receiver does not answer: {}", error_chain(.0))]
+    Http(reqwest::Error),
+    /// The receiver's certificate comes from an unknown CA.
+    #[error(
+        "the receiver's certificate is from a CA that is not trusted; name that CA in ALERT_WEBHOOK_CA_FILE"
+    )]
+    Untrusted,
     /// The receiver refuses the alert.
     #[error("the receiver answers with status {0}")]
     Status(StatusCode),
@@ -46,7 +52,7 @@ impl DeliveryError {
     /// Returns whether the same alert may be taken later.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Http(_) => true,
+            Self::Http(_) | Self::Untrusted => true,
             Self::Status(status) => {
                 let later = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
                 !status.is_client_error() || later.contains(status)
@@ -82,6 +88,7 @@ impl Waiting {
 pub struct Sender {
     settings: AlertSettings,
     http: reqwest::Client,
+    failure: watch::Sender<Option<String>>,
 }
 
 impl Sender {
@@ -90,13 +97,31 @@ impl Sender {
     /// # Errors
     /// When the HTTP client cannot be made.
     pub fn new(settings: AlertSettings) -> Result<Self, reqwest::Error> {
-        let http = axolotl_service::http_client::builder()
+        let mut http = trusting(settings.trust.clone())
             .timeout(TIMEOUT)
             // A signed body is for the address in the settings only.
             .redirect(redirect::Policy::none())
-            .no_proxy()
-            .build()?;
-        Ok(Self { settings, http })
+            .no_proxy();
+        if let Some(proxy) = settings.proxy.clone() {
+            http = http.proxy(proxy);
+        }
+        Ok(Self {
+            settings,
+            http: http.build()?,
+            failure: watch::Sender::new(None),
+        })
+    }
+
+    /// Returns a watch on why the last attempt failed.
+    pub fn failures(&self) -> watch::Receiver<Option<String>> {
+        self.failure.subscribe()
+    }
+
+    /// Returns the body of an alert, with a new id.
+    pub(super) fn body(&self, alert: &Alert) -> Vec<u8> {
+        let id = hex::encode(random_bytes::<16>());
+        let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+        message::body(self.settings.format, &id, &time, alert)
     }
 
     /// Sends what is queued until the queue is closed and nothing waits.
@@ -123,9 +148,7 @@ impl Sender {
     /// Adds an alert in place of an older one about the same. One too many costs the least severe, and of those the
     /// oldest.
     fn add(&self, waiting: &mut Vec<Waiting>, alert: Alert, metrics: &Metrics) {
-        let id = hex::encode(random_bytes::<16>());
-        let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
-        let body = message::body(self.settings.format, &id, &time, &alert);
+        let body = self.body(&alert);
         waiting.retain(|older| !alert.replaces(&older.alert));
         waiting.push(Waiting {
             alert,
@@ -162,7 +185,10 @@ impl Sender {
         let Some((index, one)) = due.min_by_key(|(_, one)| one.turn()) else {
             return;
         };
-        let Err(error) = self.post(one.body.clone()).await else {
+        let posted = self.post(one.body.clone()).await;
+        self.failure
+            .send_replace(posted.as_ref().err().map(ToString::to_string));
+        let Err(error) = posted else {
             waiting.remove(index);
             metrics.alert(Delivery::Sent);
             return;
@@ -171,7 +197,7 @@ impl Sender {
         let pause = one.pauses.next().filter(|_| error.is_retryable());
         if let Some(pause) = pause {
             metrics.alert(Delivery::Failed);
-            tracing::warn!(code, %error, "an alert was not delivered; tried again in {pause:.1?}");
+            tracing::warn!(code, %error, "an alert was not delivered; retrying in {pause:.1?}");
             one.is_repeated = true;
             one.due = Instant::now() + pause;
         } else {
@@ -181,7 +207,8 @@ impl Sender {
         }
     }
 
-    async fn post(&self, body: Vec<u8>) -> Result<(), DeliveryError> {
+    /// Makes one attempt.
+    pub(super) async fn post(&self, body: Vec<u8>) -> Result<(), DeliveryError> {
         let json = HeaderValue::from_static("application/json");
         let mut request = self.http.post(self.settings.url.clone());
         if let Some(secret) = &self.settings.secret {
@@ -190,7 +217,10 @@ impl Sender {
         let request = request.header(CONTENT_TYPE, json).body(body);
         // The address may hold a secret.
         let answer = request.send().await;
-        let answer = answer.map_err(|error| DeliveryError::Http(error.without_url()))?;
+        let answer = answer.map_err(|error| match ServerFault::behind(&error) {
+            Some(ServerFault::OtherCa) => DeliveryError::Untrusted,
+            _ => DeliveryError::Http(error.without_url()),
+        })?;
         match answer.status() {
             status if status.is_success() => Ok(()),
             status => Err(DeliveryError::Status(status)),

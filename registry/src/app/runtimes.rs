@@ -1,9 +1,10 @@
 //! The runtime that the settings name, with what it needs of them.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use axolotl_common::tokens::TokenKey;
 use axolotl_registry_kubernetes::{KubernetesOptions, KubernetesRuntime};
+use axolotl_settings::catalogue::is_input_file;
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     cluster_duties,
     config::{Config, RuntimeKind},
     runtime::{
-        Change, DockerEngines, DockerOptions, DockerRuntime, NoRuntime, ProcessLimits,
+        Change, DockerEngines, DockerOptions, DockerRuntime, NoRuntime, NodeFile, ProcessLimits,
         ProcessOptions, ProcessRuntime, Runtime,
     },
     service::Registry,
@@ -48,9 +49,10 @@ pub(super) async fn make(
         }
         RuntimeKind::Kubernetes => {
             let url = config.docker.registry_url.clone();
-            let environment = node_environment(config);
+            let (environment, files) = node_settings(config);
             let options = KubernetesOptions {
                 cpus: config.limits.cpus,
+                files,
                 ..config
                     .kubernetes
                     .options(store_id, url, tokens, environment)
@@ -80,6 +82,7 @@ fn process_options(
     } else {
         host
     };
+    let (environment, files) = node_settings(config);
     ProcessOptions {
         binary: config.process.binary.clone(),
         nodes_dir: config.process.nodes_dir.clone(),
@@ -93,12 +96,14 @@ fn process_options(
             cores: config.limits.cpus.map(|cpus| cpus.ceil() as usize),
             memory: config.limits.process_memory,
         },
-        environment: node_environment(config),
+        environment,
+        files,
     }
 }
 
 fn docker_options(config: &Config, store_id: String, tokens: TokenKey) -> DockerOptions {
     let docker = config.docker.clone();
+    let (environment, files) = node_settings(config);
     DockerOptions {
         host: docker.host,
         certificates: docker.certificates,
@@ -114,7 +119,8 @@ fn docker_options(config: &Config, store_id: String, tokens: TokenKey) -> Docker
         rpc_port: docker.rpc_port,
         memory: docker.memory,
         cpus: config.limits.cpus,
-        environment: node_environment(config),
+        environment,
+        files,
     }
 }
 
@@ -134,22 +140,40 @@ fn several(config: &Config, options: &DockerOptions) -> Vec<DockerOptions> {
     engines.collect()
 }
 
-/// Variable of nodes with the collector of traces.
-const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
-
-/// Returns the environment of nodes of every runtime: how to log, where to send traces, and what NODE_ENV says.
-fn node_environment(config: &Config) -> Vec<(String, String)> {
-    let mut environment = vec![
+/// Returns the settings of nodes of every runtime, and apart from them the files that they name. Those that the registry has
+/// too are the nodes' defaults.
+fn node_settings(config: &Config) -> (Vec<(String, String)>, Vec<NodeFile>) {
+    let read_token = config.read_token_file.as_ref();
+    let own = [
+        ("LOG_FORMAT", Some(config.log_format.as_str().to_owned())),
+        ("RUST_LOG", Some(config.rust_log.clone())),
         (
-            "LOG_FORMAT".to_owned(),
-            config.log_format.as_str().to_owned(),
+            "OTEL_EXPORTER_OTLP_ENDPOINT",
+            config.traces.as_ref().map(ToString::to_string),
         ),
-        ("RUST_LOG".to_owned(), config.rust_log.clone()),
+        (
+            "OTEL_TRACES_SAMPLER_ARG",
+            config.trace_share.map(|share| share.to_string()),
+        ),
+        (
+            "READ_TOKEN_FILE",
+            read_token.map(|file| file.display().to_string()),
+        ),
     ];
-    let named = |name: &str| config.node_environment.iter().any(|(key, _)| key == name);
-    if let Some(collector) = config.traces.as_ref().filter(|_| !named(OTLP_ENDPOINT)) {
-        environment.push((OTLP_ENDPOINT.to_owned(), collector.to_string()));
+    let own = own
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    let all: BTreeMap<String, String> =
+        own.chain(config.node_environment.iter().cloned()).collect();
+    let (mut environment, mut files) = (Vec::new(), Vec::new());
+    for (setting, value) in all {
+        // A file that is not here may be in the node's own volume or directory.
+        match std::path::absolute(&value) {
+            Ok(path) if is_input_file(&setting) && path.is_file() => {
+                files.push(NodeFile { setting, path });
+            }
+            _ => environment.push((setting, value)),
+        }
     }
-    environment.extend(config.node_environment.iter().cloned());
-    environment
+    (environment, files)
 }

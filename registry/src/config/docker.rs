@@ -20,13 +20,13 @@ const REGISTRY_URL: &str = "http://registry:9090";
 /// Arguments of `docker-filter`.
 #[derive(Debug, Args)]
 pub struct DockerFilterArgs {
-    /// Socket for the registry, which names it as DOCKER_HOST=unix://SOCKET.
+    /// Socket to listen on; set DOCKER_HOST=unix://SOCKET for the registry.
     #[arg(long, value_name = "SOCKET", default_value = "/data/docker.sock")]
     pub listen: PathBuf,
     /// Socket of the Docker engine.
     #[arg(long, value_name = "SOCKET", default_value = "/var/run/docker.sock")]
     pub engine: PathBuf,
-    /// Network of the nodes' containers, as the registry names it.
+    /// Docker network of the nodes, as configured in the registry.
     #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
     pub docker_network: String,
 }
@@ -41,39 +41,40 @@ pub struct DockerArgs {
         default_value = "unix:///var/run/docker.sock"
     )]
     pub docker_host: String,
-    /// RUNTIME=docker: several engines instead of one, each on a machine of its own, as ZONE=URL with commas, such as
-    /// eu-1=ssh://user@10.0.0.1,eu-2=tcp://10.0.0.2:2376. Validators are spread over the zones.
+    /// RUNTIME=docker: engines on separate machines, as comma-separated ZONE=URL pairs, such as
+    /// eu-1=ssh://user@10.0.0.1,eu-2=tcp://10.0.0.2:2376. Validators are spread across the zones.
     #[arg(long, env = "DOCKER_HOSTS", value_delimiter = ',')]
     pub docker_hosts: Vec<String>,
-    /// RUNTIME=docker: directory with ca.pem, cert.pem and key.pem: engines at tcp:// are reached with TLS.
+    /// RUNTIME=docker: directory with ca.pem, cert.pem and key.pem; enables TLS for tcp:// engines.
     #[arg(long, env = "DOCKER_CERT_PATH")]
     pub docker_cert_path: Option<PathBuf>,
-    /// RUNTIME=docker: network of the nodes' containers; made when it is not there.
+    /// RUNTIME=docker: network of the nodes' containers; created if missing.
     #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
     pub docker_network: String,
-    /// RUNTIME=docker: image of nodes.
+    /// RUNTIME=docker: node image.
     #[arg(long, env = "DOCKER_IMAGE", default_value = "axolotl-node:latest")]
     pub docker_image: String,
-    /// RUNTIME=docker: prefix of the names of containers and volumes that the registry makes.
+    /// RUNTIME=docker: name prefix of the containers and volumes that the registry creates.
     #[arg(long, env = "DOCKER_NAME_PREFIX", default_value = "")]
     pub docker_name_prefix: String,
-    /// RUNTIME=docker: most memory of a node's container, such as 512m.
+    /// RUNTIME=docker: memory limit per node, such as 512m.
     #[arg(long, env = "DOCKER_NODE_MEMORY", default_value = "512m")]
     pub docker_node_memory: String,
-    /// RUNTIME=docker or kubernetes: where nodes find this registry.
+    /// RUNTIME=docker or kubernetes: URL at which nodes reach this registry.
     #[arg(
         long,
         env = "NODE_REGISTRY_URL",
         default_value = REGISTRY_URL
     )]
     pub node_registry_url: String,
-    /// RUNTIME=docker: libp2p of started nodes is published on the first free port of 127.0.0.1 from here.
+    /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' libp2p ports; each node uses the next free
+    /// one.
     #[arg(long, env = "PORT_START", default_value = "50054")]
     pub port_start: String,
-    /// RUNTIME=docker: the same for JSON-RPC.
+    /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' JSON-RPC ports.
     #[arg(long, env = "RPC_PORT_START", default_value = "8550")]
     pub rpc_port_start: String,
-    /// RUNTIME=docker: nodes that are missing from the genesis are started after this time.
+    /// RUNTIME=docker: delay before starting the nodes still needed for the genesis.
     #[arg(long, env = "GENESIS_TIMEOUT", default_value = "30s")]
     pub genesis_timeout: String,
 }

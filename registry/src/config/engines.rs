@@ -24,6 +24,12 @@ pub(super) fn read(entries: &[String], faults: &mut Faults) -> Option<Vec<Engine
         if entry.is_empty() {
             continue;
         }
+        if entry.contains(char::is_whitespace) {
+            faults.add(format!(
+                "DOCKER_HOSTS: {entry:?}: separate engines with commas, not spaces"
+            ));
+            continue;
+        }
         let Some(engine) = parse(entry) else {
             faults.add(format!(
                 "DOCKER_HOSTS: {entry:?}: expected ZONE=URL, such as eu-1=ssh://user@10.0.0.1, \

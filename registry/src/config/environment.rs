@@ -31,6 +31,6 @@ pub fn unknown_variables() -> Vec<String> {
         let mut all = command.get_arguments().filter_map(clap::Arg::get_env);
         all.any(|variable| variable == name)
     };
-    let help = "axolotl-registry serve --help";
+    let help = "axolotl registry serve --help";
     variables::unread(names.collect(), "registry", help, is_setting)
 }

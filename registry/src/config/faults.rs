@@ -2,6 +2,8 @@
 
 use std::{fmt::Display, str::FromStr, time::Duration};
 
+use axolotl_service::user_file;
+
 /// All faults in the settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Faults(pub Vec<String>);
@@ -36,7 +38,7 @@ impl Faults {
     }
 
     pub(super) fn duration(&mut self, name: &str, text: &str, min: Duration) -> Option<Duration> {
-        match humantime::parse_duration(text.trim()) {
+        match user_file::value::duration(text) {
             Ok(duration) if duration >= min => Some(duration),
             Ok(_) => {
                 self.add(format!(
@@ -80,7 +82,9 @@ impl Faults {
         text: &str,
         choices: &[(&str, T)],
     ) -> Option<T> {
-        let chosen = choices.iter().find(|(word, _)| *word == text.trim());
+        let chosen = choices
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(text.trim()));
         if chosen.is_none() {
             let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
             self.add(format!("{name}={text:?}: expected {}", words.join(" or ")));
@@ -94,12 +98,13 @@ fn bytes(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
         "" | "b" => 1,
-        "k" | "kb" => 1 << 10,
-        "m" | "mb" => 1 << 20,
-        "g" | "gb" => 1 << 30,
+        "k" | "kb" | "ki" | "kib" => 1 << 10,
+        "m" | "mb" | "mi" | "mib" => 1 << 20,
+        "g" | "gb" | "gi" | "gib" => 1 << 30,
+        "t" | "tb" | "ti" | "tib" => 1 << 40,
         _ => return None,
     };
-    digits.parse::<u64>().ok()?.checked_mul(unit)
+    digits.trim_end().parse::<u64>().ok()?.checked_mul(unit)
 }
 
 #[cfg(test)]
@@ -111,6 +116,7 @@ mod tests {
         let cases = [
             ("512m", Some(512 << 20)),
             ("2G", Some(2 << 30)),
+            ("2 GiB", Some(2 << 30)),
             ("100", Some(100)),
             ("1.5g", None),
             ("m", None),

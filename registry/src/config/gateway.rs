@@ -1,28 +1,33 @@
 //! Where browsers find the gateway, which the dashboard asks for blocks and transactions.
 
 use clap::Args;
+use serde::Serialize;
 
 use super::Faults;
 
 /// Longest host and port of a gateway: a host name has at most 253 characters.
 const MAX_AUTHORITY_BYTES: usize = 260;
+/// Where the dashboard looks for a gateway that no setting names.
+const DEFAULT_PORT: u16 = 8545;
 
 /// Arguments about the gateway.
 #[derive(Debug, Args)]
 pub struct GatewayArgs {
-    /// Port of the gateway, on the host at which browsers find the registry. The dashboard asks it for blocks and
-    /// transactions.
-    #[arg(long, env = "GATEWAY_PORT", default_value = "8545")]
-    pub gateway_port: String,
-    /// Address of the gateway as browsers reach it, such as https://rpc.example [default: GATEWAY_PORT of the registry's
-    /// host].
+    /// Gateway port on the registry's host, as seen by browsers. The dashboard queries it for blocks and transactions;
+    /// if set, `axolotl status` checks it [default: 8545].
+    #[arg(long, env = "GATEWAY_PORT")]
+    pub gateway_port: Option<String>,
+    /// Gateway URL for browsers, such as https://rpc.example [default: GATEWAY_PORT of the registry's host].
     #[arg(long, env = "GATEWAY_URL")]
     pub gateway_url: Option<String>,
 }
 
 /// Where browsers find the gateway.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum GatewayAddress {
+    /// At the default port, if there is a gateway at all.
+    Unset,
     /// At this port of the host at which they found the registry.
     Port(u16),
     /// At this origin.
@@ -35,10 +40,15 @@ pub enum GatewayAddress {
 impl GatewayAddress {
     /// Reads and checks the settings.
     pub(super) fn read(args: &GatewayArgs, faults: &mut Faults) -> Option<Self> {
-        let port = faults.parse("GATEWAY_PORT", &args.gateway_port, "a port, 0 to 65535");
+        let by_port = match &args.gateway_port {
+            Some(port) => faults
+                .parse("GATEWAY_PORT", port, "a port, 0 to 65535")
+                .map(Self::Port),
+            None => Some(Self::Unset),
+        };
         let url = args.gateway_url.as_deref().map(str::trim);
         let Some(url) = url.filter(|url| !url.is_empty()) else {
-            return port.map(Self::Port);
+            return by_port;
         };
         let origin = origin(url);
         if origin.is_none() {
@@ -53,7 +63,8 @@ impl GatewayAddress {
     pub fn seen_from(&self, host: Option<&str>) -> Option<String> {
         let gateway_port = match self {
             Self::Origin { origin } => return Some(origin.clone()),
-            Self::Port(port) => port,
+            Self::Port(port) => *port,
+            Self::Unset => DEFAULT_PORT,
         };
         let host = host.filter(|host| is_authority(host))?;
         let name = match host.rsplit_once(':') {
@@ -84,7 +95,7 @@ mod tests {
 
     fn read(port: &str, url: Option<&str>) -> Result<GatewayAddress, Vec<String>> {
         let args = GatewayArgs {
-            gateway_port: port.to_owned(),
+            gateway_port: Some(port.to_owned()),
             gateway_url: url.map(str::to_owned),
         };
         let mut faults = Faults(Vec::new());

@@ -2,14 +2,17 @@
 
 use std::{
     ffi::OsString,
-    fs::File,
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use axolotl_common::genesis::{GenesisTemplate, MAX_TEMPLATE_BYTES, Timing};
-use axolotl_ledger::{TemplateError, check_template};
+use anyhow::{Context, ensure};
+use axolotl_common::genesis::{
+    Difference, GenesisDocument, GenesisTemplate, MAX_TEMPLATE_BYTES, Timing,
+};
+use axolotl_ledger::{TemplateError, TemplateFile, findings_in};
+use axolotl_service::user_file;
 use clap::Args;
 
 use super::Faults;
@@ -18,15 +21,15 @@ use crate::service::wall_ms;
 /// Arguments about the genesis, as they were written.
 #[derive(Debug, Args)]
 pub struct GenesisArgs {
-    /// Genesis of a chain of your own: geth's JSON without validators, as `axolotl genesis template` writes it. Unset, or
-    /// an empty file: the genesis for development, with ten accounts whose keys everybody knows.
+    /// Genesis template of a custom chain: geth's JSON without validators, as `axolotl genesis template` writes it. If unset or
+    /// an empty file, a new chain is a development chain, with ten accounts whose keys are public.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
     pub genesis_template_file: Option<OsString>,
-    /// An idle chain makes an empty block this often (part of a genesis for development; a template has its own).
+    /// Interval between empty blocks of a new development chain; a template has its own.
     #[arg(long, env = "EMPTY_BLOCK_INTERVAL", default_value = "5s")]
     pub empty_block_interval: String,
-    /// The next block is started no earlier than this after the last one: fewer and larger blocks under load,
-    /// which cost less CPU and disk (part of a genesis for development; a template has its own).
+    /// Minimum interval between blocks of a new development chain; a template has its own. Fewer, larger blocks cost less
+    /// CPU and disk.
     #[arg(long, env = "MIN_BLOCK_INTERVAL", default_value = "0s")]
     pub min_block_interval: String,
 }
@@ -36,8 +39,8 @@ pub struct GenesisArgs {
 pub struct GenesisConfig {
     /// What a genesis formed here is made from.
     pub template: GenesisTemplate,
-    /// File of the template, if one was named.
-    pub file: Option<PathBuf>,
+    /// File of the template and its content, if one was named.
+    pub file: Option<(PathBuf, TemplateFile)>,
 }
 
 /// Why a file holds no template.
@@ -48,8 +51,8 @@ enum TemplateFault {
     )]
     Unreadable(#[from] io::Error),
     #[error(
-        "larger than {MAX_TEMPLATE_BYTES} bytes; make the whole document with `axolotl genesis make`, give it to \
-         each node as GENESIS_FILE, and to the registry with `axolotl-registry adopt`"
+        "larger than {MAX_TEMPLATE_BYTES} bytes; create the full document with `axolotl genesis make`, give it to \
+         each node as GENESIS_FILE, and to the registry with `axolotl registry adopt`"
     )]
     TooLarge,
     #[error(transparent)]
@@ -58,13 +61,19 @@ enum TemplateFault {
 
 impl GenesisConfig {
     /// Reads and checks the settings; `None` when one is wrong.
-    pub(super) fn read(args: &GenesisArgs, faults: &mut Faults) -> Option<Self> {
-        let timing = timing(args, faults);
+    pub(super) fn read(
+        args: &GenesisArgs,
+        timer_divisor: u32,
+        faults: &mut Faults,
+    ) -> Option<Self> {
+        let timing = timing(args, timer_divisor, faults);
         let file = args.genesis_template_file.as_ref();
         let file = file.filter(|name| !name.is_empty()).map(PathBuf::from);
         let template = match file.as_deref().map(read_template) {
             None | Some(Ok(None)) => GenesisTemplate::development(&timing?),
-            Some(Ok(Some(template))) => {
+            Some(Ok(Some(read))) => {
+                let template = read.template.clone();
+                let file = file.map(|path| (path, read));
                 return Some(Self { template, file });
             }
             Some(Err(fault)) => {
@@ -78,9 +87,40 @@ impl GenesisConfig {
             file: None,
         })
     }
+
+    /// Checks the template against the chain in the store, or for a new one, and logs the fields that have no effect.
+    ///
+    /// # Errors
+    /// When the chain was made from another template, or no chain may be made from this one.
+    pub fn check(&self, chain: Option<&GenesisDocument>) -> anyhow::Result<()> {
+        let findings = match (&self.file, chain) {
+            (None, None) => Vec::new(),
+            (None, Some(chain)) => findings_in(chain.value()),
+            (Some((path, file)), None) => {
+                let name = || format!("GENESIS_TEMPLATE_FILE={}", path.display());
+                file.for_new_chain().with_context(name)?
+            }
+            (Some((path, file)), Some(chain)) => {
+                let differences = file.differences(chain);
+                ensure!(
+                    differences.is_empty(),
+                    "GENESIS_TEMPLATE_FILE={}: the chain in DATA_DIR was created from a different genesis \
+                     ({}); specify its original template or none, or start a new chain in another \
+                     directory",
+                    path.display(),
+                    Difference::summary(&differences)
+                );
+                findings_in(chain.value())
+            }
+        };
+        for finding in findings {
+            tracing::warn!("{finding}");
+        }
+        Ok(())
+    }
 }
 
-fn timing(args: &GenesisArgs, faults: &mut Faults) -> Option<Timing> {
+fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Option<Timing> {
     let least = Duration::from_millis(10);
     let before = faults.0.len();
     let mut timing = Timing::default();
@@ -89,7 +129,7 @@ fn timing(args: &GenesisArgs, faults: &mut Faults) -> Option<Timing> {
         timing.empty_block_interval_ms = empty.as_millis() as u64;
         if timing.empty_block_interval_ms > timing.seal_veto_ms / 3 {
             faults.add(format!(
-                "EMPTY_BLOCK_INTERVAL={}: at most {} s, or a living chain would be taken for one that stopped",
+                "EMPTY_BLOCK_INTERVAL={}: at most {} s, or an idle chain would appear stalled",
                 args.empty_block_interval,
                 timing.seal_veto_ms / 3 / 1_000
             ));
@@ -104,23 +144,29 @@ fn timing(args: &GenesisArgs, faults: &mut Faults) -> Option<Timing> {
             ));
         }
     }
+    for time in [
+        &mut timing.seal_veto_ms,
+        &mut timing.empty_block_interval_ms,
+        &mut timing.min_block_interval_ms,
+    ] {
+        *time /= u64::from(timer_divisor);
+    }
     (faults.0.len() == before).then_some(timing)
 }
 
 /// Reads a template and checks that nodes accept what is formed from it; `None` for an empty file.
-fn read_template(path: &Path) -> Result<Option<GenesisTemplate>, TemplateFault> {
-    let mut text = Vec::new();
-    let most = MAX_TEMPLATE_BYTES as u64 + 1;
-    File::open(path)?.take(most).read_to_end(&mut text)?;
-    if text.len() > MAX_TEMPLATE_BYTES {
-        return Err(TemplateFault::TooLarge);
-    }
+fn read_template(path: &Path) -> Result<Option<TemplateFile>, TemplateFault> {
+    let text = match user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+            return Err(TemplateFault::TooLarge);
+        }
+        text => text?,
+    };
+    // The Compose file of release c010081 mounts /dev/null where no template is named.
     if text.is_empty() {
         return Ok(None);
     }
-    let template = GenesisTemplate::parse(&text).map_err(TemplateError::from)?;
-    check_template(&template, wall_ms() / 1_000)?;
-    Ok(Some(template))
+    Ok(Some(TemplateFile::read(&text, wall_ms() / 1_000)?))
 }
 
 #[cfg(test)]
@@ -151,7 +197,7 @@ mod tests {
             ),
             (
                 &" ".repeat(MAX_TEMPLATE_BYTES + 1),
-                "axolotl-registry adopt",
+                "axolotl registry adopt",
             ),
         ] {
             let found = fault(text).unwrap_or_default();

@@ -11,8 +11,8 @@ use super::Faults;
 /// Arguments about the names of the registry.
 #[derive(Debug, Args)]
 pub struct HostArgs {
-    /// Further names at which browsers may open the registry, such as registry.example, several with commas. IP addresses,
-    /// local names and this machine's own need no mention, and programs other than browsers may use any name.
+    /// Additional host names under which browsers may access the registry, comma-separated, such as registry.example.
+    /// IP addresses, local names and this machine's name are always allowed; non-browser clients may use any name.
     #[arg(long, env = "REGISTRY_HOSTS", value_delimiter = ',')]
     pub registry_hosts: Vec<String>,
 }
@@ -32,7 +32,7 @@ impl OwnHosts {
         let wrong = named.iter().find(|name| !is_name(name));
         if let Some(wrong) = wrong {
             faults.add(format!(
-                "REGISTRY_HOSTS: {wrong:?} is no name of a host; expected one without scheme and port, such as \
+                "REGISTRY_HOSTS: {wrong:?} is not a valid host name; expected one without scheme and port, such as \
                  registry.example"
             ));
             return None;

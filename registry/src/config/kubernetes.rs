@@ -1,9 +1,10 @@
 //! Settings of RUNTIME=kubernetes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use axolotl_common::tokens::TokenKey;
-use axolotl_registry_kubernetes::KubernetesOptions;
+use axolotl_registry_kubernetes::{KubernetesOptions, PodTemplate};
+use axolotl_service::user_file;
 use clap::{Args, Subcommand};
 
 use super::Faults;
@@ -19,11 +20,11 @@ const MAX_PREFIX: usize = 30;
 /// What to do on a Kubernetes cluster.
 #[derive(Debug, Subcommand)]
 pub enum KubernetesCommand {
-    /// Say what the cluster lacks, before anything is started: rights, storage, versions of the API.
+    /// Check the cluster's permissions, storage class and API versions without creating anything.
     #[command(after_help = "Example, in the registry's pod:
-  kubectl exec deploy/registry -- axolotl-registry kubernetes check")]
+  kubectl exec deploy/registry -- axolotl registry kubernetes check")]
     Check(CheckArgs),
-    /// Destroy the key in a removed node's volume; the registry has a pod do that.
+    /// Destroy the key in a removed node's volume; the registry runs this in a pod.
     #[command(hide = true)]
     DestroyKey {
         /// Directory of the node's data.
@@ -34,31 +35,34 @@ pub enum KubernetesCommand {
 /// Arguments of RUNTIME=kubernetes, as they were written.
 #[derive(Clone, Debug, Args)]
 pub struct KubernetesArgs {
-    /// RUNTIME=kubernetes: namespace of the nodes [default: that of the registry's ServiceAccount].
+    /// RUNTIME=kubernetes: namespace of the nodes [default: the registry's namespace].
     #[arg(long, env = "KUBERNETES_NAMESPACE")]
     pub kubernetes_namespace: Option<String>,
-    /// RUNTIME=kubernetes: address of an API server without authentication, such as that of `kubectl proxy`
-    /// [default: the one of the ServiceAccount].
+    /// RUNTIME=kubernetes: URL of an API server that needs no authentication, such as `kubectl proxy`
+    /// [default: the in-cluster API server].
     #[arg(long, env = "KUBERNETES_API_URL")]
     pub kubernetes_api_url: Option<String>,
-    /// RUNTIME=kubernetes: image of nodes.
+    /// RUNTIME=kubernetes: node image.
     #[arg(long, env = "KUBERNETES_IMAGE", default_value = "axolotl-node:latest")]
     pub kubernetes_image: String,
     /// RUNTIME=kubernetes: storage class of the nodes' volumes [default: the cluster's default class].
     #[arg(long, env = "KUBERNETES_STORAGE_CLASS")]
     pub kubernetes_storage_class: Option<String>,
-    /// RUNTIME=kubernetes: size of a node's volume.
+    /// RUNTIME=kubernetes: size of each node's volume.
     #[arg(long, env = "KUBERNETES_STORAGE_SIZE", default_value = "10Gi")]
     pub kubernetes_storage_size: String,
-    /// RUNTIME=kubernetes: access mode of the volumes: ReadWriteOnce, or ReadWriteOncePod where the storage has it.
+    /// RUNTIME=kubernetes: volume access mode: ReadWriteOnce, or ReadWriteOncePod if the storage supports it.
     #[arg(long, env = "KUBERNETES_ACCESS_MODE", default_value = "ReadWriteOnce")]
     pub kubernetes_access_mode: String,
-    /// RUNTIME=kubernetes: memory of a node's pod.
+    /// RUNTIME=kubernetes: memory request and limit of each node.
     #[arg(long, env = "KUBERNETES_NODE_MEMORY", default_value = "512Mi")]
     pub kubernetes_node_memory: String,
-    /// RUNTIME=kubernetes: prefix of the names of all objects that the registry makes.
+    /// RUNTIME=kubernetes: name prefix of the objects that the registry creates.
     #[arg(long, env = "KUBERNETES_PREFIX", default_value = "axolotl-")]
     pub kubernetes_prefix: String,
+    /// RUNTIME=kubernetes: pod template for nodes (YAML or JSON) with labels, annotations, pull secrets and scheduling fields.
+    #[arg(long, env = "KUBERNETES_POD_TEMPLATE_FILE")]
+    pub kubernetes_pod_template_file: Option<String>,
 }
 
 /// Arguments of `kubernetes check`.
@@ -71,7 +75,10 @@ pub struct CheckArgs {
 
 /// Settings of pods.
 #[derive(Clone, Debug)]
-pub struct KubernetesConfig(KubernetesArgs);
+pub struct KubernetesConfig {
+    args: KubernetesArgs,
+    template: PodTemplate,
+}
 
 impl KubernetesConfig {
     /// Reads and checks the settings; `None` when one is wrong.
@@ -80,8 +87,8 @@ impl KubernetesConfig {
         let prefix = &args.kubernetes_prefix;
         if !is_prefix(prefix) {
             faults.add(format!(
-                "KUBERNETES_PREFIX={prefix:?}: expected at most {MAX_PREFIX} lower-case letters, digits and '-', a letter \
-                 first"
+                "KUBERNETES_PREFIX={prefix:?}: expected at most {MAX_PREFIX} lower-case letters, digits and '-', starting \
+                 with a letter"
             ));
         }
         for (name, text) in [
@@ -97,9 +104,20 @@ impl KubernetesConfig {
         let mode = &args.kubernetes_access_mode;
         faults.choice("KUBERNETES_ACCESS_MODE", mode, &ACCESS_MODES);
         if args.kubernetes_image.trim().is_empty() {
-            faults.add("KUBERNETES_IMAGE is empty: expected the name of an image".to_owned());
+            faults.add("KUBERNETES_IMAGE is empty: expected an image name".to_owned());
         }
-        (faults.0.len() == before).then(|| Self(args.clone()))
+        let file = args.kubernetes_pod_template_file.as_deref();
+        let mut template = PodTemplate::default();
+        if let Some(file) = file.filter(|file| !file.is_empty()) {
+            match read_template(Path::new(file)) {
+                Ok(read) => template = read,
+                Err(error) => faults.add(format!("KUBERNETES_POD_TEMPLATE_FILE={file:?}: {error}")),
+            }
+        }
+        (faults.0.len() == before).then(|| Self {
+            args: args.clone(),
+            template,
+        })
     }
 
     /// Returns the settings of the runtime. A variable that is set to nothing counts as not set.
@@ -110,7 +128,7 @@ impl KubernetesConfig {
         tokens: TokenKey,
         environment: Vec<(String, String)>,
     ) -> KubernetesOptions {
-        let args = self.0.clone();
+        let args = self.args.clone();
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         KubernetesOptions {
             api: given(args.kubernetes_api_url),
@@ -126,6 +144,8 @@ impl KubernetesConfig {
             registry_url,
             tokens,
             environment,
+            files: Vec::new(),
+            template: self.template.clone(),
         }
     }
 }
@@ -140,6 +160,10 @@ impl CheckArgs {
         let config = KubernetesConfig::read(&self.kubernetes, &mut faults);
         config.ok_or(faults)
     }
+}
+
+fn read_template(path: &Path) -> anyhow::Result<PodTemplate> {
+    Ok(PodTemplate::parse(&user_file::read(path)?)?)
 }
 
 /// Whether names may begin with a text.
@@ -160,7 +184,38 @@ fn is_quantity(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use clap::Parser;
+
     use super::*;
+
+    #[derive(Parser)]
+    struct Check {
+        #[command(flatten)]
+        args: CheckArgs,
+    }
+
+    #[test]
+    fn a_pod_template_is_read_as_saved_or_stops_the_start() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("pod.yaml");
+        let file = path.to_str().unwrap();
+        let args = Check::parse_from(["check", "--kubernetes-pod-template-file", file]).args;
+        let fault = || args.read().unwrap_err().to_string();
+        assert!(
+            fault().contains("KUBERNETES_POD_TEMPLATE_FILE="),
+            "{}",
+            fault()
+        );
+
+        fs::write(&path, "spec: {hostNetwork: true}").unwrap();
+        assert!(fault().contains("spec.hostNetwork"), "{}", fault());
+
+        fs::write(&path, "\u{feff}spec:\r\n  priorityClassName: high\r\n").unwrap();
+        let expected = PodTemplate::parse("spec: {priorityClassName: high}").unwrap();
+        assert_eq!(args.read().unwrap().template, expected);
+    }
 
     #[test]
     fn names_and_sizes_are_those_of_kubernetes() {

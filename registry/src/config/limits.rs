@@ -12,13 +12,13 @@ const CPUS: (f64, f64) = (0.05, 1_024.0);
 /// Arguments about limits, as they were written.
 #[derive(Debug, Args)]
 pub struct LimitArgs {
-    /// Most processors of each node that the registry starts, such as 0.5 or 2 [default: all]. RUNTIME=process rounds up.
+    /// CPU limit per managed node, such as 0.5 or 2 [default: all]. RUNTIME=process rounds up.
     #[arg(long, env = "NODE_CPUS")]
     pub node_cpus: Option<String>,
-    /// Space that the data of each node may take, such as 20g [default: the disk]. The registry warns before it is used up.
+    /// Disk budget per node, such as 20g [default: the disk]. The registry warns before it is exhausted.
     #[arg(long, env = "NODE_DISK")]
     pub node_disk: Option<String>,
-    /// RUNTIME=process: most memory of a node, such as 512m [default: all]. One that uses more is started again.
+    /// RUNTIME=process: memory limit per node, such as 512m [default: all]. A node that exceeds it is restarted.
     #[arg(long, env = "PROCESS_NODE_MEMORY")]
     pub process_node_memory: Option<String>,
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::observers::{LoadTarget, MAX_OBSERVERS, ObserverRules};
+use axolotl_registry_core::types::observers::{LoadTarget, MAX_OBSERVERS, ObserverRules};
 use clap::Args;
 
 use super::Faults;
@@ -10,17 +10,16 @@ use super::Faults;
 /// Arguments about observers, as they were written.
 #[derive(Debug, Args)]
 pub struct ObserverArgs {
-    /// Fewest observers that the registry runs: nodes that answer reads, and never vote.
+    /// Minimum number of observers: nodes that serve reads and never vote.
     #[arg(long, env = "MIN_OBSERVERS", default_value = "0")]
     pub min_observers: String,
-    /// Most observers that load, or an operator, may ask for. MAX_NODES does not count them.
+    /// Maximum number of observers, for autoscaling and manual scaling. They do not count toward MAX_NODES.
     #[arg(long, env = "MAX_OBSERVERS", default_value = "4")]
     pub max_observers: String,
-    /// Reads a second that one observer is to answer: the registry adds and removes observers by that. Unset, load changes
-    /// nothing.
+    /// Autoscaling target: reads per second per observer. If unset, read load does not trigger scaling.
     #[arg(long, env = "OBSERVER_TARGET_RPS")]
     pub observer_target_rps: Option<String>,
-    /// The same by the CPU time of observers, per cent of one core; needs MIN_OBSERVERS=1 at least.
+    /// Autoscaling target: CPU usage per observer, in percent of one core; requires MIN_OBSERVERS=1 or more.
     #[arg(long, env = "OBSERVER_TARGET_CPU")]
     pub observer_target_cpu: Option<String>,
     /// Observers are removed once the load has been low for this long.

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context;
 use axolotl_common::{Fork, NodeId, PublicKey, tokens::TokenId};
-use axolotl_service::password::of_keys;
+use axolotl_service::{password::of_keys, user_file};
 use clap::{Args, Subcommand};
 
 use super::{HealthArgs, SigningArgs, TokenArgs};
@@ -16,7 +16,7 @@ pub struct ScaleArgs {
     /// Number of validators, from MIN_NODES to MAX_NODES.
     #[arg(required_unless_present = "observers", conflicts_with = "observers")]
     pub validators: Option<usize>,
-    /// Instead: observers that run at least, whatever the load is, from MIN_OBSERVERS to MAX_OBSERVERS.
+    /// Set the minimum number of observers instead, regardless of load, from MIN_OBSERVERS to MAX_OBSERVERS.
     #[arg(long)]
     pub observers: Option<usize>,
     /// The registry.
@@ -27,24 +27,24 @@ pub struct ScaleArgs {
 /// Commands about upgrades.
 #[derive(Debug, Subcommand)]
 pub enum UpgradeCommand {
-    /// Give every node another release, one after the other, with its own data.
+    /// Start a rolling upgrade; each node keeps its data.
     #[command(after_help = "Examples:
-  axolotl-registry upgrade start /opt/axolotl-0.2/axolotl     # RUNTIME=process: a program
-  axolotl-registry upgrade start axolotl-node:0.2             # containers and pods: an image")]
+  axolotl registry upgrade start /opt/axolotl-0.2/axolotl     # RUNTIME=process: a binary
+  axolotl registry upgrade start axolotl-node:0.2             # containers and pods: an image")]
     Start {
-        /// Path of the program, or the image.
+        /// Binary path or image name.
         release: String,
-        /// Let the chain stop while a validator is restarted: three validators or fewer cannot be upgraded without.
+        /// Allow the chain to pause while a validator restarts; required with three validators or fewer.
         #[arg(long)]
         allow_stop: bool,
-        /// An upgraded node must vote within this time; longer where the release converts much data.
-        #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
+        /// Time within which an upgraded node must vote; increase it if the release migrates a lot of data.
+        #[arg(long, default_value = "60s", value_parser = user_file::value::duration)]
         node_timeout: Duration,
         /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Show how far the upgrade is.
+    /// Show the progress of the upgrade.
     Status {
         /// Print JSON.
         #[arg(long)]
@@ -53,11 +53,11 @@ pub enum UpgradeCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Restart no further node for now.
+    /// Pause the upgrade before the next node.
     Pause(OperatorArgs),
-    /// Go on with a paused upgrade.
+    /// Resume a paused upgrade.
     Resume(OperatorArgs),
-    /// Let every upgraded node go back to the earlier release.
+    /// Roll back all upgraded nodes to the previous release.
     Abort(OperatorArgs),
 }
 
@@ -67,10 +67,10 @@ pub struct ForksArgs {
     /// Fork of Ethereum to activate.
     #[arg(long, requires = "height")]
     pub fork: Option<Fork>,
-    /// Height of the first block that follows the fork.
-    #[arg(long = "at", value_name = "HEIGHT", requires = "fork")]
+    /// Activation height: the first block under the fork's rules.
+    #[arg(long = "at", value_name = "HEIGHT", requires = "fork", value_parser = user_file::value::number)]
     pub height: Option<u64>,
-    /// Cancel the activation that is still to come.
+    /// Cancel the scheduled activation.
     #[arg(long, conflicts_with = "fork")]
     pub cancel: bool,
     /// The registry.
@@ -81,9 +81,9 @@ pub struct ForksArgs {
 /// Arguments of `backup` and `restore`.
 #[derive(Debug, Args)]
 pub struct BackUpArgs {
-    /// The back-up.
+    /// Backup file.
     pub file: PathBuf,
-    /// File whose first line is the password of the back-up.
+    /// File whose first line is the password of the backup.
     #[arg(long, value_name = "FILE")]
     pub password_file: PathBuf,
     /// The registry.
@@ -94,9 +94,9 @@ pub struct BackUpArgs {
 /// Commands about nodes: their right to become validators, taking them out, and the data of removed ones.
 #[derive(Debug, Subcommand)]
 pub enum NodesCommand {
-    /// Let nodes become validators that this registry does not run.
+    /// Allow externally managed nodes to become validators.
     #[command(after_help = "Example:
-  axolotl-registry nodes approve node1 node2 node3 node4")]
+  axolotl registry nodes approve node1 node2 node3 node4")]
     Approve {
         /// Labels of the nodes, as `axolotl nodes` shows them.
         #[arg(required = true)]
@@ -105,21 +105,21 @@ pub enum NodesCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Remove the data that is kept of removed nodes, before its time.
+    /// Delete the data of removed nodes before the retention period expires.
     #[command(after_help = "Example:
-  axolotl-registry nodes prune node3        # `axolotl status` shows what is kept, and why")]
+  axolotl registry nodes prune node3        # `axolotl status` shows what is kept, and why")]
     Prune {
         /// Labels of the nodes.
         #[arg(required = true)]
         labels: Vec<NodeId>,
-        /// Remove the data although a recovery, a conflict or other nodes need it.
+        /// Delete the data even if a recovery, a conflict or other nodes need it.
         #[arg(long)]
         force: bool,
         /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Keep nodes from becoming validators. A validator is drained first.
+    /// Prevent nodes from becoming validators. A current validator is drained first.
     Revoke {
         /// Labels of the nodes.
         #[arg(required = true)]
@@ -128,7 +128,7 @@ pub enum NodesCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Give the seats of nodes to others, then stop the nodes. Their data is kept.
+    /// Replace nodes in the validator set, then stop them. Their data is kept.
     Drain {
         /// Labels of the nodes.
         #[arg(required = true)]
@@ -137,7 +137,16 @@ pub enum NodesCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Kill nodes as a crash would, to see the network heal; on development chains only.
+    /// Start stopped or drained nodes with their data.
+    Start {
+        /// Labels of the nodes.
+        #[arg(required = true)]
+        labels: Vec<NodeId>,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Kill nodes to simulate a crash and watch the network recover; development chains only.
     Kill {
         /// Labels of the nodes.
         #[arg(required = true)]
@@ -146,7 +155,7 @@ pub enum NodesCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// As `drain`; nodes that a registry made are then removed with their data.
+    /// Like `drain`, but nodes that a registry created are then deleted with their data.
     Remove {
         /// Labels of the nodes.
         #[arg(required = true)]
@@ -169,21 +178,21 @@ pub enum TokensCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Issue a token with which one node becomes a validator without further approval, and print it.
+    /// Create and print a token that lets one node become a validator without further approval.
     #[command(after_help = "Example:
-  axolotl-registry tokens create --valid-for 1h > validator_token    # the node's JOIN_TOKEN_FILE")]
+  axolotl registry tokens create --valid-for 1h > validator_token    # the node's JOIN_TOKEN_FILE")]
     Create {
         /// The only key that may use the token, as `axolotl keys show` prints it.
         #[arg(long)]
         key: Option<PublicKey>,
         /// The token must be used within this time.
-        #[arg(long, default_value = "1day", value_parser = humantime::parse_duration)]
+        #[arg(long, default_value = "1day", value_parser = user_file::value::duration)]
         valid_for: Duration,
         /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Revoke a token for a validator. A node that used it keeps its right: see `nodes revoke`.
+    /// Revoke a validator token. A node that already used it stays approved: see `nodes revoke`.
     Revoke {
         /// The token, without its secret.
         id: TokenId,
@@ -191,7 +200,7 @@ pub enum TokensCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Replace the join token. The old one admits nobody any more.
+    /// Replace the join token and invalidate the old one.
     Rotate {
         /// The registry.
         #[command(flatten)]

@@ -11,8 +11,8 @@ use crate::signing::SigningCommand;
 /// A program that signs with the authority key.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SigningArgs {
-    /// Program that signs with the authority key, which then lies in no file of the registry: the bytes on its standard input, the
-    /// signature in hexadecimal digits on its standard output.
+    /// External signer for the authority key, so that the registry stores no key file. It reads the message from
+    /// standard input and writes the signature in hex to standard output.
     #[arg(
         long,
         env = "AUTHORITY_COMMAND",
@@ -20,7 +20,7 @@ pub struct SigningArgs {
         requires = "authority_public_key"
     )]
     pub authority_command: Option<PathBuf>,
-    /// Public half of the key with which AUTHORITY_COMMAND signs.
+    /// Public key of the AUTHORITY_COMMAND signer.
     #[arg(
         long,
         env = "AUTHORITY_PUBLIC_KEY",

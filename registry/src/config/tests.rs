@@ -1,6 +1,6 @@
 //! The settings: defaults, faults, order.
 
-use axolotl_registry_core::observers::LoadTarget;
+use axolotl_registry_core::types::observers::LoadTarget;
 
 use super::*;
 
@@ -27,8 +27,8 @@ fn the_defaults_are_those_of_the_contract() {
         ),
         (2, 4, 4, 10)
     );
-    assert_eq!(config.heartbeat_interval, Duration::from_secs(5));
-    assert_eq!(rules.unhealthy_after, Duration::from_secs(15));
+    assert_eq!(rules.timings.heartbeat_interval, Duration::from_secs(5));
+    assert_eq!(rules.timings.unhealthy_after, Duration::from_secs(15));
     assert_eq!(config.scale_interval, Duration::from_secs(10));
     assert!(!rules.open_registration);
     assert!(
@@ -77,8 +77,8 @@ fn all_faults_are_named_at_once() {
         "for ever",
         "--rpc-port-base",
         "80",
-        "--node-env",
-        "A=1,B",
+        "--docker-image",
+        " ",
         "--empty-block-interval",
         "6s",
         "--min-block-interval",
@@ -111,7 +111,7 @@ fn all_faults_are_named_at_once() {
         "APPROVED_KEYS",
         "KEEP_REPLACED",
         "RPC_PORT_BASE",
-        "NODE_ENV",
+        "DOCKER_IMAGE",
         "EMPTY_BLOCK_INTERVAL",
         "MIN_BLOCK_INTERVAL",
         "LOG_FORMAT",
@@ -211,4 +211,22 @@ fn limits_of_nodes_are_read_with_their_units() {
     let faults = limits(&wrong[1..]).unwrap_err();
     assert_eq!(faults.0.len(), 3, "{faults}");
     assert!(limits(&wrong[..1]).is_err());
+}
+
+#[test]
+fn the_sampling_rate_is_checked_before_it_reaches_a_node() {
+    let traced = |share| {
+        read(&[
+            "--otlp-endpoint",
+            "http://127.0.0.1:4318",
+            "--trace-share",
+            share,
+        ])
+    };
+    assert_eq!(traced("0.25").unwrap().trace_share, Some(0.25));
+    for wrong in ["7", "NaN", "half"] {
+        let faults = traced(wrong).unwrap_err().to_string();
+        assert!(faults.contains("OTEL_TRACES_SAMPLER_ARG"), "{faults}");
+    }
+    assert_eq!(read(&["--trace-share", "half"]).unwrap().trace_share, None);
 }

@@ -9,8 +9,8 @@ use super::Faults;
 /// Arguments about the listener for other machines, as they were written.
 #[derive(Debug, Args)]
 pub struct TlsArgs {
-    /// Port of the same API with TLS, for nodes and operators on other machines, such as 9443. Join tokens name the CA of its
-    /// certificate. Unset, there is none.
+    /// TLS port of the API, for nodes and operators on other machines, such as 9443. Join tokens pin its CA. If unset,
+    /// TLS is off.
     #[arg(long, env = "TLS_PORT", value_name = "PORT")]
     pub tls_port: Option<String>,
     /// Address to listen on with TLS.
@@ -21,8 +21,8 @@ pub struct TlsArgs {
         value_name = "ADDR"
     )]
     pub tls_bind_addr: String,
-    /// Whether other machines are meant to call by plain HTTP, where BIND_ADDR lets them: true or false. Unless it is true,
-    /// `/status` warns of that.
+    /// Whether plain HTTP from other machines is intended, if BIND_ADDR permits it: true or false. Unless true,
+    /// `/status` shows a warning.
     #[arg(
         long,
         env = "INSECURE_HTTP",

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use axolotl_common::registry_api::{ControlAnswer, Directive, Notice, Problem, SignedDirective};
-use axolotl_registry_core::streams::{ControlStream, Sent};
+use axolotl_registry_core::{ControlStream, Sent};
 use axolotl_service::http_server::Busy;
 use axum::{
     Json,
@@ -119,19 +119,19 @@ pub(super) struct ControlQuery {
 
 /// Directives to the node that signed, one JSON document per line
 ///
-/// Each directive is signed by the authority and has a number that grows. Empty lines keep the connection alive. A
-/// node has one stream: a newer one ends the older.
+/// Each directive is signed by the authority and has an increasing number. Empty lines keep the connection alive. A
+/// node has one stream: a newer one closes the older.
 #[utoipa::path(
     get, path = "/control", tag = "nodes", params(ControlQuery),
     responses(
         (status = 200, body = SignedDirective, content_type = "application/x-ndjson"),
-        (status = 400, body = Problem, description = "a body that cannot be read"),
+        (status = 400, body = Problem, description = "malformed body"),
         (status = 401, body = Problem, description = "unsigned"),
-        (status = 404, body = Problem, description = "not known: register first"),
-        (status = 409, body = Problem, description = "the counter was seen before"),
+        (status = 404, body = Problem, description = "unknown key: register first"),
+        (status = 409, body = Problem, description = "replayed counter"),
         (status = 413, body = Problem, description = "a body larger than 1 MiB"),
-        (status = 422, body = Problem, description = "an impossible number of a directive"),
-        (status = 429, body = Problem, description = "too many calls of this key"),
+        (status = 422, body = Problem, description = "invalid directive number"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]
 pub(super) async fn control(
@@ -171,10 +171,10 @@ pub(super) async fn control(
     post, path = "/control/answers", tag = "nodes", request_body = ControlAnswer,
     responses(
         (status = 202, body = Notice),
-        (status = 401, body = Problem, description = "unsigned, or in another's name"),
-        (status = 404, body = Problem, description = "not known: register first"),
-        (status = 409, body = Problem, description = "the counter was seen before"),
-        (status = 429, body = Problem, description = "too many calls of this key"),
+        (status = 401, body = Problem, description = "unsigned, or signed for another node"),
+        (status = 404, body = Problem, description = "unknown key: register first"),
+        (status = 409, body = Problem, description = "replayed counter"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
         (status = 413, body = Problem, description = "over 6 MiB"),
     )
 )]
@@ -185,7 +185,7 @@ pub(super) async fn answers(
     call.mutating()?;
     let signed = call.signed(&api)?;
     let answer: ControlAnswer = call.json()?;
-    let text = format!("the answer to directive {} is noted", answer.number);
+    let text = format!("recorded the response to directive {}", answer.number);
     api.registry.control_answer(signed, answer).await?;
     Ok((StatusCode::ACCEPTED, Json(Notice::new("noted", text))))
 }

@@ -19,6 +19,7 @@ use super::{
     admission::Place,
     error::{ApiError, RequestFault},
 };
+use crate::config::GatewayAddress;
 
 /// Path below which the files of the page are found.
 const BELOW: &str = "/dashboard/";
@@ -142,14 +143,14 @@ fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
     }
 }
 
-/// The dashboard, for people
+/// The web dashboard
 ///
 /// The page itself shows nothing of the network; it asks for a token where one is needed.
 #[utoipa::path(
     get, path = "/", tag = "network",
     responses(
         (status = 200, body = String, content_type = "text/html"),
-        (status = 304, description = "the browser has this page"),
+        (status = 304, description = "not modified"),
     )
 )]
 pub(super) async fn page(State(api): State<Api>, headers: HeaderMap, _place: Place) -> Response {
@@ -187,6 +188,8 @@ pub(super) async fn file(
 #[derive(Debug, Serialize)]
 pub(super) struct PageSettings {
     gateway_url: Option<String>,
+    /// The setting itself, for `axolotl status`.
+    gateway: GatewayAddress,
 }
 
 /// Answers with the settings of the page.
@@ -197,5 +200,6 @@ pub(super) async fn settings(
 ) -> Json<PageSettings> {
     Json(PageSettings {
         gateway_url: gateway(&api, &headers),
+        gateway: api.gateway.clone(),
     })
 }

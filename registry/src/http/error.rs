@@ -4,7 +4,10 @@ use axolotl_common::{
     registry_api::{Notice, Problem, RefusalProof, problem},
     signed_request::RequestSignatureError,
 };
-use axolotl_registry_core::{CallError, recovery::Refused, registration::Refusal};
+use axolotl_registry_core::{
+    CallError,
+    types::refusal::{Refusal, Refused},
+};
 use axum::{
     Json,
     http::{HeaderValue, StatusCode, header},
@@ -25,16 +28,16 @@ const BLANK: &str = "about:blank";
 #[strum(serialize_all = "snake_case")]
 pub enum RequestFault {
     /// Too many requests or streams at once.
-    #[error("too many requests at once; try again")]
+    #[error("too many concurrent requests; try again")]
     Busy,
     /// Processing took too long.
-    #[error("the request took too long to arrive or to answer")]
+    #[error("timed out receiving or handling the request")]
     TooSlow,
     /// The process is ending.
-    #[error("the registry is ending; try again")]
+    #[error("the registry is shutting down; try again")]
     Ending,
     /// The registry failed. The cause is in the log.
-    #[error("the registry failed; its log says why")]
+    #[error("internal error; see the registry's log")]
     Failed,
     /// The registry cannot do its job now.
     #[error("{}", join(.obstacles))]
@@ -49,19 +52,19 @@ pub enum RequestFault {
         max_bytes: usize,
     },
     /// The body did not arrive completely.
-    #[error("the body broke off")]
+    #[error("the request body was truncated")]
     BodyBroken,
     /// The body is no JSON.
-    #[error("the body: {detail}")]
+    #[error("request body: {detail}")]
     NotJson {
         /// The parser's explanation, for people.
         detail: String,
     },
     /// The body is JSON, but no object.
-    #[error("the body: expected an object")]
+    #[error("request body: expected an object")]
     NotObject,
     /// A field of the body is missing or invalid.
-    #[error("the body: {detail}")]
+    #[error("request body: {detail}")]
     BadField {
         /// The parser's explanation, for people.
         detail: String,
@@ -88,15 +91,15 @@ pub enum RequestFault {
     #[error("Last-Event-ID is not a number")]
     LastEventId,
     /// A foreign web page made a browser send the request.
-    #[error("a page of {origin:?} may not call this")]
+    #[error("cross-origin requests from {origin:?} are not allowed")]
     ForeignPage {
         /// The page's origin.
         origin: String,
     },
     /// A browser found the registry by a name that is not its own: the page may be a foreign one.
     #[error(
-        "this registry is not known as {host:?}; if the name is its own, add it to REGISTRY_HOSTS, else open the \
-         registry by its IP address"
+        "unknown host name {host:?}; if it belongs to this registry, add it to REGISTRY_HOSTS, otherwise use the registry's IP \
+         address"
     )]
     ForeignHost {
         /// The name, as the browser sent it.
@@ -104,22 +107,20 @@ pub enum RequestFault {
     },
     /// The admin token is missing or wrong.
     #[error(
-        "this call needs `Authorization: Bearer <admin token>`; anybody who may read the registry's data \
-         directory prints the token with `axolotl-registry admin-token` (in Docker: `docker exec registry \
-         axolotl-registry admin-token`)"
+        "this call needs `Authorization: Bearer <admin token>`; with read access to the registry's data directory, print the \
+         token with `axolotl registry admin-token` (in Docker: `docker exec registry axolotl registry admin-token`)"
     )]
     AdminToken,
     /// The call reads, and the read token is missing or wrong.
     #[error(
-        "this call needs `Authorization: Bearer <read token>`: the token is in the file that the registry's \
-         READ_TOKEN_FILE names; the admin token does, too"
+        "this call needs `Authorization: Bearer <read token>`: the token is in the registry's READ_TOKEN_FILE; the admin token \
+         also works"
     )]
     ReadToken,
     /// The time stamp is from before the start of this process, which may have lost the counter of the
     /// request.
     #[error(
-        "time stamp {timestamp_ms} is before this registry's start at {started_ms}; the server's time is \
-         {now_ms}; try again"
+        "timestamp {timestamp_ms} is before this registry's start at {started_ms}; the server's time is {now_ms}; try again"
     )]
     BeforeStart {
         /// Time stamp of the request, milliseconds since 1970.
@@ -130,13 +131,13 @@ pub enum RequestFault {
         now_ms: u64,
     },
     /// No call has this path.
-    #[error("there is no {path:?}; GET /openapi.json lists what there is")]
+    #[error("{path:?} not found; GET /openapi.json lists the endpoints")]
     NoSuchPath {
         /// Path of the request.
         path: String,
     },
     /// The path has no call with this method.
-    #[error("{path:?} does not take {method}")]
+    #[error("{path:?} does not support {method}")]
     Method {
         /// Path of the request.
         path: String,
@@ -144,7 +145,7 @@ pub enum RequestFault {
         method: String,
     },
     /// The genesis is not formed yet.
-    #[error("the genesis is not formed yet; GET /status says who is awaited")]
+    #[error("the genesis is not formed yet; GET /status shows which nodes are missing")]
     NoGenesis,
     /// No node can be started with the release.
     #[error("{detail}")]
@@ -289,6 +290,9 @@ impl From<Refusal> for ApiError {
             | Refusal::Equivocated { .. }
             | Refusal::DataNeeded { .. }
             | Refusal::RealChain { .. }
+            | Refusal::NotStartable { .. }
+            | Refusal::AlreadyRunning { .. }
+            | Refusal::StartFenced { .. }
             | Refusal::NotRunning { .. } => (StatusCode::CONFLICT, BLANK),
             Refusal::NothingKept { .. } => (StatusCode::NOT_FOUND, BLANK),
             Refusal::NoSuchToken { .. } => (StatusCode::NOT_FOUND, BLANK),

@@ -70,15 +70,15 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<u64, RequestFault> {
     }
 }
 
-/// What happened, as server-sent events
+/// The event log, as server-sent events
 ///
-/// Begins with the oldest event that is kept, or after `Last-Event-ID`; then goes on.
+/// Starts with the oldest retained event, or after `Last-Event-ID`, then streams new events.
 #[utoipa::path(
     get, path = "/events", tag = "network",
-    params(("Last-Event-ID" = Option<u64>, Header, description = "goes on after this event")),
+    params(("Last-Event-ID" = Option<u64>, Header, description = "resume after this event")),
     responses(
         (status = 200, body = Event, content_type = "text/event-stream"),
-        (status = 400, body = Problem, description = "Last-Event-ID is no number"),
+        (status = 400, body = Problem, description = "Last-Event-ID is not a number"),
         (status = 401, body = Problem, description = "a read token is needed"),
         (status = 413, body = Problem, description = "a body larger than 1 MiB"),
         (status = 503, body = Problem, description = "too many streams"),

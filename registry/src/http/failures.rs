@@ -5,17 +5,17 @@ use axum::{Json, extract::State, http::StatusCode};
 
 use super::{Api, call::ReportCall, error::ApiError};
 
-/// A node saw no commit although there is work
+/// Report a stalled chain
 ///
 /// Signed by the reporting node; with the admin token it asks for a probe.
 #[utoipa::path(
     post, path = "/consensus-failure", tag = "nodes", request_body = ConsensusFailure,
     responses(
-        (status = 202, body = Notice, description = "what is done about it"),
-        (status = 401, body = Problem, description = "unsigned, in another's name, or with a wrong token"),
-        (status = 404, body = Problem, description = "not known: register first"),
-        (status = 409, body = Problem, description = "the counter was seen before"),
-        (status = 429, body = Problem, description = "too many calls of this key"),
+        (status = 202, body = Notice, description = "the action taken"),
+        (status = 401, body = Problem, description = "unsigned, signed for another node, or wrong token"),
+        (status = 404, body = Problem, description = "unknown key: register first"),
+        (status = 409, body = Problem, description = "replayed counter"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]
 pub(super) async fn consensus_failure(

@@ -13,7 +13,7 @@ async fn change(api: Api, change: ForkChange) -> Accepted {
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-/// Activate a fork of Ethereum from a height on
+/// Schedule an Ethereum fork at a height
 ///
 /// A record announces the height in one of the next blocks, if a quorum of the validators knows the fork. From then on no node
 /// becomes a validator whose release does not. `forks` of `GET /status` shows the activation.
@@ -22,8 +22,8 @@ async fn change(api: Api, change: ForkChange) -> Accepted {
     responses(
         (status = 202, body = PlanResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "a validator does not know the fork, the chain follows it already, the \
-             height is too near, or the validators are being changed"),
+        (status = 409, body = Problem, description = "a validator does not support the fork, it is already active, the height is too soon, or a validator set change is \
+             in progress"),
     )
 )]
 pub(super) async fn activate(State(api): State<Api>, call: OperatorCall) -> Accepted {
@@ -31,13 +31,13 @@ pub(super) async fn activate(State(api): State<Api>, call: OperatorCall) -> Acce
     change(api, ForkChange::Activate(activation)).await
 }
 
-/// Cancel the activation that is still to come
+/// Cancel the pending fork activation
 #[utoipa::path(
     delete, path = "/forks", tag = "operator", security(("admin" = [])),
     responses(
         (status = 202, body = PlanResponse, description = "the record is signed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "no activation is still to come, or the validators are being changed"),
+        (status = 409, body = Problem, description = "no activation is pending, or a validator set change is in progress"),
     )
 )]
 pub(super) async fn cancel(State(api): State<Api>, _call: OperatorCall) -> Accepted {

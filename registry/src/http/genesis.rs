@@ -53,7 +53,7 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
     };
     let path = api.registry.genesis_file();
     let file = File::open(&path).await.map_err(|error| {
-        tracing::error!(path = %path.display(), %error, "the genesis cannot be read; put the document of this chain there");
+        tracing::error!(path = %path.display(), %error, "cannot read the genesis; restore this chain's genesis document at this path");
         RequestFault::Failed
     })?;
     let held = (permit, call.streaming());
@@ -68,14 +68,14 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
 
 /// The genesis without its accounts
 ///
-/// For nodes that take over the state of a peer: the document without `alloc`, its hash with the proof that these fields belong to it, and
-/// the root of the state of block 0.
+/// For nodes that join by state sync: the document without `alloc`, its hash with the proof that these fields belong to
+/// it, and the root of the state of block 0.
 #[utoipa::path(
     get, path = "/genesis/summary", tag = "network",
     responses(
         (status = 200, body = Object, description = "the summary"),
         (status = 401, body = Problem, description = "a read token is needed"),
-        (status = 404, body = Problem, description = "there is none: the genesis is still forming, or has few accounts"),
+        (status = 404, body = Problem, description = "no summary: the genesis is still forming, or has few accounts"),
     )
 )]
 pub(super) async fn summary(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
@@ -91,7 +91,7 @@ pub(super) async fn summary(State(api): State<Api>, call: Call) -> Result<Respon
             Err(RequestFault::NoSuchPath { path }.into())
         }
         Err(error) => {
-            tracing::error!(path = %path.display(), %error, "the summary of the genesis cannot be read; remove the file");
+            tracing::error!(path = %path.display(), %error, "cannot read the genesis summary; delete the file");
             Err(RequestFault::Failed.into())
         }
     }

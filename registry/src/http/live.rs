@@ -191,10 +191,10 @@ impl Reader {
 /// `GET /status`; then each change. A client that reads too slowly is disconnected.
 #[utoipa::path(
     get, path = "/live", tag = "network",
-    params(("Last-Event-ID" = Option<u64>, Header, description = "goes on after this event")),
+    params(("Last-Event-ID" = Option<u64>, Header, description = "resume after this event")),
     responses(
         (status = 200, body = StatusResponse, content_type = "text/event-stream"),
-        (status = 400, body = Problem, description = "Last-Event-ID is no number"),
+        (status = 400, body = Problem, description = "Last-Event-ID is not a number"),
         (status = 401, body = Problem, description = "a read token is needed"),
         (status = 413, body = Problem, description = "a body larger than 1 MiB"),
         (status = 503, body = Problem, description = "too many streams"),

@@ -17,17 +17,17 @@ use super::{
     reader::Reader,
 };
 
-/// A node announces itself
+/// Register a node
 ///
 /// Signed by the node's key. A key that is not known proves in `x-axolotl-token` that it has a token. The answer holds the genesis, or says how many nodes are awaited.
 #[utoipa::path(
     post, path = "/register", tag = "nodes", request_body = RegisterRequest,
     responses(
         (status = 200, body = RegisterResponse),
-        (status = 401, body = Problem, description = "unsigned, wrong clock, or no valid token"),
-        (status = 409, body = Problem, description = "label, volume, incarnation or chain of another"),
-        (status = 422, body = Problem, description = "a value does not fit; two leaders"),
-        (status = 429, body = Problem, description = "too many calls of this key, or of unknown ones"),
+        (status = 401, body = Problem, description = "unsigned, clock skew, or no valid token"),
+        (status = 409, body = Problem, description = "conflicting label, volume, incarnation or chain"),
+        (status = 422, body = Problem, description = "invalid value, or a second leader"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key, or for unknown keys"),
     )
 )]
 pub(super) async fn register(
@@ -41,7 +41,7 @@ pub(super) async fn register(
     Ok(Json(api.registry.register(signed, token, request).await?))
 }
 
-/// Nodes that are heard, by number
+/// Nodes with recent heartbeats, by number
 #[utoipa::path(
     get, path = "/discover", tag = "nodes",
     responses(
@@ -63,10 +63,10 @@ pub(super) async fn discover(
     post, path = "/health", tag = "nodes", request_body = Heartbeat,
     responses(
         (status = 200, body = HealthResponse),
-        (status = 401, body = Problem, description = "unsigned, wrong clock, or in another's name"),
-        (status = 404, body = Problem, description = "not known: register first"),
-        (status = 409, body = Problem, description = "seen before, or of another incarnation"),
-        (status = 429, body = Problem, description = "too many calls of this key"),
+        (status = 401, body = Problem, description = "unsigned, clock skew, or signed for another node"),
+        (status = 404, body = Problem, description = "unknown key: register first"),
+        (status = 409, body = Problem, description = "replayed, or from another incarnation"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]
 pub(super) async fn heartbeat(
@@ -93,13 +93,13 @@ pub(super) struct HealthQuery {
     get, path = "/health", tag = "nodes", params(HealthQuery),
     responses(
         (status = 200, body = HealthResponse),
-        (status = 400, body = Problem, description = "a body that cannot be read"),
-        (status = 401, body = Problem, description = "signed, and wrongly, or in another's name"),
-        (status = 404, body = Problem, description = "not known"),
-        (status = 409, body = Problem, description = "signed, and the counter was seen before"),
+        (status = 400, body = Problem, description = "malformed body"),
+        (status = 401, body = Problem, description = "invalid signature, or signed for another node"),
+        (status = 404, body = Problem, description = "unknown node"),
+        (status = 409, body = Problem, description = "signed with a replayed counter"),
         (status = 413, body = Problem, description = "a body larger than 1 MiB"),
-        (status = 422, body = Problem, description = "no label, or one that cannot be"),
-        (status = 429, body = Problem, description = "too many calls of this key"),
+        (status = 422, body = Problem, description = "missing or invalid label"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]
 pub(super) async fn health(

@@ -8,10 +8,10 @@ use axolotl_common::{
     },
     tokens::TokenId,
 };
-use axolotl_registry_core::{
-    registration::{FieldFault, Refusal},
+use axolotl_registry_core::types::{
+    node::Leaving,
+    refusal::{FieldFault, Refusal},
     rights::Standing,
-    state::Leaving,
 };
 use axum::{
     Json,
@@ -31,18 +31,18 @@ use super::{
 };
 use crate::store::StoreCopy;
 
-/// Ask for another number of voting nodes, or of observers
+/// Set the desired number of validators or observers
 ///
-/// Voting nodes are added and removed one by one; standbys are used before new ones are started, followers
-/// leave before the leader, the newest first. Observers run at least in the number asked for; load adds to it, where the
-/// settings say so. The wish is kept over restarts of the registry.
+/// Voting nodes are added and removed one by one; standbys are used before new ones are started, followers leave before
+/// the leader, the newest first. The number of observers is a minimum; autoscaling, if configured, adds more under
+/// load. The setting survives restarts of the registry.
 #[utoipa::path(
     post, path = "/scale", tag = "operator", security(("admin" = [])), request_body = ScaleRequest,
     responses(
-        (status = 202, body = PlanResponse, description = "what is done, or what it waits for"),
+        (status = 202, body = PlanResponse, description = "the action taken, or what it is waiting for"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "there is no chain yet"),
-        (status = 422, body = Problem, description = "neither or both were asked for, or outside of the limits"),
+        (status = 422, body = Problem, description = "neither or both targets given, or out of range"),
     )
 )]
 pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepted {
@@ -75,19 +75,19 @@ async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: Leaving) 
     ))
 }
 
-/// Take a node out of the validators in order, then stop it; its data is kept
+/// Drain a node: remove it from the validator set, then stop it; its data is kept
 ///
-/// Its seat goes to another node where one can be had. A node that is started again afterwards comes
-/// back as a learner. A node may ask for itself: it signs the call, and needs no token.
+/// Another node replaces it if one is available. If restarted, the node rejoins as a learner. A node may drain itself:
+/// it signs the call, and needs no token.
 #[utoipa::path(
     post, path = "/nodes/{id}/drain", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 202, body = PlanResponse, description = "what is done, or what it waits for"),
+        (status = 202, body = PlanResponse, description = "the action taken, or what it is waiting for"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong, or another node signed"),
         (status = 404, body = Problem, description = "there is no such node"),
-        (status = 409, body = Problem, description = "the rest would be no quorum; with the numbers"),
-        (status = 429, body = Problem, description = "too many calls of this key"),
+        (status = 409, body = Problem, description = "the remaining validators would not form a quorum; includes the counts"),
+        (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]
 pub(super) async fn drain(
@@ -103,17 +103,17 @@ pub(super) async fn drain(
     Ok((StatusCode::ACCEPTED, Json(decided)))
 }
 
-/// Take a node out of the validators in order, stop it, and remove it with its data
+/// Drain a node, then remove it with its data
 ///
 /// Containers of a compose file are stopped, not removed.
 #[utoipa::path(
     delete, path = "/nodes/{id}", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 202, body = PlanResponse, description = "what is done, or what it waits for"),
+        (status = 202, body = PlanResponse, description = "the action taken, or what it is waiting for"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
-        (status = 409, body = Problem, description = "the rest would be no quorum; with the numbers"),
+        (status = 409, body = Problem, description = "the remaining validators would not form a quorum; includes the counts"),
     )
 )]
 pub(super) async fn delete(
@@ -124,9 +124,29 @@ pub(super) async fn delete(
     leave(api, id, Leaving::Delete).await
 }
 
+/// Start a stopped node with its data
+#[utoipa::path(
+    post, path = "/nodes/{id}/start", operation_id = "start_node", tag = "operator", security(("admin" = [])),
+    params(("id" = String, Path, description = "label of the node")),
+    responses(
+        (status = 202, body = PlanResponse, description = "the node will be started"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 404, body = Problem, description = "there is no such node"),
+        (status = 409, body = Problem, description = "the node is running, or this registry cannot start it"),
+    )
+)]
+pub(super) async fn start(
+    State(api): State<Api>,
+    id: Result<Path<NodeId>, PathRejection>,
+    _call: OperatorCall,
+) -> Accepted {
+    let answer = api.registry.start_node(in_path(id)?).await?;
+    Ok((StatusCode::ACCEPTED, Json(answer)))
+}
+
 /// Kill a node, to see the network heal; on development chains only
 ///
-/// Its process or container ends at once, as by a crash. The registry starts it again with its data.
+/// Kills its process or container to simulate a crash. The registry restarts it with its data.
 #[utoipa::path(
     post, path = "/nodes/{id}/kill", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
@@ -134,7 +154,7 @@ pub(super) async fn delete(
         (status = 202, body = PlanResponse, description = "the node is killed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
-        (status = 409, body = Problem, description = "no development chain, or this registry does not run the node"),
+        (status = 409, body = Problem, description = "not a development chain, or this registry is not running the node"),
     )
 )]
 pub(super) async fn kill(
@@ -166,7 +186,7 @@ async fn decide(
     post, path = "/nodes/{id}/approve", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 200, body = PlanResponse, description = "the node is approved; what is done"),
+        (status = 200, body = PlanResponse, description = "the node is approved; the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
     )
@@ -186,7 +206,7 @@ pub(super) async fn approve(
     post, path = "/nodes/{id}/revoke", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node")),
     responses(
-        (status = 200, body = PlanResponse, description = "the right is revoked; what is done"),
+        (status = 200, body = PlanResponse, description = "the approval is revoked; the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such node"),
         (status = 409, body = Problem, description = "the node is a validator"),
@@ -208,7 +228,7 @@ pub(super) struct PruneQuery {
     force: bool,
 }
 
-/// Remove the data that is kept of a removed node
+/// Delete the retained data of a removed node
 ///
 /// It is kept for KEEP_REPLACED, and for longer while a recovery or a conflict is open, or too few other nodes hold its
 /// blocks; `kept_data` of `GET /status` says why.
@@ -216,10 +236,10 @@ pub(super) struct PruneQuery {
     post, path = "/nodes/{id}/prune", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "label of the node"), PruneQuery),
     responses(
-        (status = 202, body = PlanResponse, description = "the data is removed"),
+        (status = 202, body = PlanResponse, description = "the data is deleted"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 404, body = Problem, description = "nothing is kept of such a node"),
-        (status = 409, body = Problem, description = "the data is needed; with the reason"),
+        (status = 404, body = Problem, description = "no data is retained for this node"),
+        (status = 409, body = Problem, description = "the data is still needed; includes the reason"),
         (status = 422, body = Problem, description = "`force` is neither true nor false"),
     )
 )]
@@ -254,14 +274,14 @@ pub(super) async fn tokens(
 
 /// Issue a token for one validator
 ///
-/// The answer holds the id. The secret is never sent: `axolotl-registry tokens create`, on the registry's
+/// The answer holds the id. The secret is never sent: `axolotl registry tokens create`, on the registry's
 /// machine, derives it from the authority key.
 #[utoipa::path(
     post, path = "/tokens", tag = "operator", security(("admin" = [])), request_body = TokenRequest,
     responses(
         (status = 200, body = TokenIssued),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "too many tokens are valid"),
+        (status = 409, body = Problem, description = "too many valid tokens"),
     )
 )]
 pub(super) async fn issue_token(
@@ -272,10 +292,10 @@ pub(super) async fn issue_token(
     Ok(Json(api.registry.issue_token(request).await?))
 }
 
-/// Replace the join token
+/// Rotate the join token
 ///
-/// The old one admits nobody any more; nodes that are on record need none. The new one is in the file
-/// `join_token` of the registry's data directory.
+/// The old one becomes invalid; registered nodes need none. The new one is in the file `join_token` of the registry's
+/// data directory.
 #[utoipa::path(
     post, path = "/tokens/rotate", tag = "operator", security(("admin" = [])),
     responses(
@@ -297,7 +317,7 @@ pub(super) async fn rotate_token(
     delete, path = "/tokens/{id}", tag = "operator", security(("admin" = [])),
     params(("id" = String, Path, description = "id of the token")),
     responses(
-        (status = 204, description = "the token admits nobody any more"),
+        (status = 204, description = "the token is revoked"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 404, body = Problem, description = "there is no such token"),
     )
@@ -312,18 +332,18 @@ pub(super) async fn revoke_token(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Make a decision that a recovery waits for
+/// Make the decision that a recovery is waiting for
 ///
-/// `accept_data_loss`: too few validators are left to know what was final, and the chain goes on with what
-/// they have. `take_over`: the nodes have met a registry whose store is lost; this one goes on from what a
-/// quorum of them knows. The epoch in force is to be spelled.
+/// `accept_data_loss`: too few validators are left to know what was final, and the chain continues from what they have.
+/// `take_over`: the store of the nodes' previous registry is lost; this one continues from what a quorum of them knows.
+/// The request must name the current epoch.
 #[utoipa::path(
     post, path = "/recover", tag = "operator", security(("admin" = [])), request_body = RecoverRequest,
     responses(
-        (status = 202, body = Notice, description = "what is done"),
+        (status = 202, body = Notice, description = "the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "it is not needed, or not enough; with the numbers"),
-        (status = 422, body = Problem, description = "neither or both were asked for"),
+        (status = 409, body = Problem, description = "not needed, or not sufficient; includes the counts"),
+        (status = 422, body = Problem, description = "neither or both options given"),
     )
 )]
 pub(super) async fn recover(
@@ -335,13 +355,13 @@ pub(super) async fn recover(
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-/// Everything in the registry's store, for `axolotl registry backup`
+/// Export the registry's store, for `axolotl registry backup`
 ///
 /// Without secrets: the command adds the authority key, which never leaves the registry's machine in clear.
 #[utoipa::path(
     get, path = "/backup", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 200, body = Object, description = "the store at one moment"),
+        (status = 200, body = Object, description = "a consistent snapshot of the store"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
     )
 )]
@@ -358,7 +378,7 @@ pub(super) async fn backup(
 #[utoipa::path(
     post, path = "/shutdown", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = Notice, description = "what is stopped, in order"),
+        (status = 202, body = Notice, description = "the nodes being stopped, in order"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
     )
 )]

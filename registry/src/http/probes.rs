@@ -9,24 +9,24 @@ use super::{
     reader::Reader,
 };
 
-/// The process lives
+/// Liveness probe
 #[utoipa::path(get, path = "/livez", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(super) async fn livez() -> &'static str {
     "ok\n"
 }
 
-/// The process lives (same as `/livez`)
+/// Liveness probe (same as `/livez`)
 #[utoipa::path(get, path = "/healthz", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(super) async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// The registry can do its job
+/// Readiness probe
 #[utoipa::path(
     get, path = "/readyz", tag = "probes",
     responses(
         (status = 200, body = String, content_type = "text/plain"),
-        (status = 503, body = Problem, description = "what is in the way"),
+        (status = 503, body = Problem, description = "why the registry is not ready"),
     )
 )]
 pub(super) async fn readyz(State(api): State<Api>) -> Result<&'static str, ApiError> {

@@ -47,6 +47,7 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(operator::scale))
         .routes(routes!(operator::drain))
         .routes(routes!(operator::delete))
+        .routes(routes!(operator::start))
         .routes(routes!(operator::kill))
         .routes(routes!(operator::approve))
         .routes(routes!(operator::revoke))

@@ -5,7 +5,7 @@ use axum::{Json, extract::State};
 
 use super::{Api, error::ApiError, reader::Reader};
 
-/// The whole picture
+/// Status of the network
 #[utoipa::path(
     get, path = "/status", tag = "network",
     responses(

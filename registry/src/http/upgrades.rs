@@ -1,23 +1,22 @@
 //! Calls of the operator about upgrades.
 
 use axolotl_common::registry_api::{PlanResponse, Problem, UpgradeRequest};
-use axolotl_registry_core::upgrade::UpgradeChange;
+use axolotl_registry_core::types::upgrade::UpgradeChange;
 use axum::{Json, extract::State, http::StatusCode};
 
 use super::{Accepted, Api, call::OperatorCall, error::RequestFault};
 
-/// Give every node another release, one after the other
+/// Start a rolling upgrade
 ///
-/// Followers first, the leader last, each with its own data. A node must vote for a while before the next one is restarted.
-/// At the first that crashes, hangs or does not vote, all go back to the earlier release. `upgrade` of `GET /status` shows the
-/// progress.
+/// Followers first, the leader last, each with its own data. A node must vote for a while before the next one is
+/// restarted. If a node crashes, hangs or fails to vote, the upgrade is rolled back. `upgrade` of `GET /status` shows
+/// the progress.
 #[utoipa::path(
     post, path = "/upgrade", tag = "operator", security(("admin" = [])), request_body = UpgradeRequest,
     responses(
-        (status = 202, body = PlanResponse, description = "what is done"),
+        (status = 202, body = PlanResponse, description = "the action taken"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "no node can be started with this release, the chain would stand, or \
-             another upgrade is under way"),
+        (status = 409, body = Problem, description = "no node can be started with this release, the chain would halt, or another upgrade is in progress"),
     )
 )]
 pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accepted {
@@ -41,7 +40,7 @@ async fn change(api: Api, change: UpgradeChange) -> Accepted {
     responses(
         (status = 202, body = PlanResponse, description = "the upgrade is paused"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "no upgrade goes on"),
+        (status = 409, body = Problem, description = "no upgrade is in progress"),
     )
 )]
 pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accepted {
@@ -52,7 +51,7 @@ pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accept
 #[utoipa::path(
     post, path = "/upgrade/resume", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the upgrade goes on"),
+        (status = 202, body = PlanResponse, description = "the upgrade is resumed"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 409, body = Problem, description = "no upgrade is paused"),
     )
@@ -61,13 +60,13 @@ pub(super) async fn resume(State(api): State<Api>, _call: OperatorCall) -> Accep
     change(api, UpgradeChange::Resume).await
 }
 
-/// Abort the upgrade: upgraded nodes go back to the earlier release, one after the other
+/// Abort the upgrade, and roll upgraded nodes back one at a time
 #[utoipa::path(
     post, path = "/upgrade/abort", tag = "operator", security(("admin" = [])),
     responses(
-        (status = 202, body = PlanResponse, description = "the nodes go back"),
+        (status = 202, body = PlanResponse, description = "the nodes are being rolled back"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
-        (status = 409, body = Problem, description = "there is nothing to abort, or a node's data cannot go back"),
+        (status = 409, body = Problem, description = "there is nothing to abort, or a node's data cannot be rolled back"),
     )
 )]
 pub(super) async fn abort(State(api): State<Api>, _call: OperatorCall) -> Accepted {

@@ -1,5 +1,5 @@
 use axolotl_common::{NodeId, registry_api::EventKind};
-use axolotl_registry_core::{occurrence::Occurrence, recovery::Milestone};
+use axolotl_registry_core::{occurrence::Occurrence, types::milestone::Milestone};
 use serde_json::json;
 use strum::VariantNames;
 

@@ -123,6 +123,16 @@ impl Runtime for FakeRuntime {
         ready(Ok(name.to_owned())).boxed()
     }
 
+    fn check<'a>(&'a self, _: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        ready(Ok(())).boxed()
+    }
+
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
+        let inner = self.lock();
+        let nodes = inner.running.keys().chain(inner.ended.keys());
+        ready(Ok(nodes.cloned().collect())).boxed()
+    }
+
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
         let inner = self.lock();
         let found = |instance: &Instance, ended: Option<&Exit>| Found {

@@ -1,13 +1,24 @@
 //! The marker in the environment of a process by which a registry finds the processes that it started
 //! (`/proc/<pid>/environ`, proc(5)).
 
-use std::{ffi::OsStr, io};
+use std::{
+    ffi::{OsStr, OsString},
+    io,
+};
 
 use axolotl_service::proc_fs::running;
-use procfs::process::all_processes;
+use procfs::process::{Process, all_processes};
 
 /// Variable with the store, the node and the start to which a process belongs.
 pub(super) const MARKER: &str = "AXOLOTL_INSTANCE";
+/// Variable with the digest of the settings that a process was started with.
+pub(super) const DIGEST: &str = "AXOLOTL_SETTINGS_DIGEST";
+
+/// Returns the value of [`DIGEST`] in a process.
+pub(super) fn digest_of(pid: u32) -> Option<OsString> {
+    let process = Process::new(pid.try_into().ok()?).ok()?;
+    process.environ().ok()?.remove(OsStr::new(DIGEST))
+}
 
 /// The value of [`MARKER`]: `<store>/<node>/<generation>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +35,7 @@ impl std::fmt::Display for Marker {
 }
 
 impl Marker {
-    fn parse(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('/');
         let (store, node, generation, None) =
             (parts.next()?, parts.next()?, parts.next()?, parts.next())

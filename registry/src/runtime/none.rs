@@ -36,6 +36,15 @@ impl Runtime for NoRuntime {
         ready(Err(error)).boxed()
     }
 
+    fn check<'a>(&'a self, _: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        // Starting nodes is the operator's job here, so there is nothing to warn of.
+        ready(Ok(())).boxed()
+    }
+
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
+        ready(Ok(Vec::new())).boxed()
+    }
+
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
         ready(Ok(Vec::new())).boxed()
     }

@@ -2,18 +2,23 @@
 //!
 //! Each child has its own process group, writes its log to a file, and carries a marker
 //! (`<store>/<node>/<generation>`) in its environment. It outlives the registry, whose next process finds it
-//! by the marker. From then on the child is identified by pid and start time and held by a pidfd, so that a
-//! pid that was reused in between is never signalled.
+//! by the marker. From then on the child is identified by pid and start time.
 //!
 //! ```text
 //! <nodes>/node3/data       the node's own data directory, kept for a while after the node is removed;
 //!                          `stopped` in it: it ended on purpose
 //!               join_token its token
 //!               ports.json its ports
+//!               adopted    the marker of a process that this registry did not start
 //!               log/node.log, node.log.1
+//! <nodes>/.runtime/        the registry's lease, and spare copies of releases
 //! ```
 
+mod data;
+mod handle;
+mod lease;
 mod limits;
+mod releases;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,17 +41,22 @@ use axolotl_service::{
     proc_fs,
 };
 use futures::future::{BoxFuture, FutureExt, ready};
-use rustix::fd::OwnedFd;
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
-use tokio::{io::unix::AsyncFd, sync::mpsc, time::timeout};
+use rustix::{
+    fs::{Access, access},
+    process::Signal,
+};
+use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 
+use self::{handle::ProcessHandle, releases::ReleaseCopies};
 use super::{
-    Attempt, Capabilities, Change, Crash, Exit, Found, Instance, KEY_FILE, Origin, PortBases,
-    Runtime, RuntimeError, RuntimeFault, SpawnSpec,
+    Attempt, Capabilities, Change, Crash, Exit, Found, Instance, KEY_FILE, NodeFile, Origin,
+    PortBases, Runtime, RuntimeError, RuntimeFault, SpawnSpec, crash_of, disk,
     marker::{self, MARKER, Marker},
+    node_settings,
     ports::Ports,
     program::program,
+    settings_digest,
 };
 use crate::authority::write_token;
 
@@ -58,6 +68,10 @@ const TERM_TIMEOUT: Duration = Duration::from_secs(8);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node leaves this file in its data directory when it ends on purpose.
 const STOPPED_MARKER: &str = "stopped";
+/// File in a node's directory that stands in for the marker of a process that others started.
+const ADOPTED_FILE: &str = "adopted";
+/// Directory of the runtime's own files; no node can have this label.
+const OWN_DIR: &str = ".runtime";
 
 /// Settings of children.
 #[derive(Clone, Debug)]
@@ -80,6 +94,8 @@ pub struct ProcessOptions {
     pub limits: ProcessLimits,
     /// Further environment of children.
     pub environment: Vec<(String, String)>,
+    /// Files that their settings name. Children read them in place.
+    pub files: Vec<NodeFile>,
 }
 
 /// A running process that this process of the registry watches.
@@ -115,6 +131,7 @@ fn start_time_of(instance: &Instance) -> u64 {
 struct Inner {
     options: ProcessOptions,
     changes: mpsc::Sender<Change>,
+    releases: ReleaseCopies,
     /// Watched processes by pid; normally one for each managed node.
     watched: Mutex<BTreeMap<u32, Watched>>,
 }
@@ -126,7 +143,7 @@ pub struct ProcessRuntime(Arc<Inner>);
 fn describe(status: ExitStatus) -> Exit {
     match (status.code(), status.signal()) {
         (Some(0), _) => Exit::Clean,
-        (Some(status), _) => Exit::Crash(Crash::ExitCode { status }),
+        (Some(status), _) => Exit::Crash(crash_of(status)),
         (None, Some(signal)) => Exit::Crash(Crash::Signal { signal }),
         (None, None) => Exit::Crash(Crash::Unseen),
     }
@@ -136,6 +153,7 @@ impl ProcessRuntime {
     /// Returns a runtime that reports ends through `changes`. Must be called inside a tokio runtime.
     pub fn new(options: ProcessOptions, changes: mpsc::Sender<Change>) -> Self {
         let runtime = Self(Arc::new(Inner {
+            releases: ReleaseCopies::new(options.nodes_dir.join(OWN_DIR).join("releases")),
             options,
             changes,
             watched: Mutex::default(),
@@ -156,6 +174,50 @@ impl ProcessRuntime {
         self.0.options.nodes_dir.join(node.as_str())
     }
 
+    /// Runs file operations that may take long off the async threads.
+    fn blocking<T: Send + 'static>(
+        &self,
+        attempt: Attempt,
+        work: impl FnOnce(&Self) -> Result<T, RuntimeFault> + Send + 'static,
+    ) -> BoxFuture<'_, Result<T, RuntimeError>> {
+        let runtime = self.clone();
+        async move {
+            let done = tokio::task::spawn_blocking(move || work(&runtime)).await;
+            let done = done.unwrap_or_else(|error| Err(io::Error::from(error).into()));
+            done.map_err(|fault| attempt.failed(fault))
+        }
+        .boxed()
+    }
+
+    /// Returns the program of a release, if it is executable.
+    fn binary(&self, release: Option<&Path>) -> Result<PathBuf, RuntimeFault> {
+        let binary = match release {
+            Some(release) => self.0.releases.resolve(release),
+            None => self.0.options.binary.clone(),
+        };
+        access(&binary, Access::EXEC_OK).map_err(|error| self.unusable(release, error.into()))?;
+        Ok(binary)
+    }
+
+    /// Blames the upgrade or the setting that selected a program.
+    fn unusable(&self, release: Option<&Path>, source: io::Error) -> RuntimeFault {
+        let path = release.unwrap_or(&self.0.options.binary).to_owned();
+        match release {
+            Some(_) => RuntimeFault::Release { path, source },
+            None => RuntimeFault::Program { path, source },
+        }
+    }
+
+    /// Estimates the data of a new node: the median of the running ones, since an archive has more and a joining node less.
+    fn typical_bytes(&self) -> u64 {
+        let data = |watched: &Watched| self.home(&watched.instance.node).join("data");
+        let dirs: Vec<PathBuf> = self.watched().values().map(data).collect();
+        let mut sizes: Vec<u64> = dirs.iter().map(|dir| disk::used_bytes(dir)).collect();
+        sizes.sort_unstable();
+        let middle = sizes.len().saturating_sub(1) / 2;
+        sizes.get(middle).copied().unwrap_or(0)
+    }
+
     fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeFault> {
         let options = &self.0.options;
         let at = RuntimeFault::file;
@@ -164,6 +226,21 @@ impl ProcessRuntime {
         }
         let home = self.home(&spec.node);
         let (data, logs) = (home.join("data"), home.join("log"));
+        let marker = Marker {
+            store: options.store_id.clone(),
+            node: spec.node.clone(),
+            generation: spec.generation,
+        };
+        let adopted = home.join(ADOPTED_FILE);
+        if let Some((pid, start_time)) = data::holder(&data) {
+            fs::write(&adopted, marker.to_string()).map_err(at(&adopted))?;
+            if let Some(instance) = self.watch_adopted(pid, start_time, &marker)? {
+                return Ok(instance);
+            }
+        }
+        remove_if_there(&adopted).map_err(at(&adopted))?;
+        let release = spec.release.as_deref().map(Path::new);
+        let binary = self.binary(release)?;
         for dir in [&data, &logs] {
             fs::DirBuilder::new()
                 .recursive(true)
@@ -193,19 +270,21 @@ impl ProcessRuntime {
         let token_file = home.join("join_token");
         let token = options.tokens.token(TokenId::Instance(spec.node.clone()));
         write_token(&token_file, &token).map_err(|error| RuntimeFault::Secret(error.into()))?;
-        let marker = Marker {
-            store: options.store_id.clone(),
-            node: spec.node.clone(),
-            generation: spec.generation,
-        };
         let host = options.host.to_string();
-        let release = spec.release.as_ref().map(PathBuf::from);
-        let binary = release.as_ref().unwrap_or(&options.binary);
+        if let Some(release) = release.filter(|release| *release != binary) {
+            let (release, copy) = (release.display(), binary.display());
+            tracing::info!(node = %spec.node, %release, %copy, "the release is gone; running its spare copy");
+        }
         let mut command = tokio::process::Command::new(binary);
         command
             .arg("node")
             .env_clear()
-            .envs(options.environment.iter().map(|(k, v)| (k, v)))
+            .envs(node_settings(spec, &options.environment))
+            .envs(options.files.iter().map(|file| (&file.setting, &file.path)))
+            .env(
+                marker::DIGEST,
+                settings_digest(&options.environment, &options.files),
+            )
             .env(MARKER, marker.to_string())
             .env("NODE_ID", spec.node.as_str())
             .env("IS_LEADER", spec.leader.to_string())
@@ -224,14 +303,11 @@ impl ProcessRuntime {
             .stderr(err)
             .process_group(0);
         let started = options.limits.spawn(&mut command, spec.number);
-        let mut child = started.map_err(|source| RuntimeFault::Program {
-            path: binary.clone(),
-            source,
-        })?;
+        let mut child = started.map_err(|source| self.unusable(release, source))?;
         let pid = child.id().unwrap_or_default();
         // 0 when it has ended already: its exit is seen below.
         let start_time = proc_fs::running(pid).map_or(0, |stat| stat.starttime);
-        let watched = Watched::new(self.instance(&marker, pid, start_time, ports.rpc));
+        let watched = Watched::new(self.instance(&marker, pid, start_time, Some(ports)));
         let instance = watched.instance.clone();
         self.watched().insert(pid, watched.clone());
         let runtime = self.clone();
@@ -239,7 +315,7 @@ impl ProcessRuntime {
             let exit = match child.wait().await {
                 Ok(status) => describe(status),
                 Err(error) => {
-                    tracing::warn!(%error, "how a node ended cannot be found out");
+                    tracing::warn!(%error, "cannot determine a node's exit status");
                     Exit::Crash(Crash::Unseen)
                 }
             };
@@ -248,14 +324,20 @@ impl ProcessRuntime {
         Ok(instance)
     }
 
-    fn instance(&self, marker: &Marker, pid: u32, start_time: u64, rpc: u16) -> Instance {
-        let address = SocketAddr::new(self.0.options.host, rpc);
+    fn instance(
+        &self,
+        marker: &Marker,
+        pid: u32,
+        start_time: u64,
+        ports: Option<Ports>,
+    ) -> Instance {
+        let address = ports.map(|ports| SocketAddr::new(self.0.options.host, ports.rpc));
         Instance {
             node: marker.node.clone(),
             generation: marker.generation,
             info: RuntimeInfo::Process { pid },
             token: token(pid, start_time),
-            public_rpc_url: Some(format!("http://{address}")),
+            public_rpc_url: address.map(|address| format!("http://{address}")),
             machine: None,
         }
     }
@@ -298,20 +380,34 @@ impl ProcessRuntime {
     }
 
     /// Watches a process that is not a child of this process, and reports its end.
-    fn watch_adopted(&self, pid: u32, start_time: u64, marker: &Marker) -> Option<()> {
-        let pidfd = open_pidfd(pid, start_time)?;
-        let watch = async_pidfd(pidfd).ok()?;
-        let rpc = Ports::read(&self.home(&marker.node).join("ports.json"))?.rpc;
-        let watched = Watched::new(self.instance(marker, pid, start_time, rpc));
+    fn watch_adopted(
+        &self,
+        pid: u32,
+        start_time: u64,
+        marker: &Marker,
+    ) -> io::Result<Option<Instance>> {
+        let Some(process) = ProcessHandle::open(pid, start_time)? else {
+            return Ok(None);
+        };
+        let ports = Ports::read(&self.home(&marker.node).join("ports.json"));
+        let instance = self.instance(marker, pid, start_time, ports);
+        let watched = Watched::new(instance.clone());
         self.watched().insert(pid, watched.clone());
         let runtime = self.clone();
         tokio::spawn(async move {
-            // A pidfd is readable once its process has ended.
-            let _ = watch.readable().await;
+            process.exited().await;
             let exit = runtime.trace_of(&watched.instance.node);
             runtime.tell_gone(pid, watched, exit).await;
         });
-        Some(())
+        Ok(Some(instance))
+    }
+
+    /// Returns pid, start time and marker of a process that others started and this store took charge of.
+    fn adopted(&self, node: &NodeId) -> Option<(u32, u64, Marker)> {
+        let home = self.home(node);
+        let marker = Marker::parse(&fs::read_to_string(home.join(ADOPTED_FILE)).ok()?)?;
+        let (pid, start_time) = data::holder(&home.join("data"))?;
+        (marker.store == self.0.options.store_id).then_some((pid, start_time, marker))
     }
 
     /// Returns how a process ended that nobody waited for: a node leaves a file when it ends on purpose.
@@ -325,11 +421,15 @@ impl ProcessRuntime {
 
     /// Returns the newest running start of each node, then the nodes that ended and have left their data.
     fn find(&self) -> io::Result<Vec<Found>> {
-        let found = marker::find(&self.0.options.store_id)?;
+        let with_data = self.nodes_with_data()?;
+        let mut found = marker::find(&self.0.options.store_id)?;
+        // A copy of the store in another directory sees these markers too, and must leave the processes alone.
+        found.retain(|(.., marker)| self.home(&marker.node).join("ports.json").exists());
+        found.extend(with_data.iter().filter_map(|node| self.adopted(node)));
         for (pid, start_time, marker) in found {
             if !self.watched().contains_key(&pid) {
-                // The process ended in between: its node is then found by the data.
-                let _ = self.watch_adopted(pid, start_time, &marker);
+                // If the process exits in between, its node is found by the data.
+                self.watch_adopted(pid, start_time, &marker)?;
             }
         }
         let mut all: Vec<Found> = self
@@ -342,7 +442,7 @@ impl ProcessRuntime {
             })
             .collect();
         all.sort_by_key(|found| std::cmp::Reverse(found.instance.generation));
-        for node in self.nodes_with_data()? {
+        for node in with_data {
             if !all.iter().any(|found| found.instance.node == node) {
                 all.push(Found {
                     ended: Some(self.trace_of(&node)),
@@ -417,30 +517,23 @@ impl ProcessRuntime {
         let RuntimeInfo::Process { pid } = instance.info else {
             return Err(RuntimeFault::NoProcess);
         };
-        let Some(pidfd) = open_pidfd(pid, start_time_of(instance)) else {
-            return Ok(());
-        };
-        match pidfd_send_signal(&pidfd, Signal::KILL) {
-            Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-            Err(e) => Err(io::Error::from(e).into()),
+        if let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? {
+            process.signal(Signal::KILL)?;
         }
+        Ok(())
     }
 
     async fn end(&self, instance: &Instance) -> Result<(), RuntimeFault> {
         let RuntimeInfo::Process { pid } = instance.info else {
             return Err(RuntimeFault::NoProcess);
         };
-        let Some(pidfd) = open_pidfd(pid, start_time_of(instance)) else {
+        let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? else {
             return Ok(());
         };
-        let watch = async_pidfd(pidfd)?;
         let known = self.watched().get(&pid).cloned();
         for (signal, limit) in [(Signal::TERM, TERM_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
-            match pidfd_send_signal(watch.get_ref(), signal) {
-                Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-                Err(e) => return Err(io::Error::from(e).into()),
-            }
-            if timeout(limit, watch.readable()).await.is_ok() {
+            process.signal(signal)?;
+            if timeout(limit, process.exited()).await.is_ok() {
                 // Its end is reported before this returns.
                 if let Some(known) = known {
                     known.gone.cancelled().await;
@@ -452,32 +545,13 @@ impl ProcessRuntime {
             tracing::warn!(
                 node = %instance.node,
                 pid,
-                "{} does not end {} s after {signal:?}",
+                "{} has not exited {} s after {signal:?}",
                 instance.node,
                 limit.as_secs()
             );
         }
         Err(RuntimeFault::Undying { pid })
     }
-}
-
-/// Lets tokio wait on a pidfd.
-#[allow(
-    deprecated,
-    reason = "deprecated because a type could close its descriptor early; an OwnedFd cannot, and \
-              the successor is an unsafe function"
-)]
-fn async_pidfd(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
-    AsyncFd::new(pidfd)
-}
-
-/// Returns a descriptor for exactly this process; `None` when it has ended.
-fn open_pidfd(pid: u32, start_time: u64) -> Option<OwnedFd> {
-    let raw = Pid::from_raw(i32::try_from(pid).ok()?)?;
-    let pidfd = pidfd_open(raw, PidfdFlags::NONBLOCK).ok()?;
-    // Only the descriptor holds the pid: another process may have received it before.
-    let same = proc_fs::running(pid).is_some_and(|stat| stat.starttime == start_time);
-    same.then_some(pidfd)
 }
 
 fn remove_if_there(path: &Path) -> io::Result<()> {
@@ -508,14 +582,69 @@ impl Runtime for ProcessRuntime {
     }
 
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>> {
-        let found = program(name);
-        ready(found.map_err(|fault| {
-            Attempt::Release {
-                name: name.to_owned(),
+        let name = name.to_owned();
+        self.blocking(Attempt::Release { name: name.clone() }, move |runtime| {
+            let release = program(&name)?;
+            runtime.0.releases.keep(Path::new(&release));
+            Ok(release)
+        })
+    }
+
+    fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        let release = release.map(PathBuf::from);
+        self.blocking(Attempt::Check, move |runtime| {
+            let (release, copies) = (release.as_deref(), &runtime.0.releases);
+            if let Some(release) = release {
+                copies.keep(release);
             }
-            .failed(fault)
-        }))
+            copies.prune(release);
+            runtime.binary(release)?;
+            disk::ensure_room(&runtime.0.options.nodes_dir, runtime.typical_bytes())
+        })
+    }
+
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
+        self.blocking(Attempt::List, |runtime| {
+            let mut nodes = Vec::new();
+            for node in runtime.nodes_with_data()? {
+                let data = runtime.home(&node).join("data");
+                if data::has_chain(&data).map_err(RuntimeFault::file(&data))? {
+                    nodes.push(node);
+                }
+            }
+            nodes.sort();
+            Ok(nodes)
+        })
+    }
+
+    fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
+        let digest = settings_digest(&self.0.options.environment, &self.0.options.files);
+        let watched = self.watched();
+        let stale = watched
+            .iter()
+            .filter(|(pid, _)| marker::digest_of(**pid).is_some_and(|own| own != *digest));
+        ready(Ok(stale
+            .map(|(_, one)| one.instance.node.clone())
+            .collect()))
         .boxed()
+    }
+
+    fn keeps_lease(&self) -> bool {
+        true
+    }
+
+    fn load_lease(&self) -> BoxFuture<'_, Result<Option<String>, RuntimeError>> {
+        let dir = self.0.options.nodes_dir.join(OWN_DIR);
+        self.blocking(Attempt::Lease, move |_| {
+            Ok(lease::load(&dir).map_err(io::Error::other)?)
+        })
+    }
+
+    fn store_lease<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        let (dir, text) = (self.0.options.nodes_dir.join(OWN_DIR), text.to_owned());
+        self.blocking(Attempt::Lease, move |_| {
+            Ok(lease::store(&dir, &text).map_err(io::Error::other)?)
+        })
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {
@@ -583,7 +712,10 @@ fn rotate_all(nodes_dir: &Path, max_bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     for entry in fs::read_dir(nodes_dir)? {
-        log_files::rotate(&entry?.path().join("log/node.log"), max_bytes)?;
+        let logs = entry?.path().join("log");
+        if logs.is_dir() {
+            log_files::rotate(&logs.join("node.log"), max_bytes)?;
+        }
     }
     Ok(())
 }

@@ -36,6 +36,9 @@ mod tests {
         assert!(matches!(find(&link), Err(RuntimeFault::NoProgram { .. })));
         std::fs::set_permissions(&real, PermissionsExt::from_mode(0o755)).unwrap();
         assert_eq!(find(&link).unwrap(), real.to_str().unwrap());
-        assert!(find(dir.path()).is_err(), "a directory is no program");
+        assert!(
+            find(dir.path()).is_err(),
+            "it is a directory, not an executable"
+        );
     }
 }

@@ -2,9 +2,7 @@
 
 use axolotl_common::recovery::{Ballot, RegistryStart};
 use axolotl_registry_core::{
-    Now,
-    disruption::Budget,
-    instance::{Found, Managed},
+    Now, fleet::lifecycle::Managed, instance::Found, membership::disruption::Budget,
 };
 
 use super::{Registry, ServiceError};
@@ -13,7 +11,7 @@ impl Registry {
     /// Returns the instances on record whose machines may not answer now.
     pub async fn instances(&self) -> Result<Vec<Found>, ServiceError> {
         self.run(|owned, _| {
-            let managed = owned.core.state().managed.values();
+            let managed = owned.core.state().fleet.managed().values();
             Ok(managed.filter_map(Managed::on_record).collect())
         })
         .await
@@ -32,6 +30,15 @@ impl Registry {
         named: Option<Ballot>,
     ) -> Result<Option<Ballot>, ServiceError> {
         self.call(move |core, at| core.hold_lease(at, until, named))
+            .await
+    }
+
+    /// Records the ballot that the lease of a single machine names. Returns the one that it should name.
+    pub async fn read_local_lease(
+        &self,
+        named: Option<Ballot>,
+    ) -> Result<Option<Ballot>, ServiceError> {
+        self.run(move |owned, _| Ok(owned.core.read_local_lease(named)))
             .await
     }
 

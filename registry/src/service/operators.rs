@@ -12,9 +12,11 @@ use axolotl_common::{
 use axolotl_registry_core::{
     Signed,
     instance::Instance,
-    rights::{Standing, ValidatorToken},
-    state::Leaving,
-    upgrade::UpgradeChange,
+    types::{
+        node::Leaving,
+        rights::{Standing, ValidatorToken},
+        upgrade::UpgradeChange,
+    },
 };
 
 use super::{Registry, ServiceError, wall_ms};
@@ -73,6 +75,11 @@ impl Registry {
             .await
     }
 
+    /// `POST /nodes/{id}/start`.
+    pub async fn start_node(&self, label: NodeId) -> Result<PlanResponse, ServiceError> {
+        self.call(move |core, at| core.start_node(at, &label)).await
+    }
+
     /// `POST /nodes/{id}/kill`. Returns the decision, and the instance that the runtime is to kill.
     pub async fn kill(&self, label: NodeId) -> Result<(PlanResponse, Instance), ServiceError> {
         self.call(move |core, at| core.kill(at, &label)).await
@@ -90,8 +97,7 @@ impl Registry {
 
     /// `GET /tokens`.
     pub async fn tokens(&self) -> Result<TokensResponse, ServiceError> {
-        self.run(|owned, _| Ok(owned.core.state().tokens_shown()))
-            .await
+        self.run(|owned, _| Ok(owned.core.tokens_shown())).await
     }
 
     /// `POST /tokens`: issues a token for a validator. Returns its id.

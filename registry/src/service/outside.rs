@@ -19,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Setup, signing::SIGNATURES_AT_ONCE, wall_ms};
 use crate::{
-    authority::{SecretError, write_token},
+    authority::SecretError,
+    join_token,
     metrics::Metrics,
     signing::SigningCommand,
     store::{Store, StoreError},
@@ -35,6 +36,7 @@ pub(super) struct Outside {
     /// Whether the last attempt to have something signed failed.
     pub(super) signing_fails: AtomicBool,
     pub(super) join_token_file: PathBuf,
+    shared_token_file: Option<PathBuf>,
     pub(super) admin_token: BearerToken,
     pub(super) read_token: Option<BearerToken>,
     pub(super) authority: PublicKey,
@@ -60,6 +62,7 @@ impl Outside {
             signing_places: Semaphore::new(SIGNATURES_AT_ONCE),
             signing_fails: AtomicBool::new(false),
             join_token_file: setup.join_token_file.clone(),
+            shared_token_file: setup.shared_token_file.clone(),
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
             authority: setup.core.authority.public(),
@@ -129,8 +132,12 @@ impl Outside {
 
     /// Writes the join token into the file from which an operator copies it to other machines.
     pub(super) fn publish_join_token(&self, core: &Core) -> Result<(), SecretError> {
-        match core.state().join_token.clone() {
-            Some(id) => write_token(&self.join_token_file, &self.token_key.token(id)),
+        match core.state().tokens.join_token().cloned() {
+            Some(id) => join_token::publish(
+                &self.token_key.token(id),
+                &self.join_token_file,
+                self.shared_token_file.as_deref(),
+            ),
             None => Ok(()),
         }
     }
@@ -143,7 +150,7 @@ impl Outside {
         known
             .values_mut()
             .for_each(|is_trusted| *is_trusted = false);
-        let records = state.nodes.values().map(|node| &node.record);
+        let records = state.nodes.all().values().map(|node| &node.record);
         known.extend(records.map(|record| (record.public_key, state.is_trusted(record))));
     }
 }

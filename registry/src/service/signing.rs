@@ -37,8 +37,8 @@ impl Registry {
         if fails.swap(result.is_err(), Ordering::Relaxed) != result.is_err() {
             let fault = result.as_ref().err();
             match fault {
-                Some(fault) => tracing::warn!("nothing is signed for the authority: {fault}"),
-                None => tracing::info!("the authority signs again"),
+                Some(fault) => tracing::warn!("cannot sign for the authority: {fault}"),
+                None => tracing::info!("authority signing works again"),
             }
             let notice = fault.map(Notice::from);
             self.run(move |owned, _| {

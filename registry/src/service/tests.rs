@@ -16,8 +16,8 @@ use axolotl_registry_core::{
     Rules,
     instance::{Crash, Exit, Origin},
     plan::{Action, Plan},
-    registration::Refusal,
     stored::Write,
+    types::refusal::Refusal,
 };
 
 use super::*;
@@ -48,6 +48,7 @@ fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
         },
         token_key: TokenKey::derive(&key(99)),
         signing: None,
+        shared_token_file: None,
         join_token_file: dir.join("join_token"),
         admin_token: read_or_make_bearer_token(&dir.join("admin_token")).unwrap(),
         read_token: None,
@@ -93,6 +94,13 @@ async fn form(dir: &Path, fail_at: u64) -> (Option<axolotl_common::Hash>, bool) 
     let Ok(registry) = opened else {
         return (None, false);
     };
+    if registry
+        .observe(Vec::new(), Vec::new(), true)
+        .await
+        .is_err()
+    {
+        return (None, false);
+    }
     let mut shown = None;
     for i in 1..=4 {
         let signed = Signed {
@@ -147,6 +155,38 @@ async fn a_failure_at_every_write_leaves_one_genesis() {
         }
     }
     assert!(completed, "40 writes were not enough to reach the end");
+}
+
+/// Returns the text of the warning with this code, if the status has it.
+async fn warning(registry: &Registry, code: &str) -> Option<String> {
+    let warnings = registry.status().await.unwrap().warnings;
+    let found = warnings.into_iter().find(|warning| warning.code == code);
+    found.map(|warning| warning.message)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undelivered_alert_is_a_warning_until_one_is_delivered() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
+    assert_eq!(warning(&registry, "alerts_undelivered").await, None);
+    registry.report_delivery(Some("status 500".into())).await;
+    let shown = warning(&registry, "alerts_undelivered").await.unwrap();
+    assert!(shown.contains("status 500"), "{shown}");
+    registry.report_delivery(None).await;
+    assert_eq!(warning(&registry, "alerts_undelivered").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outdated_settings_are_a_warning_until_no_node_has_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
+    assert_eq!(warning(&registry, "stale_settings").await, None);
+    let nodes = [10, 2].map(NodeId::numbered);
+    registry.report_stale(nodes.to_vec()).await;
+    let shown = warning(&registry, "stale_settings").await.unwrap();
+    assert!(shown.contains("node2, node10"), "{shown}");
+    registry.report_stale(Vec::new()).await;
+    assert_eq!(warning(&registry, "stale_settings").await, None);
 }
 
 struct Rig {
@@ -339,12 +379,33 @@ fn given(i: u64, ended: Option<Exit>) -> Found {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
+    registry.meet_runtime(COMPOSE).await.unwrap();
+    let found = [1, 2, 3, 5].map(|i| given(i, None)).into();
+    let data = vec![NodeId::numbered(5)];
+    registry.observe(found, data, true).await.unwrap();
+    for i in 1..=3 {
+        let signed = Signed {
+            key: key(i).public(),
+            counter: wall_ms() + u64::from(i),
+        };
+        registry.register(signed, None, request(i)).await.unwrap();
+    }
+    let status = registry.status().await.unwrap();
+    assert_eq!(status.genesis_hash, None, "a second chain");
+    let mut codes = status.warnings.iter().map(|warning| &*warning.code);
+    assert!(codes.any(|code| code == "orphaned_data"), "{status:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry.meet_runtime(COMPOSE).await.unwrap();
     let found = (1..=3).map(|i| given(i, None)).collect();
-    registry.observe(found, true).await.unwrap();
+    registry.observe(found, Vec::new(), true).await.unwrap();
     for i in 1..=3 {
         let signed = Signed {
             key: key(i).public(),
@@ -357,7 +418,10 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     // Everything was removed while no registry lived, and the file's containers come after it.
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry.meet_runtime(COMPOSE).await.unwrap();
-    registry.observe(Vec::new(), true).await.unwrap();
+    registry
+        .observe(Vec::new(), Vec::new(), true)
+        .await
+        .unwrap();
     let plan = registry.plan().await.unwrap();
     let starts = |plan: &Plan| {
         let starts = plan.actions.iter();
@@ -366,7 +430,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     assert_eq!(starts(&plan), 0, "{plan:?}");
     let made = || Exit::Crash(Crash::NeverStarted);
     let found = vec![given(1, None), given(2, Some(made()))];
-    registry.observe(found, false).await.unwrap();
+    registry.observe(found, Vec::new(), false).await.unwrap();
     let plan = registry.plan().await.unwrap();
     assert_eq!(plan.actions, [Action::Start(NodeId::numbered(2))]);
     let change = Change::Started(given(3, None));
@@ -385,7 +449,10 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
         node.instance.public_rpc_url = Some(format!("http://127.0.0.1:{i}"));
         node
     });
-    registry.observe(found.into(), true).await.unwrap();
+    registry
+        .observe(found.into(), Vec::new(), true)
+        .await
+        .unwrap();
     for (i, own) in [(1, "http://node1:8545"), (2, "https://node2:8545")] {
         let signed = Signed {
             key: key(i).public(),
@@ -425,7 +492,10 @@ async fn what_a_newer_store_made_is_left_alone() {
         store.write(&Write::HighestNumber(given)).unwrap();
         let registry = Registry::open(store, setup(dir.path(), 4)).unwrap();
         for missed in [true, false] {
-            let stopped = registry.observe(vec![found()], missed).await.unwrap();
+            let stopped = registry
+                .observe(vec![found()], Vec::new(), missed)
+                .await
+                .unwrap();
             assert_eq!(stopped.len(), doubles, "numbers up to {given} were given");
         }
     }

@@ -7,7 +7,10 @@
 use std::{collections::BTreeMap, path::Path};
 
 use axolotl_common::PublicKey;
-use axolotl_registry_core::{recovery::Ledger, stored::StartRecord};
+use axolotl_registry_core::{
+    stored::StartRecord,
+    types::ledger::{Ledger, Provenance},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -141,6 +144,16 @@ impl Store {
                 }
             }
             tree.apply_batch(batch).map_err(|e| self.db_error(e))?;
+        }
+        if self.genesis()?.is_some() {
+            let ledger = self.get_meta(LEDGER)?.unwrap_or_default();
+            self.put_meta(
+                LEDGER,
+                &Ledger {
+                    provenance: Provenance::Restored,
+                    ..ledger
+                },
+            )?;
         }
         self.sync()?;
         self.put_meta("format", &FORMAT)?;

@@ -8,10 +8,12 @@ use axolotl_common::{
 };
 use axolotl_registry_core::{
     instance::Origin,
-    kept::Release,
-    recovery::{Intent, Ledger},
     stored::{StoredEpoch, StoredGenesis, StoredTarget, Write},
-    votes::replacement::Swap,
+    types::{
+        kept::Release,
+        ledger::{Intent, Ledger},
+        node::Swap,
+    },
 };
 
 use super::*;
@@ -33,6 +35,20 @@ fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StartRecord {
     let start = store.load().unwrap().next_start(id, at_ms);
     store.write(&Write::Start(start.clone())).unwrap();
     start
+}
+
+#[test]
+fn a_creation_that_was_cut_short_starts_over() {
+    let whole = tempfile::tempdir().unwrap();
+    drop(Store::open(whole.path()).unwrap());
+    let settings = std::fs::read(whole.path().join("conf")).unwrap();
+    // The last four bytes are the checksum, which sled writes separately.
+    for length in [0, 9, settings.len() - 4, settings.len()] {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("conf"), &settings[..length]).unwrap();
+        let store = Store::open(dir.path()).unwrap_or_else(|error| panic!("{length}: {error}"));
+        assert!(store.is_vacant().unwrap());
+    }
 }
 
 #[test]
@@ -263,6 +279,7 @@ fn each_write_does_what_the_core_says_of_it() {
         setting: 4,
     };
     let kept = |number| KeptData {
+        archive: false,
         node: NodeId::numbered(number),
         voted: true,
         conflict: false,
@@ -365,4 +382,20 @@ fn each_write_does_what_the_core_says_of_it() {
         assert_eq!(store.load().unwrap(), expected, "{write:?}");
     }
     assert_eq!(refused, 4);
+}
+
+#[test]
+fn the_log_is_compacted_without_sleds_flusher() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path()).unwrap();
+    for round in 0..8_000 {
+        let mut event = event(round % 20);
+        event.message = format!("{round:4000}");
+        store.put_event(&event).unwrap();
+        if round % 100 == 0 {
+            store.write(&Write::HighestNumber(round)).unwrap();
+        }
+    }
+    let bytes = dir.path().join("db").metadata().unwrap().len();
+    assert!(bytes < 16_000_000, "{bytes} bytes after writing 32 MB");
 }

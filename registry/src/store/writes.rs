@@ -2,8 +2,8 @@
 
 use axolotl_common::{SignedRecord, recovery::RegistryStart};
 use axolotl_registry_core::{
-    recovery::Ledger,
     stored::{StoredEpoch, Write, WriteRefusal},
+    types::ledger::Ledger,
 };
 use serde::Serialize;
 use sled::{
@@ -133,7 +133,7 @@ impl Store {
         Ok(())
     }
 
-    fn put_all<K: AsRef<[u8]>, T: Serialize>(
+    pub(super) fn put_all<K: AsRef<[u8]>, T: Serialize>(
         &self,
         tree: &Tree,
         values: impl IntoIterator<Item = (K, T)>,
@@ -145,7 +145,7 @@ impl Store {
         tree.apply_batch(batch).map_err(|e| self.db_error(e))
     }
 
-    fn transacted(
+    pub(super) fn transacted(
         &self,
         result: Result<(), TransactionError<StoreError>>,
     ) -> Result<(), StoreError> {

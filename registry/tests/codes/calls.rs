@@ -3,6 +3,11 @@ use super::*;
 pub(crate) fn refusals() -> Vec<Notice> {
     let node = node(3);
     notices([
+        Refusal::NotStartable { node: node.clone() },
+        Refusal::AlreadyRunning { node: node.clone() },
+        Refusal::StartFenced {
+            why: Fence::ShuttingDown,
+        },
         Refusal::Invalid {
             field: "addresses",
             fault: FieldFault::Count { min: 1, max: 8 },
@@ -131,6 +136,7 @@ pub(crate) fn field_faults() -> Vec<Notice> {
 pub(crate) fn refused_decisions() -> Vec<Notice> {
     let (n, quorum) = (4, 3);
     notices([
+        Refused::NotAppointed { generation: 1 },
         Refused::OneThing,
         Refused::NoChain,
         Refused::Epoch {

@@ -6,6 +6,7 @@ pub(crate) fn reasons() -> Vec<Notice> {
     let seconds = Some(12);
     let how = Crash::ExitCode { status: 1 };
     notices([
+        Reason::DataLost,
         Reason::KeyReplaced { by: node(5) },
         Reason::Unregistered,
         Reason::NotRegisteredYet,
@@ -61,6 +62,10 @@ pub(crate) fn crashes() -> Vec<Notice> {
 
 pub(crate) fn fences() -> Vec<Notice> {
     notices([
+        Fence::OrphanedData {
+            nodes: vec![node(5), node(6)],
+        },
+        Fence::TakeOverNeeded,
         Fence::ForeignGenesis { genesis: genesis() },
         Fence::OldStore { reported: Epoch(3) },
         Fence::Refused {
@@ -137,6 +142,7 @@ pub(crate) fn data_steps() -> Vec<Notice> {
 
 pub(crate) fn kept_for() -> Vec<Notice> {
     notices([
+        KeptFor::LastArchive,
         KeptFor::OpenRecovery,
         KeptFor::FirstBlock,
         KeptFor::OpenConflict { node: node(2) },
@@ -211,6 +217,18 @@ pub(crate) fn needs() -> Vec<Notice> {
 
 pub(crate) fn warnings() -> Vec<Notice> {
     notices([
+        Warning::CannotHeal {
+            fault: Notice::new("no_image", "there is no image axolotl-node"),
+        },
+        Warning::DataLost {
+            nodes: vec![node(3)],
+        },
+        Warning::AlertsUndelivered {
+            cause: "connection refused".to_owned(),
+        },
+        Warning::StaleSettings {
+            nodes: vec![node(1), node(2)],
+        },
         Warning::OpenRegistration,
         Warning::PlainHttp,
         Warning::TrustNeverMet { validators: 4 },
@@ -305,6 +323,16 @@ pub(crate) fn occurrences() -> Vec<Notice> {
     let why = Reason::Silent { seconds: Some(15) };
     let four = || (1..=4).map(node).collect::<Vec<_>>();
     notices([
+        Occurrence::CannotHeal {
+            fault: Notice::new("no_image", "there is no image axolotl-node"),
+        },
+        Occurrence::CanHeal,
+        Occurrence::DataLost {
+            node: NodeId::numbered(3),
+        },
+        Occurrence::StartRequested {
+            node: NodeId::numbered(3),
+        },
         Occurrence::Started {
             start,
             chain_id,
@@ -347,7 +375,7 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             node: node(3),
             symptom: Symptom {
                 code: SymptomCode::NotVoting,
-                text: "no vote of it reached node1, node2 for 9 s".to_owned(),
+                text: "its votes have not reached node1, node2 for 9 s".to_owned(),
                 height: Height(90),
                 age_ms: 9_000,
                 reporters: vec![node(1), node(2)],
@@ -415,7 +443,7 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             round: Round(4),
             last_commit_age_ms: 10_000,
             peers: 1,
-            reason: "no block for 10.0 s although there is work".to_owned(),
+            reason: "no block for 10.0 s despite pending work".to_owned(),
         },
         Occurrence::Scaled {
             delay_s: 600,

@@ -133,7 +133,7 @@ pub(crate) fn lacks() -> Vec<Notice> {
         Lack::Replacements { missing: 2 },
         Lack::RecordSize { bytes: 1 << 20 },
         Lack::Draft {
-            why: Notice::new("no_handover", "it hands over nothing"),
+            why: Notice::new("no_handover", "not a recovery record: no handover"),
         },
     ])
 }

@@ -31,6 +31,8 @@ pub(crate) struct Moods {
     pub(crate) loses_answers: usize,
     /// The next pod is refused, as by a quota.
     pub(crate) refuses_pod: bool,
+    /// Dry runs are refused, as by a quota.
+    pub(crate) over_quota: bool,
     /// A verb and a resource that the Role lacks.
     pub(crate) forbidden: Option<(&'static str, &'static str)>,
     /// Pods that are deleted keep their container: their machine is gone.
@@ -178,7 +180,10 @@ impl Inner {
             return answer(&json!({ "gitVersion": "v1.33.0" }));
         }
         if parameter(uri, "dryRun").is_some() {
-            return answer(&body());
+            return match self.moods.over_quota {
+                true => refuse(403, "exceeded quota"),
+                false => answer(&body()),
+            };
         }
         if path == "/apis/policy" {
             return answer(&json!({ "versions": [{ "version": "v1beta1" }, { "version": "v1" }] }));
@@ -238,7 +243,7 @@ impl Inner {
 }
 
 /// The status of a running pod with this state of its container.
-fn status(state: &Value, restarts: u32) -> Value {
+pub(crate) fn status(state: &Value, restarts: u32) -> Value {
     let container = json!({
         "name": "node",
         "image": "",
@@ -308,6 +313,14 @@ impl ApiServer {
         let mut object = inner.objects[&path].clone();
         merge(&mut object, change);
         inner.put(&path, "MODIFIED", object);
+    }
+
+    /// Deletes an object as another client would.
+    pub(crate) fn delete(&self, end: &str) {
+        let mut inner = self.lock();
+        let path = inner.objects.keys().find(|path| path.ends_with(end));
+        let path = path.unwrap().clone();
+        inner.delete(&path);
     }
 
     /// Ends the process of a pod, which the kubelet then starts again.

@@ -1,5 +1,5 @@
 //! What the tests of the registry share: a registry on port 0, signed calls, waiting.
-#![allow(dead_code, unreachable_pub, reason = "each test program uses a part")]
+#![allow(unreachable_pub, reason = "test support")]
 
 pub mod program;
 
@@ -220,7 +220,7 @@ impl Calls {
             RequestSignature::new(key, method.as_str(), path, body, timestamp_ms, counter);
         let token = std::fs::read_to_string(&self.join_token).ok();
         let token = token.filter(|_| self.shows_token);
-        let token: Option<Token> = token.and_then(|line| line.parse().ok());
+        let token: Option<Token> = token.and_then(|line| Token::from_file_content(&line).ok());
         let mut request = self
             .http
             .request(method, format!("{}{path}", self.url))
@@ -323,6 +323,9 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         record: None,
         leader: (height > 0).then(|| key(2).public()),
         tx_pool_size: 3,
+        tx_pool_queued: 0,
+        data_lost: false,
+        archive: false,
         peers: 3,
         reachable: Vec::new(),
         syncing: false,

@@ -1,5 +1,4 @@
 //! The program, built beforehand.
-#![allow(unreachable_pub, reason = "each test program includes it in its place")]
 
 use std::path::PathBuf;
 
@@ -10,7 +9,7 @@ pub fn axolotl() -> PathBuf {
     let program = release.join("axolotl");
     assert!(
         program.is_file(),
-        "{} is not built: cargo build --release --workspace --bins",
+        "{} is not built: cargo build --release",
         program.display()
     );
     program

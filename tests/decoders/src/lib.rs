@@ -24,7 +24,8 @@ use axolotl_common::{
 use axolotl_consensus::{LogRecord, Message, SignedVote};
 use axolotl_engine::engine::record_gossip;
 use axolotl_ledger::{
-    Account, Block, ChainSpec, Receipt, Transaction, read_header, read_planned, state::Branch,
+    Account, Block, ChainSpec, Receipt, TemplateFile, Transaction, read_header, read_planned,
+    state::Branch,
 };
 use axolotl_network::fuzzing as network;
 use axolotl_registry_core as registry;
@@ -308,14 +309,29 @@ pub const DECODERS: &[Decoder] = &[
         is_canonical: false,
     },
     Decoder {
+        name: "registry-lease",
+        covers: &["registry/src/local_lease.rs"],
+        samples: || {
+            vec![
+                serde_json::json!(samples::ballot())
+                    .to_string()
+                    .into_bytes(),
+            ]
+        },
+        recode: json::<axolotl_common::recovery::Ballot>,
+        is_canonical: false,
+    },
+    Decoder {
         name: "genesis",
         covers: &[
             "common/src/genesis.rs",
-            "registry/core/src/stored.rs",
+            "node/ledger/src/template.rs",
+            "registry/core/src/types/stored.rs",
             "tools/src/genesis.rs",
         ],
         samples: || vec![samples::genesis().to_string().into_bytes()],
         recode: |bytes| {
+            drop(TemplateFile::read(str::from_utf8(bytes).ok()?, 0));
             let document = GenesisDocument::parse(bytes).ok()?;
             let text = document.value().to_string();
             // The accounts too, which only the ledger reads.
@@ -367,6 +383,20 @@ pub const DECODERS: &[Decoder] = &[
         is_canonical: true,
     },
     // Disk.
+    Decoder {
+        name: "legacy-proof",
+        covers: &["common/src/legacy.rs"],
+        samples: samples::proofs,
+        recode: |bytes| borsh::to_vec(&axolotl_common::legacy::decode_proof(bytes).ok()?).ok(),
+        is_canonical: false,
+    },
+    Decoder {
+        name: "legacy-promises",
+        covers: &["common/src/legacy.rs"],
+        samples: samples::promises,
+        recode: |bytes| borsh::to_vec(&axolotl_common::legacy::decode_promises(bytes).ok()?).ok(),
+        is_canonical: false,
+    },
     Decoder {
         name: "consensus-log",
         covers: &["node/consensus/src/log_record.rs"],
@@ -460,7 +490,10 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "json-rpc",
-        covers: &["node/rpc/src/envelope.rs", "node/rpc/src/params.rs"],
+        covers: &[
+            "common/jsonrpc/src/envelope.rs",
+            "common/jsonrpc/src/params.rs",
+        ],
         samples: samples::calls,
         recode: axolotl_rpc::fuzzing::request,
         is_canonical: true,
@@ -471,7 +504,6 @@ pub const DECODERS: &[Decoder] = &[
             "gateway/src/call.rs",
             "gateway/src/dev.rs",
             "gateway/src/typed_data.rs",
-            "gateway/src/wanted.rs",
         ],
         samples: samples::gateway_calls,
         recode: axolotl_gateway::fuzzing::request,
@@ -566,7 +598,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "registry-node",
         covers: &["registry/src/store.rs"],
         samples: || samples::named("stored_node"),
-        recode: json::<registry::state::NodeRecord>,
+        recode: json::<registry::types::node::NodeRecord>,
         is_canonical: false,
     },
     Decoder {

@@ -88,7 +88,7 @@ fn chain() -> ChainRef {
     }
 }
 
-fn ballot() -> Ballot {
+pub(crate) fn ballot() -> Ballot {
     Ballot {
         start: RegistryStart {
             counter: 3,

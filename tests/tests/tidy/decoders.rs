@@ -21,7 +21,7 @@ const CALLS: [&str; 10] = [
 ];
 
 /// Files that need no entry in the list, each with the reason.
-const EXCEPT: [(&str, &str); 23] = [
+const EXCEPT: [(&str, &str); 28] = [
     (
         "registry/src/cluster_backup.rs",
         "the registry's own back-up, which a Secret of the cluster keeps",
@@ -43,6 +43,10 @@ const EXCEPT: [(&str, &str); 23] = [
         "the parser through which others decode",
     ),
     (
+        "registry/src/runtime/docker/releases.rs",
+        "a cache of the registry's own; a file that cannot be read counts as empty",
+    ),
+    (
         "registry/src/runtime/ports.rs",
         "three numbers of the registry's own; a file that cannot be read counts as none",
     ),
@@ -59,7 +63,11 @@ const EXCEPT: [(&str, &str); 23] = [
         "answers of the chain's own nodes, bounded in size",
     ),
     (
-        "gateway/src/watch.rs",
+        "gateway/src/pin.rs",
+        "the gateway's own file, which its tests damage",
+    ),
+    (
+        "gateway/src/client.rs",
         "the status of the registry, which `registry-status` covers",
     ),
     (
@@ -105,6 +113,15 @@ const EXCEPT: [(&str, &str); 23] = [
     (
         "tools/src/contract.rs",
         "a file or an answer that the user of a command names",
+    ),
+    ("registry/kubernetes/src/template.rs", "an operator's file"),
+    (
+        "tools/src/genesis.rs",
+        "a file or an answer that the user of a command names",
+    ),
+    (
+        "tools/src/up/docker/start.rs",
+        "the status of the registry, which `registry-status` covers",
     ),
     (
         "tools/src/genesis/alloc.rs",

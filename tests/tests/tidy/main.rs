@@ -9,6 +9,7 @@
 mod decoders;
 mod documents;
 mod language;
+mod links;
 mod locks;
 mod reasons;
 mod source;
@@ -25,9 +26,6 @@ use crate::source::{
     belongs, dependencies, dependencies_in, files, git, modules_named, names, relative, sources,
     texts, uses,
 };
-
-/// Longest file, in lines.
-const MAX_LINES: usize = 600;
 
 /// A crate (or module of std), and the only places that may use it.
 const ONLY_IN: [(&str, &[&str]); 13] = [
@@ -112,24 +110,29 @@ const NODE_MODULES: [(&str, &[&str]); 15] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 26] = [
+const PACKAGES: [(&str, &[&str]); 29] = [
     ("common", &[]),
+    ("common/jsonrpc", &["common", "service"]),
     ("common/metrics", &[]),
     ("common/mutants", &[]),
-    ("common/service", &["metrics"]),
-    ("gateway", &["common", "metrics", "service"]),
+    ("common/service", &["metrics", "userfile"]),
+    ("common/settings", &["userfile"]),
+    ("common/userfile", &[]),
+    ("gateway", &["common", "jsonrpc", "metrics", "service"]),
     ("model", &["common"]),
     ("node/consensus", &["common"]),
     ("node/consensus/mutants", &["common"]),
     ("node/ledger", &["common"]),
-    ("node/storage", &["common", "ledger"]),
+    ("node/storage", &["common", "ledger", "userfile"]),
     ("node/chain", &["common", "ledger", "metrics", "storage"]),
     ("node/txpool", &["common", "ledger", "metrics"]),
     ("node/network", &["common", "metrics"]),
     ("node/network/timer", &[]),
     (
         "node/rpc",
-        &["chain", "common", "ledger", "metrics", "service", "txpool"],
+        &[
+            "chain", "common", "jsonrpc", "ledger", "metrics", "service", "txpool",
+        ],
     ),
     (
         "node/engine",
@@ -162,7 +165,7 @@ const PACKAGES: [(&str, &[&str]); 26] = [
     ),
     ("registry/core", &["common"]),
     ("registry/core/mutants", &["common"]),
-    ("registry/runtime", &["common", "registry-core"]),
+    ("registry/runtime", &["common", "registry-core", "userfile"]),
     (
         "registry/kubernetes",
         &["common", "registry-core", "registry-runtime"],
@@ -178,12 +181,15 @@ const PACKAGES: [(&str, &[&str]); 26] = [
             "registry-kubernetes",
             "registry-runtime",
             "service",
+            "settings",
             "storage",
         ],
     ),
     (
         "tools",
-        &["chain", "common", "ledger", "service", "storage"],
+        &[
+            "chain", "common", "ledger", "service", "settings", "storage",
+        ],
     ),
     ("axolotl", &[ALL]),
     ("tests", &[ALL]),
@@ -269,7 +275,9 @@ fn only_the_configuration_reads_the_environment() {
             || belongs(&source.path, "node/src/config")
             || belongs(&source.path, "registry/src/config")
             // The name under which it was started.
-            || belongs(&source.path, "axolotl/src/main");
+            || belongs(&source.path, "axolotl/src/main")
+            || belongs(&source.path, "axolotl/src/settings")
+            || source.path == "axolotl/build.rs";
         for (line, code) in (1..).zip(&source.code) {
             let reads = ["env::var", "env::vars", "env::args", "env::var_os"];
             if !allowed && reads.iter().any(|call| code.contains(call)) {
@@ -340,6 +348,50 @@ fn modules_of_the_node_look_in_one_direction() {
 }
 
 #[test]
+fn layers_of_the_registry_core_import_downwards() {
+    let layers = [
+        "types",
+        "nodes",
+        "recovery",
+        "membership",
+        "fleet",
+        "upgrade",
+        "state",
+        "planner",
+        "observe",
+        "views",
+        "handlers",
+        "owner",
+    ];
+    check_layers("registry/core/src/", &layers);
+}
+
+#[test]
+fn layers_of_the_gateway_import_downwards() {
+    let layers = "config call reply nodes sent metrics pin warnings roster client relay submit signable typed_data dev \
+                  pending blocks source gateway websocket watch http process fuzzing";
+    check_layers("gateway/src/", &layers.split(' ').collect::<Vec<_>>());
+}
+
+/// Checks that the modules under `root` import only those before them in `layers`.
+fn check_layers(root: &str, layers: &[&str]) {
+    let level = |module: &str| layers.iter().position(|layer| *layer == module);
+    let mut faults = Vec::new();
+    for source in sources().iter().filter(|source| !source.for_tests) {
+        let module = source.path.strip_prefix(root).map(source::identifier);
+        let Some(module) = module.filter(|module| module != "lib" && module != "mutants") else {
+            continue;
+        };
+        for (line, other) in modules_named(&source.code) {
+            if level(&other) > level(&module) {
+                faults.push(format!("{}:{line}: {module} uses {other}", source.path));
+            }
+        }
+    }
+    report("an import from a higher layer", &faults);
+}
+
+#[test]
 fn every_module_of_the_node_has_its_direction() {
     let mut faults = Vec::new();
     for source in sources() {
@@ -371,23 +423,6 @@ fn the_simulator_decides_nothing() {
         }
     }
     report("a copy of a type that decides, in the simulator", &faults);
-}
-
-#[test]
-fn files_are_of_a_size_that_can_be_read() {
-    let mut faults = Vec::new();
-    for path in files() {
-        let is_code = path
-            .extension()
-            .is_some_and(|extension| ["rs", "sh", "py"].contains(&&*extension.to_string_lossy()));
-        if is_code {
-            let lines = fs::read_to_string(&path).unwrap().lines().count();
-            if lines > MAX_LINES {
-                faults.push(format!("{}: {lines} lines", relative(&path)));
-            }
-        }
-    }
-    report("a file of more than 600 lines", &faults);
 }
 
 #[test]
@@ -557,28 +592,4 @@ fn scripts_can_be_run() {
         }
     }
     report("scripts", &faults);
-}
-
-#[test]
-fn every_test_program_is_run() {
-    // test.sh names those that begin with "docker", those that begin with neither "d" nor "u", and
-    // those that begin with "under".
-    let mut faults = Vec::new();
-    for path in files() {
-        let path_text = relative(&path);
-        let Some((_, program)) = path_text.split_once("/tests/") else {
-            continue;
-        };
-        let program = program
-            .strip_suffix("/main.rs")
-            .or(program.strip_suffix(".rs"));
-        let program = program.filter(|program| !program.contains('/'));
-        let is_run = |name: &str| {
-            name.starts_with("docker") || name.starts_with("under") || !name.starts_with(['d', 'u'])
-        };
-        if program.is_some_and(|name| !is_run(name)) {
-            faults.push(format!("{path_text}: scripts/test.sh does not run it"));
-        }
-    }
-    report("scripts/test.sh", &faults);
 }

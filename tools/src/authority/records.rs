@@ -19,8 +19,8 @@ const MAX_ENTRY_BYTES: u64 = 128;
 /// Where it is kept what a key has signed.
 #[derive(Args, Clone, Debug, Default)]
 pub struct RecordsArgs {
-    /// Directory that keeps what the key has signed, so that it signs nothing else with the same number [default: the key's
-    /// file name with .records appended]
+    /// Directory that records what the key has signed, to prevent signing conflicting records with the same number
+    /// [default: the key's file name with .records appended]
     #[arg(long, value_name = "DIR")]
     pub records: Option<PathBuf>,
 }
@@ -75,7 +75,7 @@ impl RecordsArgs {
         let dir = self.records.clone().unwrap_or_else(default);
         let unwritable = || {
             let dir = dir.display();
-            format!("{dir}: it cannot be written; name a lasting directory with --records")
+            format!("{dir}: it cannot be written; specify a persistent directory with --records")
         };
         create_private_dir(&dir).with_context(unwritable)?;
         // One process at a time: two could each find the number free.

@@ -50,7 +50,7 @@ pub(super) fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let key = read_key_with(&args.key, &args.password)?;
     if bytes.starts_with(domain::RECORD) {
         let (chain, record) = EpochRecord::from_sign_bytes(&bytes).context(
-            "standard input: the record in it cannot be read; is this program older than the registry?",
+            "standard input: the record in it cannot be read; is this binary older than the registry?",
         )?;
         args.records.reserve_epoch(&args.key, &chain, &record)?;
     }

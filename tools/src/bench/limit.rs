@@ -33,7 +33,7 @@ impl SignatureLimit {
     /// When the measuring thread ends early.
     pub(super) async fn measure(nodes: usize) -> anyhow::Result<Self> {
         let measured = tokio::task::spawn_blocking(recoveries_per_s).await;
-        let recoveries_per_s = measured.context("the measurement of signatures ended early")?;
+        let recoveries_per_s = measured.context("the signature benchmark exited early")?;
         let nodes = nodes.max(1);
         Ok(Self {
             recoveries_per_s,

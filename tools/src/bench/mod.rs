@@ -81,7 +81,7 @@ pub struct BenchArgs {
 /// What is done instead of measuring.
 #[derive(Subcommand, Clone, Debug)]
 pub enum BenchCommand {
-    /// Make the data directories of a chain with many blocks, accounts and slots, to measure how cost grows.
+    /// Generate data directories with many blocks, accounts and storage slots, to measure how cost scales.
     #[command(
         after_help = "Example, a chain of four validators that is eleven days old:
   axolotl bench fill --blocks 1000000 --accounts 500000 --keys chain/node1 chain/node2 chain/node3 chain/node4
@@ -102,26 +102,26 @@ pub struct LoadArgs {
         hide_possible_values = true
     )]
     pub workload: Workload,
-    /// Transactions and reads per second, sent when they are due (open loop); 0 measures the idle system [default: 100].
+    /// Transactions and reads per second, sent on a fixed schedule (open loop); 0 measures the idle system [default:
+    /// 100].
     #[arg(long, value_name = "N", conflicts_with = "in_flight")]
     pub rate: Option<f64>,
     /// Transactions in flight, the next one sent when one is final (closed loop).
     #[arg(long, value_parser = options::count, value_name = "N")]
     pub in_flight: Option<NonZeroUsize>,
-    /// Share of reads among all requests, from 0 to 0.99.
+    /// Fraction of reads among all requests, from 0 to 0.99.
     #[arg(long, default_value_t = 0.0, value_name = "SHARE")]
     pub reads: f64,
-    /// How long transactions are handed in.
+    /// How long to submit transactions.
     #[arg(long, default_value = "10s", value_parser = options::time, value_name = "TIME")]
     pub duration: Duration,
-    /// Find the highest rate at which 99 of 100 transactions are final within 200 ms, by runs of --duration, the first
-    /// at --rate.
+    /// Find the highest rate with a p99 time to finality within 200 ms, using runs of --duration that start at --rate.
     #[arg(long, conflicts_with = "in_flight")]
     pub find_max: bool,
-    /// After --find-max, offer 1.5, 2 and 3 times the highest rate, to see what the chain keeps of it.
+    /// After --find-max, offer 1.5, 2 and 3 times the highest rate, to measure throughput under overload.
     #[arg(long, requires = "find_max")]
     pub overload: bool,
-    /// Accounts that send in an open loop; by default half the rate, from 10 to 1000.
+    /// Number of senders in an open loop; by default half the rate, from 10 to 1000.
     #[arg(long, value_parser = options::count, value_name = "N", conflicts_with = "in_flight")]
     pub senders: Option<NonZeroUsize>,
     /// Accounts that receive the tokens of the workload erc20.
@@ -136,7 +136,7 @@ pub struct LoadArgs {
     /// WebSocket clients that subscribe to all logs and new heads meanwhile; each must receive everything once, in order.
     #[arg(long, value_parser = options::count, value_name = "N")]
     pub subscribers: Option<NonZeroUsize>,
-    /// Draw the latencies into this file, as SVG; with --find-max the goodput, too.
+    /// Plot the latencies to this SVG file; with --find-max, also the goodput.
     #[arg(long, value_name = "FILE")]
     pub plot: Option<PathBuf>,
     /// JSON-RPC addresses to use instead of the registry's healthy nodes; may be repeated.
@@ -150,10 +150,10 @@ pub struct LoadArgs {
     /// without the development accounts.
     #[arg(long, value_name = "FILE")]
     pub funder_key_file: Option<PathBuf>,
-    /// Pause after a node had no new block.
+    /// Polling interval when a node has no new block.
     #[arg(long, default_value = "2ms", value_parser = options::time, value_name = "TIME")]
     pub poll_interval: Duration,
-    /// How long to wait, after the last transaction was handed in, for all to be final.
+    /// How long to wait for finality after the last transaction is submitted.
     #[arg(long, default_value = "30s", value_parser = options::time, value_name = "TIME")]
     pub drain: Duration,
     #[command(flatten)]
@@ -188,7 +188,9 @@ impl Interrupt {
             tokio::spawn(async move {
                 if tokio::signal::ctrl_c().await.is_ok() {
                     stop.send_replace(true);
-                    output::note("ending with the figures so far; Ctrl-C again ends at once");
+                    output::note(
+                        "stopping with the results so far; press Ctrl-C again to exit immediately",
+                    );
                 }
                 if tokio::signal::ctrl_c().await.is_ok() {
                     std::process::exit(EXIT_INTERRUPTED);

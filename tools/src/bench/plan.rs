@@ -110,7 +110,7 @@ async fn sign_all(signing: &Arc<Signing>, count: usize) -> anyhow::Result<Vec<Pl
         .collect();
     let mut signed = Vec::with_capacity(count);
     for part in parts {
-        signed.extend(part.await.context("a signing thread ended")?);
+        signed.extend(part.await.context("a signing thread exited")?);
     }
     Ok(signed)
 }

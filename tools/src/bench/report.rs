@@ -225,7 +225,7 @@ impl Report {
             ));
         }
         if self.interrupted {
-            facts.push(("Note", "the run was ended early".to_owned()));
+            facts.push(("Note", "the run was interrupted".to_owned()));
         }
         let mut text = table::facts(&facts);
         self.write_tables(&mut text);
@@ -292,7 +292,7 @@ impl Report {
         }
         for (count, what) in [
             (pending, "in the pools"),
-            (unknown, "of nodes that do not answer"),
+            (unknown, "of nodes that do not respond"),
         ] {
             if *count > 0 {
                 let _ = writeln!(

@@ -80,7 +80,9 @@ async fn common_chain_id(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
     for node in nodes {
         ids.push(node.chain_id().await.map_err(advise)?);
     }
-    let first = *ids.first().context("no node to use; name one with --rpc")?;
+    let first = *ids
+        .first()
+        .context("no node to use; specify one with --rpc")?;
     if let Some(place) = ids.iter().position(|id| *id != first) {
         bail!(
             "{} is of chain {first}, {} of chain {}; name nodes of one chain",
@@ -104,7 +106,7 @@ impl System {
         let status = registry::status(&args.registry, REGISTRY_TIMEOUT).await;
         let urls = match (&args.rpc[..], &status) {
             ([], Ok(status)) => healthy_rpc_urls(status)?,
-            ([], Err(error)) => bail!("{error:#}\nOr name the nodes: --rpc URL,URL,…"),
+            ([], Err(error)) => bail!("{error:#}\nOr specify the nodes: --rpc URL,URL,…"),
             (named, _) => named.to_vec(),
         };
         let token = args.token.read()?;
@@ -221,7 +223,7 @@ impl System {
                 lateness = &mut offering, if ended.is_none() => {
                     ended = Some(Ended {
                         at: Instant::now(),
-                        lateness: lateness.context("the task that sends ended early")?,
+                        lateness: lateness.context("the sender task exited early")?,
                         finalised: load.book().finalised,
                     });
                 }
@@ -251,7 +253,7 @@ impl System {
         end_watching.send_replace(true);
         let blocks = watcher
             .await
-            .context("the task that follows the chain ended early")?;
+            .context("the task that follows the chain exited early")?;
         bar.finish_and_clear();
 
         let subscribers = match subscribers {

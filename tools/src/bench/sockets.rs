@@ -93,7 +93,7 @@ impl Sockets {
                 // A node closes a connection that was idle for long.
                 Ok(Err(_)) if !is_new => continue,
                 Ok(Err(error)) => format!("{error:#}"),
-                Err(_) => "no answer in time".to_owned(),
+                Err(_) => "request timed out".to_owned(),
             };
             return Err(RpcError::Unreachable {
                 url: self.node.url.clone(),
@@ -107,7 +107,7 @@ impl Sockets {
 async fn ask(socket: &mut Socket, body: &str) -> anyhow::Result<Value> {
     socket.send(Message::text(body)).await?;
     loop {
-        match socket.next().await.context("the connection ended")?? {
+        match socket.next().await.context("the connection closed")?? {
             Message::Text(text) => return Ok(serde_json::from_str(&text)?),
             Message::Close(_) => bail!("the node closed the connection"),
             // The library answers pings itself.

@@ -212,7 +212,7 @@ impl Subscribers {
         loop {
             tokio::select! {
                 ended = self.tasks.join_next() => match ended {
-                    Some(ended) => subscribers.push(ended.context("a subscriber ended early")?),
+                    Some(ended) => subscribers.push(ended.context("a subscriber exited early")?),
                     None => break,
                 },
                 () = &mut late, if !is_late => {
@@ -281,7 +281,7 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
             { "jsonrpc": "2.0", "id": 2, "method": "eth_subscribe", "params": ["newHeads", after] },
         ]);
         socket.send(Message::text(calls.to_string())).await?;
-        let answer = socket.next().await.context("the connection ended")??;
+        let answer = socket.next().await.context("the connection closed")??;
         let answer: Value = serde_json::from_str(answer.to_text()?)?;
         let answers = answer
             .as_array()
@@ -292,7 +292,7 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
         }
     };
     let opened = timeout(CALL_TIMEOUT, opened).await;
-    let opened = opened.context("no answer in time").flatten();
+    let opened = opened.context("request timed out").flatten();
     let socket = opened.with_context(|| format!("subscribing at {}", node.url))?;
     Ok((socket, node.url))
 }
@@ -332,7 +332,7 @@ async fn receive(
             }
             // The library answers pings itself.
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
-            Some(Ok(_)) | None => broken("the connection ended without a reason".to_owned()),
+            Some(Ok(_)) | None => broken("the connection closed without a reason".to_owned()),
             Some(Err(error)) => broken(error.to_string()),
         };
         return (tally, Some(reason));

@@ -5,6 +5,7 @@ use std::{path::Path, time::Duration};
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use anyhow::{Context, anyhow, bail, ensure};
+use axolotl_service::user_file;
 use serde_json::json;
 
 use crate::{
@@ -108,7 +109,7 @@ fn accounts(key_file: Option<&Path>) -> anyhow::Result<Vec<Account>> {
     let Some(path) = key_file else {
         return Ok((0..DEV_SECRETS.len()).map(Account::dev).collect());
     };
-    let text = std::fs::read_to_string(path)
+    let text = user_file::read(path)
         .with_context(|| format!("cannot read --funder-key-file {}", path.display()))?;
     let secret: Option<B256> = text.trim().parse().ok();
     let account = secret.and_then(|secret| Account::from_secret(&secret.0));
@@ -180,7 +181,7 @@ impl Treasury {
             ensure!(
                 !window.is_empty(),
                 "no account has the {cost} wei that one sender or contract of this run needs: use a chain with the \
-                 development genesis, name a rich account with --funder-key-file, or make the run shorter"
+                 development genesis, specify a funded account with --funder-key-file, or make the run shorter"
             );
             send_and_wait(&self.node, &window)
                 .await
@@ -219,7 +220,7 @@ async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::
         }
         ensure!(
             tokio::time::Instant::now() < deadline,
-            "{} of {} transactions have no receipt after {} s; does the chain make blocks? See `axolotl status`",
+            "{} of {} transactions have no receipt after {} s; is the chain producing blocks? See `axolotl status`",
             hashes.len(),
             window.len(),
             WINDOW_TIMEOUT.as_secs()

@@ -12,7 +12,7 @@ use super::{contracts, treasury::Action};
 pub enum Workload {
     /// Ether to another sender.
     Transfer,
-    /// ERC-20 tokens to accounts that take turns: see --holders.
+    /// ERC-20 tokens to a rotating set of accounts: see --holders.
     Erc20,
     /// ERC-20 tokens, all to one account.
     Erc20Hot,

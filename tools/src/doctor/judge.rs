@@ -97,11 +97,15 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
     let status = match &registry.status {
         Ok(status) => status,
         Err(why) => {
+            let advice = match why.is_unauthorized() {
+                true => "Pass its read token with --read-token-file",
+                false => {
+                    "Start the registry, or set REGISTRY_URL; for a standalone node, use --without-registry"
+                }
+            };
             // The first line says what happened; the advice for a node's machine is added here.
             let why = why.to_string();
             let why = why.lines().next().unwrap_or_default();
-            let advice = "Start the registry, or put its address into REGISTRY_URL; a node that lives \
-                          without one is looked at with --without-registry";
             return fail("registry", why, advice);
         }
     };
@@ -227,8 +231,8 @@ fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
     let free = match &disk.free_bytes {
         Ok(free) => *free,
         Err(why) => {
-            let advice = "Set DATA_DIR to the node's directory, or start the node: it makes one";
-            return warn("disk", format!("{path} cannot be looked at: {why}"), advice);
+            let advice = "Set DATA_DIR to the node's directory, or start the node: it creates one";
+            return warn("disk", format!("{path} cannot be inspected: {why}"), advice);
         }
     };
     let found = format!("{} free in {path}", megabytes(free));
@@ -252,7 +256,7 @@ fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
     }
     if damaged_blocks > 0 {
         let found = format!("{found}; {damaged_blocks} stored blocks are damaged");
-        let advice = "The node fetches them from its peers by itself. Look at the disk: it changes what was written";
+        let advice = "The node fetches them from its peers automatically. Check the disk: it is corrupting data";
         return warn("disk", found, advice);
     }
     ok("disk", found)
@@ -320,9 +324,7 @@ fn judge_vote(facts: &Facts) -> Finding {
     if let Some(why) = own.and_then(|own| own.unfit.as_ref()) {
         let found = format!("this node is unfit, it follows and never votes: {why}");
         let advice = match status {
-            Some(_) => {
-                "Stop it, remove its data directory and start it again: it joins as a new node"
-            }
+            Some(_) => "Stop it, remove its data directory and restart it: it joins as a new node",
             None => {
                 "Stop it and keep its directory. Where a registry names validators, remove the \
                  directory and let the node join as a new one"
@@ -363,8 +365,8 @@ fn judge_vote(facts: &Facts) -> Finding {
         });
         let silent: Vec<String> = silent.collect();
         if !silent.is_empty() {
-            let advice = "A node repairs its connections by itself; if this stays, look at the \
-                 network between it and those named, and at its log";
+            let advice = "The node reconnects automatically; if this persists, check its log and the network between it \
+                 and the listed peers";
             return warn("vote", silent.join("; "), advice);
         }
         // Single blocks that came too late are caused by load; an invalid one is never an accident.
@@ -374,7 +376,7 @@ fn judge_vote(facts: &Facts) -> Finding {
         });
         let lying: Vec<String> = lying.collect();
         if !lying.is_empty() {
-            let advice = "Compare the versions of the programs on these machines and look at their logs; \
+            let advice = "Compare the binary versions on these machines and check their logs; \
                  replace the node whose blocks several others report";
             return warn("vote", lying.join("; "), advice);
         }
@@ -385,12 +387,12 @@ fn judge_vote(facts: &Facts) -> Finding {
         Some(own) if own.is_validator => warn(
             "vote",
             "this node is a validator and does not vote yet",
-            "Wait some seconds: it asks the others which of its votes they hold; then see its log",
+            "Wait a few seconds while it recovers its earlier votes from its peers; then check its log",
         ),
         Some(own) => ok(
             "vote",
             format!(
-                "this node is no validator of epoch {}, it follows",
+                "this node is not a validator in epoch {}; it follows the chain",
                 own.epoch
             ),
         ),
@@ -400,7 +402,7 @@ fn judge_vote(facts: &Facts) -> Finding {
 fn unknown(check: &'static str) -> Finding {
     warn(
         check,
-        "not known: no node answers",
+        "unknown: no node is reachable",
         "See the line of the ports",
     )
 }
@@ -430,10 +432,11 @@ fn judge_genesis(facts: &Facts) -> Finding {
     match &facts.template {
         Some(Ok(differences)) if !differences.is_empty() => {
             let found = format!(
-                "the chain was made from another template: {}",
+                "the chain was created from a different template: {}",
                 differences.join("; ")
             );
-            let advice = "Name the chain's own template, or start a new chain in another directory";
+            let advice =
+                "Specify the chain's original template, or start a new chain in another directory";
             return fail("genesis", found, advice);
         }
         Some(Err(why)) => {

@@ -22,10 +22,10 @@ use super::{
 pub struct DoctorArgs {
     #[command(flatten)]
     registry: RegistryArgs,
-    /// The node lives without a registry: do not look for one.
+    /// The node runs standalone: skip the registry checks.
     #[arg(long)]
     without_registry: bool,
-    /// Data directory of the node; without one the current directory's disk is looked at.
+    /// Data directory of the node; if unset, the current directory's disk is checked.
     #[arg(long, env = "DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Address that the node listens on.
@@ -47,10 +47,10 @@ pub struct DoctorArgs {
     /// libp2p port of the node.
     #[arg(long, env = "PORT", default_value_t = 50051, value_name = "PORT")]
     port: u16,
-    /// Template from which the chain should have been made: its differences are a fault.
+    /// Expected genesis template; any difference fails the check.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
     genesis_template_file: Option<std::ffi::OsString>,
-    /// Give up on each answer after this long.
+    /// Timeout per request.
     #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
@@ -73,7 +73,8 @@ pub async fn run(args: DoctorArgs) -> anyhow::Result<ExitCode> {
         .iter()
         .any(|finding| finding.verdict == Verdict::Fail);
     if args.output.json {
-        output::print_json(&json!({ "healthy": !failed, "checks": findings }))?;
+        // `well` is a deprecated alias.
+        output::print_json(&json!({ "healthy": !failed, "well": !failed, "checks": findings }))?;
     } else {
         output::print(&render(&findings, args.colour.on()))?;
     }

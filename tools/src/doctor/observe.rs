@@ -8,12 +8,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::Context;
 use axolotl_common::{
     Hash,
-    genesis::{GenesisDocument, GenesisTemplate},
+    genesis::{GenesisDocument, MAX_TEMPLATE_BYTES},
     registry_api::{NodeSelfStatus, StatusResponse},
 };
+use axolotl_ledger::TemplateFile;
 use axolotl_service::http_client::Trust;
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
 use tokio::net::{TcpStream, lookup_host};
@@ -44,7 +44,7 @@ pub struct Facts {
     pub template: Option<Result<Vec<String>, Unseen>>,
 }
 
-/// Why a fact is unknown. The reason is printed; no decision depends on it.
+/// Why a fact is unknown.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0:#}")]
 pub struct Unseen(Arc<anyhow::Error>);
@@ -52,6 +52,11 @@ pub struct Unseen(Arc<anyhow::Error>);
 impl Unseen {
     pub(super) fn new(error: impl Into<anyhow::Error>) -> Self {
         Self(Arc::new(error.into()))
+    }
+
+    pub(super) fn is_unauthorized(&self) -> bool {
+        let refusal = self.0.downcast_ref::<registry::Refusal>();
+        refusal.is_some_and(|refusal| refusal.code == reqwest::StatusCode::UNAUTHORIZED)
     }
 }
 
@@ -185,7 +190,7 @@ async fn rpc_answer(
 async fn gateway(answer: reqwest::Response) -> Option<bool> {
     let is_ready = answer.status().is_success();
     let text = answer.text().await.ok()?;
-    matches!(text.trim(), "ok" | "no node answers").then_some(is_ready)
+    matches!(text.trim(), "ok" | "no node is reachable").then_some(is_ready)
 }
 
 /// Compares the registry's genesis with the template that is named.
@@ -195,11 +200,11 @@ async fn template(args: &DoctorArgs) -> Option<Result<Vec<String>, Unseen>> {
         .as_ref()
         .filter(|file| !file.is_empty())?;
     let compare = async {
-        let text = std::fs::read(file).with_context(|| file.display().to_string())?;
+        let text = crate::read_file(file.as_ref(), MAX_TEMPLATE_BYTES as u64)?;
         if text.is_empty() {
             return Ok(Vec::new());
         }
-        let template = GenesisTemplate::parse(&text)?;
+        let template = TemplateFile::read(&text, crate::genesis::now())?;
         let url = format!("{}/genesis", args.registry.url().trim_end_matches('/'));
         let answer = args.registry.client(args.timeout)?.get(url).send().await?;
         let chain = GenesisDocument::parse(&answer.error_for_status()?.bytes().await?)?;
@@ -272,7 +277,7 @@ async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Unseen> {
     let addresses: Vec<IpAddr> = match found {
         Err(_) => {
             let limit = humantime::format_duration(timeout);
-            return Err(Unseen::new(anyhow::anyhow!("no answer within {limit}")));
+            return Err(Unseen::new(anyhow::anyhow!("no response within {limit}")));
         }
         Ok(Err(error)) => return Err(Unseen::new(error)),
         Ok(Ok(addresses)) => addresses.map(|address| address.ip()).collect(),
@@ -298,7 +303,7 @@ async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<Listene
         return Ok(Listener::Node);
     }
     Ok(Listener::Other {
-        detail: format!("it answers {code} to /livez"),
+        detail: format!("/livez returned {code}"),
     })
 }
 

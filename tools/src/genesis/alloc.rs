@@ -2,32 +2,41 @@
 
 use std::path::{Path, PathBuf};
 
+use alloy_consensus::{EMPTY_ROOT_HASH, constants::KECCAK_EMPTY};
 use alloy_primitives::{Address, B256, Bytes, address, b256, keccak256};
 use anyhow::{Context, bail, ensure};
-use axolotl_common::genesis::dev_alloc;
-use axolotl_storage::{data_dir::MAX_GENESIS_BYTES, files::read_if_there};
+use axolotl_common::{genesis::dev_alloc, json::repeated_key};
+use axolotl_ledger::review_accounts;
+use axolotl_storage::data_dir::MAX_GENESIS_BYTES;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::{amount::Amount, output::Usage, wallet::read_address};
+use crate::{
+    amount::Amount,
+    options::WalletArgs,
+    output::{self, Usage},
+    wallet::read_address,
+};
 
 /// Arguments about the accounts of block 0.
 #[derive(Args, Clone, Debug)]
 pub struct AllocArgs {
-    /// Give the ten well-known development accounts 10,000 ether each. Everybody has their keys.
+    /// Fund the ten well-known development accounts with 10,000 ether each. Their keys are public.
     #[arg(long)]
     pub(super) dev: bool,
-    /// Give an account an amount, such as 0x…=1000ether (without a unit it is wei); may be repeated.
+    /// Fund an address or a wallet name, such as 0x…=1000ether (without a unit it is wei); may be repeated.
     #[arg(long, value_name = "ADDRESS=AMOUNT")]
     pub(super) fund: Vec<String>,
-    /// File with an `alloc` object as geth's genesis has it, for contracts and many accounts.
+    /// File with accounts: an `alloc` object, a whole genesis, or a state dump of geth or anvil.
     #[arg(long, value_name = "FILE")]
     pub(super) alloc: Option<PathBuf>,
-    /// File with contracts that are there from block 0 on: `{"0x…": {"code": "0x…", "codeHash": "0x…"}}`. The code must
-    /// have the hash that its authors publish, `codeHash`; those of the usual CREATE2 deployers and of Multicall3 are
-    /// known. May be repeated.
+    /// File with contracts to predeploy in block 0: `{"0x…": {"code": "0x…", "codeHash": "0x…"}}`. The code must have
+    /// the hash that its authors publish, `codeHash`; those of the usual CREATE2 deployers and of Multicall3 are known.
+    /// May be repeated.
     #[arg(long, value_name = "FILE")]
     pub(super) predeploy: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(super) wallet: WalletArgs,
 }
 
 /// Contracts that stand at one address on most chains, with the hash of their code there, as the sources of Optimism's
@@ -58,7 +67,7 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         ensure!(
             !twice,
             Usage(format!(
-                "{address} is there twice, by --dev, --fund, --alloc or --predeploy; name it once"
+                "{address} appears twice in --dev, --fund, --alloc or --predeploy; specify it once"
             ))
         );
         Ok(())
@@ -74,7 +83,7 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
                 "--fund {text:?}: expected ADDRESS=AMOUNT, such as 0x…=10ether"
             )));
         };
-        let address = read_address(address)?;
+        let address = args.wallet.address(address)?;
         let amount: Amount = amount.parse().map_err(|e| Usage(format!("--fund: {e}")))?;
         add(
             address.to_string(),
@@ -98,23 +107,68 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
             add(address.to_string(), account)?;
         }
     }
+    let findings = review_accounts(&mut alloc);
+    if let Some(refusal) = findings.iter().find(|finding| finding.is_refusal()) {
+        bail!(Usage(refusal.to_string()));
+    }
+    super::warn_of(&findings);
     Ok(alloc)
 }
 
 /// Reads the accounts in a file, by address.
 fn accounts(option: &str, path: &Path) -> anyhow::Result<Map<String, Value>> {
     let name = || format!("{option} {}", path.display());
-    let bytes = read_if_there(path, MAX_GENESIS_BYTES)?
-        .with_context(|| format!("{} is not there", path.display()))?;
-    let mut value: Value = serde_json::from_slice(&bytes).with_context(name)?;
-    // A whole genesis document is accepted as well.
-    if let Some(inner) = value.get_mut("alloc").filter(|inner| inner.is_object()) {
-        value = inner.take();
-    }
-    let Value::Object(accounts) = value else {
+    let text = crate::read_file(path, MAX_GENESIS_BYTES)?;
+    let Value::Object(mut fields) = serde_json::from_str(&text).with_context(name)? else {
         bail!("{}: expected an object of accounts by address", name());
     };
+    if let Some(field) = repeated_key(&text)? {
+        bail!("{}: `{field}` appears twice; keep one", name());
+    }
+    let accounts = match (fields.remove("alloc"), fields.remove("accounts")) {
+        (Some(Value::Object(accounts)), None) => accounts,
+        (None, Some(Value::Object(mut accounts))) => {
+            ensure!(
+                fields.get("next").is_none_or(Value::is_null),
+                "{}: the dump is cut short (it has `next`); dump the state without a limit",
+                name()
+            );
+            for (address, account) in &mut accounts {
+                from_dump(account).with_context(|| format!("{}: {address}", name()))?;
+            }
+            accounts
+        }
+        (None, None) => return Ok(fields),
+        _ => bail!("{}: expected an object of accounts by address", name()),
+    };
+    if !fields.is_empty() {
+        let others: Vec<&str> = fields.keys().map(String::as_str).collect();
+        output::note(&format!(
+            "warning: {}: only the accounts are used, not {}",
+            name(),
+            others.join(", ")
+        ));
+    }
     Ok(accounts)
+}
+
+/// Removes what a state dump derives from an account. It shows whether the dump left code or storage out.
+fn from_dump(account: &mut Value) -> anyhow::Result<()> {
+    let account = account.as_object_mut().context("expected an object")?;
+    for (hash, empty, content) in [
+        ("codeHash", KECCAK_EMPTY, "code"),
+        ("root", EMPTY_ROOT_HASH, "storage"),
+    ] {
+        let hash = account
+            .remove(hash)
+            .and_then(|hash| hash.as_str()?.parse::<B256>().ok());
+        ensure!(
+            hash.is_none_or(|hash| hash == empty) || account.contains_key(content),
+            "the dump lacks this account's {content}; dump the state with it"
+        );
+    }
+    account.retain(|name, _| !["address", "key"].contains(&name.as_str()));
+    Ok(())
 }
 
 /// Returns the account of a contract, after its code was compared with the published hash.
@@ -138,8 +192,8 @@ fn predeploy(address: &Address, contract: Value) -> anyhow::Result<Value> {
     let found = keccak256(&code);
     let published = known.or(stated).with_context(|| {
         format!(
-            "nothing says which code belongs here. Compare the code's hash {found} with the one that its authors publish, \
-             and add it as `codeHash`"
+            "the expected code hash is unknown. Compare the code's hash {found} with the one that its \
+             authors publish, and add it as `codeHash`"
         )
     })?;
     for expected in [Some(published), stated].into_iter().flatten() {

@@ -11,19 +11,20 @@ use axolotl_ledger::{
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::{output::Usage, wallet::read_address};
+use crate::{options::WalletArgs, output::Usage};
 
 /// Arguments about permissions.
 #[derive(Args, Clone, Debug, Default)]
 pub struct PermissionArgs {
-    /// Account that gives and takes the right to send transactions and to create contracts; may be repeated. Without one
-    /// everybody has both for ever. Name two, whose keys lie in different places.
+    /// Account that grants and revokes permission to send transactions and create contracts; may be repeated. Without
+    /// one, the chain is permanently permissionless. Specify two, and store their keys separately.
     #[arg(long = "administrator", value_name = "ADDRESS")]
     administrators: Vec<String>,
-    /// Account that may send transactions; may be repeated. Without one everybody may.
+    /// Account allowed to send transactions; may be repeated. By default anyone can send.
     #[arg(long = "sender", value_name = "ADDRESS", requires = "administrators")]
     senders: Vec<String>,
-    /// Account that may create contracts, and send; may be repeated. Without one, each account that may send may.
+    /// Account allowed to create contracts and send transactions; may be repeated. By default every allowed sender can
+    /// create contracts.
     #[arg(long = "deployer", value_name = "ADDRESS", requires = "administrators")]
     deployers: Vec<String>,
 }
@@ -37,12 +38,17 @@ impl PermissionArgs {
         &self,
         alloc: &mut Map<String, Value>,
         axolotl: &mut Value,
+        wallet: &WalletArgs,
     ) -> anyhow::Result<()> {
         if self.administrators.is_empty() {
+            // Roles that come with the accounts of another genesis stay in force.
+            if alloc.contains_key(&PERMISSIONS_ADDRESS.to_string().to_lowercase()) {
+                axolotl["permissions"] = true.into();
+            }
             return Ok(());
         }
         let storage: Map<String, Value> = self
-            .roles()?
+            .roles(wallet)?
             .into_iter()
             .map(|(account, role)| {
                 let value = B256::with_last_byte(role as u8);
@@ -59,7 +65,7 @@ impl PermissionArgs {
         ensure!(
             alloc.insert(address, contract).is_none(),
             Usage(format!(
-                "--administrator: {PERMISSIONS_ADDRESS} is an account of --alloc or --predeploy already; leave it out there"
+                "--administrator: {PERMISSIONS_ADDRESS} is already in --alloc or --predeploy; remove it there"
             ))
         );
         axolotl["permissions"] = true.into();
@@ -67,7 +73,7 @@ impl PermissionArgs {
     }
 
     /// Returns the role of each account; that of the zero address is everybody's.
-    fn roles(&self) -> anyhow::Result<BTreeMap<Address, Role>> {
+    fn roles(&self, wallet: &WalletArgs) -> anyhow::Result<BTreeMap<Address, Role>> {
         let of_senders = match self.deployers.is_empty() {
             true => Role::Deployer,
             false => Role::Sender,
@@ -82,10 +88,13 @@ impl PermissionArgs {
             (&self.administrators, Role::Administrator),
         ] {
             for account in accounts {
-                let account = read_address(account)?;
+                let account = wallet.address(account)?;
                 ensure!(
                     !account.is_zero(),
-                    Usage("the zero address sends nothing; name another account".to_owned())
+                    Usage(
+                        "the zero address cannot send transactions; specify another account"
+                            .to_owned()
+                    )
                 );
                 roles.insert(account, role);
             }

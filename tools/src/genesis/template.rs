@@ -8,17 +8,18 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{
-    genesis::{GenesisTemplate, MAX_TEMPLATE_BYTES, chain_config},
+    genesis::{MAX_TEMPLATE_BYTES, Timing, chain_config},
     limits::DEFAULT_GAS_LIMIT,
 };
-use axolotl_ledger::check_template;
+use axolotl_ledger::TemplateFile;
+use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::{
     OfflineArgs, PermissionArgs, Rule,
     alloc::{AllocArgs, alloc},
-    now, warn_of_slow_blocks,
+    now, warn_of,
 };
 use crate::{
     amount::Amount,
@@ -30,33 +31,34 @@ use crate::{
 /// Arguments of `axolotl genesis template`.
 #[derive(Args, Clone, Debug)]
 pub struct TemplateArgs {
-    /// Id of the chain (EIP-155), which wallets ask for; asked for on a terminal if not given.
-    #[arg(long, value_name = "ID")]
+    /// Chain ID (EIP-155); prompted for on a terminal if omitted.
+    #[arg(long, value_name = "ID", value_parser = user_file::value::number)]
     chain_id: Option<u64>,
     #[command(flatten)]
     alloc: AllocArgs,
-    /// Lowest price of gas. With 0 gas is free: accounts without ether can send, and wallets show no fee.
+    /// Minimum gas price. With 0, gas is free: accounts without ether can send, and wallets show no fee.
     #[arg(long, default_value = "1gwei", value_name = "AMOUNT")]
     base_fee_floor: Amount,
-    /// The next block is started no earlier than this after the last one. Clients that cache nonces, as ethers does for
-    /// 250ms, need as much.
+    /// Minimum interval between blocks. Clients that cache nonces (ethers does for 250ms) need at least their cache
+    /// time.
     #[arg(long, default_value = "250ms", value_parser = options::time, value_name = "TIME")]
     min_block_interval: Duration,
-    /// An idle chain makes an empty block this often.
+    /// Interval between empty blocks. Above 5s it delays the recovery of a lost quorum, which waits for three intervals.
     #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
     empty_block_interval: Duration,
-    /// Most gas of a block. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
-    #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS")]
+    /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
+    #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
     gas_limit: u64,
-    /// First second since 1970 at the rules of Osaka; before it Prague's hold.
-    #[arg(long, default_value_t = 0, value_name = "SECONDS")]
+    /// Unix timestamp at which Osaka activates; Prague rules apply before it.
+    #[arg(long, default_value_t = 0, value_name = "SECONDS", value_parser = user_file::value::number)]
     osaka_time: u64,
-    /// How many must agree: `byzantine` bears that fewer than a third lie, `majority` crashes only.
+    /// Quorum rule: `byzantine` tolerates fewer than a third of the validators being malicious, `majority` tolerates
+    /// only crashes.
     #[arg(long, default_value = "byzantine", value_name = "RULE")]
     quorum: Rule,
-    /// Take transactions without a chain id (before EIP-155), by which tools deploy contracts without a key at the same
-    /// address on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. One that was signed
-    /// for another chain can be sent here by anybody. Always on with --dev.
+    /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
+    /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
+    /// a transaction from another chain. Always on with --dev.
     #[arg(long)]
     unprotected_transactions: bool,
     #[command(flatten)]
@@ -81,31 +83,29 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
     let text = format!("{template:#}\n");
     anyhow::ensure!(
         text.len() <= MAX_TEMPLATE_BYTES,
-        "the template has {} bytes, and a registry takes {MAX_TEMPLATE_BYTES}: make the whole document with `axolotl \
-         genesis make`, as docs/run-your-own.md shows",
+        "the template has {} bytes, and a registry accepts at most {MAX_TEMPLATE_BYTES}: create the full \
+         document with `axolotl genesis make`, as docs/run-your-own.md shows",
         text.len()
     );
-    let checked = GenesisTemplate::parse(text.as_bytes())
-        .context("the template")
-        .and_then(|template| Ok(check_template(&template, now())?));
-    let spec = checked.map_err(|error| Usage(format!("{error:#}")))?;
+    let checked = TemplateFile::read(&text, now()).and_then(|file| file.for_new_chain());
+    let warnings = checked.map_err(|error| Usage(error.to_string()))?;
     match &args.out {
         None => output::print(&text)?,
         Some(path) => {
             write_new(path, text.as_bytes(), 0o644)?;
             output::note(&format!(
-                "{0} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {0}`, or in Docker with \
-                 `./scripts/start-auto-scaling.sh --docker --genesis {0}`",
+                "{0} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {0}`, and add --docker for \
+                 containers",
                 path.display()
             ));
         }
     }
     if args.alloc.dev {
         output::note(
-            "warning: everybody has the keys of the development accounts; never put value on this chain",
+            "warning: the keys of the development accounts are public; never put value on this chain",
         );
     }
-    warn_of_slow_blocks(&spec);
+    warn_of(&warnings);
     Ok(())
 }
 
@@ -124,9 +124,18 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
             "minBlockIntervalMs": ms(args.min_block_interval),
         },
     });
+    let veto = ms(args.empty_block_interval).saturating_mul(3);
+    if veto > Timing::default().seal_veto_ms {
+        axolotl["timing"]["sealVetoMs"] = veto.into();
+        output::note(&format!(
+            "warning: with this --empty-block-interval, recovering a lost quorum takes at least {} (sealVetoMs)",
+            humantime::format_duration(Duration::from_millis(veto))
+        ));
+    }
     args.offline.add_to(&mut axolotl);
     let mut alloc = alloc(&args.alloc)?;
-    args.permissions.add_to(&mut alloc, &mut axolotl)?;
+    args.permissions
+        .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
     Ok(json!({
         "config": config,
         "gasLimit": format!("{:#x}", args.gas_limit),
@@ -139,7 +148,7 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
 fn ask(args: &mut TemplateArgs) -> anyhow::Result<u64> {
     let input = io::stdin();
     if !input.is_terminal() {
-        let why = "--chain-id is missing: name an id that no public chain has, such as 4242";
+        let why = "--chain-id is missing: choose an id that no public chain uses, such as 4242";
         return Err(Usage(why.to_owned()).into());
     }
     fill(args, input.lock().lines())
@@ -152,13 +161,12 @@ fn fill(
 ) -> anyhow::Result<u64> {
     let mut answer = |question: &str| -> anyhow::Result<String> {
         output::note(question);
-        let line = lines.next().context("standard input ended")??;
+        let line = lines.next().context("unexpected end of standard input")??;
         Ok(line.trim().to_owned())
     };
     let id = answer("Chain id, a number that no public chain has, such as 4242:")?;
-    let id = id
-        .parse()
-        .map_err(|_| Usage(format!("{id:?} is no chain id")))?;
+    let id = user_file::value::number(&id)
+        .map_err(|_| Usage(format!("{id:?} is not a valid chain id")))?;
     let mut asks_for_accounts = args.alloc.fund.is_empty() && !args.alloc.dev;
     while asks_for_accounts {
         let line = answer(

@@ -2,18 +2,17 @@
 //!
 //! The rules of such a record are those of [`axolotl_common::recovery::restart`]; the chain itself puts it into force.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Activated, Chain, GenesisState};
 use axolotl_common::{
-    Appointment, Epoch, Hash, Member, SignedRecord,
+    Appointment, Epoch, Hash, Height, KeyPair, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
     recovery::{RestartFault, old_validator, restart_record},
 };
+use axolotl_ledger::ChainSpec;
+use axolotl_service::user_file;
 use axolotl_storage::DataDir;
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -32,17 +31,17 @@ use crate::{
 /// Steps of a restart.
 #[derive(Subcommand, Clone, Debug)]
 pub enum RestartCommand {
-    /// Name the new validators, and sign the record with which they continue the chain.
+    /// Specify the new validator set and sign the restart record.
     ///
-    /// Blocks above the snapshot are given up for good, with every transaction in them, and the chain says so for ever.
-    /// Do this only when no quorum of the old validators can come back with its data directories.
+    /// Blocks after the snapshot and all their transactions are permanently discarded, and the chain records the loss.
+    /// Do this only if no quorum of the old validators can be restored with their data directories.
     #[command(after_help = "Example:
   axolotl snapshot restart sign restart.json --data-dir data --authority-key authority_key --accept-data-loss \\
     --validator node1,0xKEY,0xVOLUME --validator node2,0xKEY,0xVOLUME
 `axolotl keys show` prints the line of each validator. Where the genesis names offline keys, their holders then approve
 the record: axolotl authority approve-restart")]
     Sign(SignArgs),
-    /// Put the record into force in the data directory of a new node, before its first start.
+    /// Apply the restart record to a new node's data directory, before its first start.
     #[command(after_help = "Example, on each machine:
   axolotl snapshot import --genesis genesis.json --data-dir data chain.snapshot
   axolotl snapshot restart apply --data-dir data restart.json")]
@@ -59,7 +58,7 @@ pub struct SignArgs {
     pub data_dir: PathBuf,
     #[command(flatten)]
     pub(super) password: KeyPasswordArgs,
-    /// A new validator: label, public key and volume id. Repeat it for each; none may have the key or the volume of an
+    /// A new validator: label, public key and volume ID. Repeat for each; none may have the key or the volume of an
     /// earlier validator.
     #[arg(long = "validator", required = true, value_name = "LABEL,KEY,VOLUME", value_parser = read_validator)]
     pub validators: Vec<Member>,
@@ -69,10 +68,10 @@ pub struct SignArgs {
     /// Appointment of the authority key, if it is not the one in the genesis: see `axolotl authority appoint`.
     #[arg(long, value_name = "FILE")]
     pub appointment: Option<PathBuf>,
-    /// Number of the new epoch, if this is not the first restart from the same snapshot: one more than the last time.
+    /// Number of the new epoch. A second restart from one snapshot needs one above the last that the first reached.
     #[arg(long, value_name = "N")]
     pub epoch: Option<u64>,
-    /// Give up the blocks above the snapshot.
+    /// Accept the loss of all blocks after the snapshot.
     #[arg(long)]
     pub accept_data_loss: bool,
     #[command(flatten)]
@@ -128,51 +127,105 @@ fn close(dir: &DataDir, chain: &Chain) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+/// Reads a JSON file.
+pub(crate) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     let name = || path.display().to_string();
-    let text = fs::read(path).with_context(name)?;
+    let text = user_file::read(path).with_context(name)?.into_bytes();
     serde_json::from_slice(&text).with_context(name)
+}
+
+/// Opens the chain of a stopped node for reading.
+pub(crate) fn read_chain(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<Chain> {
+    let (dir, chain) = open(path, password)?;
+    close(&dir, &chain)?;
+    Ok(chain)
+}
+
+/// Fails unless the operator accepted the loss of the blocks above `base`.
+pub(crate) fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), Usage> {
+    match is_accepted {
+        true => Ok(()),
+        false => Err(Usage(format!(
+            "the chain would continue above block {base}, and every later block would be permanently lost; \
+             if that is what you want, add --accept-data-loss"
+        ))),
+    }
+}
+
+/// Checks that a key may sign the records of a chain.
+pub(crate) fn check_authority(
+    spec: &ChainSpec,
+    key: &KeyPair,
+    appointment: Option<&Appointment>,
+) -> anyhow::Result<()> {
+    let authority = spec.authorities.appointed(&spec.chain, appointment);
+    ensure!(
+        authority.is_some_and(|authority| authority.key == key.public()),
+        "{} is not the authority key of this chain; name that key, or its appointment with --appointment",
+        key.public()
+    );
+    Ok(())
+}
+
+/// What the operator chooses about a restart.
+pub(crate) struct Restart {
+    pub(crate) validators: Vec<Member>,
+    pub(crate) epoch: Option<u64>,
+    pub(crate) appointment: Option<Appointment>,
+}
+
+impl Restart {
+    /// Signs the record that continues `chain` above its head.
+    pub(crate) fn sign(self, chain: &Chain, key: &KeyPair) -> anyhow::Result<SignedRecord> {
+        let head = chain.head();
+        let base = (head.height(), Hash(head.hash.0));
+        let mut record = restart_record(&head.validators, base, self.validators);
+        if let Some(number) = self.epoch {
+            record.number = Epoch(number);
+        }
+        let (number, last) = (record.number, head.validators.epoch());
+        ensure!(
+            number > last && number.0 - last.0 <= MAX_EPOCH_STEP,
+            "epoch {number}: it must be above {last}, by at most {MAX_EPOCH_STEP}"
+        );
+        check_members(&record)?;
+        if let Some(old) = old_validator(&record.members, &chain.sets()) {
+            bail!(RestartFault::OldValidator(old.node_id.clone()));
+        }
+        Ok(SignedRecord {
+            appointment: self.appointment.map(Box::new),
+            ..record.sign(&chain.spec().chain, key)
+        })
+    }
+}
+
+/// Puts a restart into force in a data directory; returns whether it was new there.
+pub(crate) fn activate(
+    path: &Path,
+    password: &KeyPasswordArgs,
+    signed: &SignedRecord,
+) -> anyhow::Result<bool> {
+    let (dir, chain) = open(path, password)?;
+    let activated = chain.activate(signed, None);
+    close(&dir, &chain)?;
+    Ok(matches!(activated?, Activated::Now { .. }))
 }
 
 fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let key = read_key(&args.authority_key)?;
-    let appointment = args.appointment.as_deref().map(read_json::<Appointment>);
-    let appointment = appointment.transpose()?.map(Box::new);
-    let (dir, chain) = open(&args.data_dir, &args.password)?;
-    close(&dir, &chain)?;
+    let restart = Restart {
+        validators: args.validators.clone(),
+        epoch: args.epoch,
+        appointment: args.appointment.as_deref().map(read_json).transpose()?,
+    };
+    let chain = read_chain(&args.data_dir, &args.password)?;
     let (head, spec) = (chain.head(), chain.spec());
     let base = (head.height(), Hash(head.hash.0));
-    if !args.accept_data_loss {
-        bail!(Usage(format!(
-            "the chain would continue above block {}, and every later block would be lost for good; if that is what you \
-             want, add --accept-data-loss",
-            base.0
-        )));
-    }
-
-    let mut record = restart_record(&head.validators, base, args.validators.clone());
-    if let Some(number) = args.epoch {
-        record.number = Epoch(number);
-    }
-    let (number, last) = (record.number, head.validators.epoch());
-    ensure!(
-        number > last && number.0 - last.0 <= MAX_EPOCH_STEP,
-        "epoch {number}: it must be above {last}, by at most {MAX_EPOCH_STEP}"
-    );
-    check_members(&record)?;
-    if let Some(old) = old_validator(&record.members, &chain.sets()) {
-        bail!(RestartFault::OldValidator(old.node_id.clone()));
-    }
-    let signed = SignedRecord {
-        appointment,
-        ..record.sign(&spec.chain, &key)
-    };
-    ensure!(
-        spec.authorities.signer(&spec.chain, &signed).is_some(),
-        "{}: {} is not the authority key of this chain; name that key, or its appointment with --appointment",
-        args.authority_key.display(),
-        key.public()
-    );
+    confirm_loss(args.accept_data_loss, base.0)?;
+    check_authority(spec, &key, restart.appointment.as_ref())
+        .with_context(|| args.authority_key.display().to_string())?;
+    let signed = restart.sign(&chain, &key)?;
+    let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);
     write_new(&args.file, text.as_bytes(), 0o644)?;
 
@@ -203,15 +256,13 @@ fn apply(args: &ApplyArgs) -> anyhow::Result<()> {
     let record = &signed.record;
     ensure!(
         record.kind == RecordKind::Restart,
-        "{}: it holds another record; name the file that `axolotl snapshot restart sign` made",
+        "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
         name()
     );
-    let (dir, chain) = open(&args.data_dir, &args.password)?;
-    let activated = chain.activate(&signed, None);
-    close(&dir, &chain)?;
-    let is_new = matches!(activated.with_context(name)?, Activated::Now { .. });
+    let is_new = activate(&args.data_dir, &args.password, &signed).with_context(name)?;
 
-    let own = (dir.key().public(), dir.volume_id());
+    let node = DataDir::identity(&args.data_dir)?;
+    let own = (node.public_key, node.volume_id);
     let mut members = record.members.iter();
     let is_validator = members.any(|member| (member.public_key, member.volume_id) == own);
     if args.output.json {

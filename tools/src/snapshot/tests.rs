@@ -6,7 +6,7 @@ use axolotl_common::{
     Height, Member, NodeId, SignedRecord,
     recovery::{Misplaced, RestartFault, Void},
 };
-use axolotl_storage::{DataDir, DataDirError, data_dir::VolumeIdentity};
+use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 
 use self::support::{
     recovery::{grow_by, key},
@@ -161,11 +161,8 @@ fn the_chain_of_a_running_node_is_not_exported() {
     let place = Place::new(1);
     let running = DataDir::open(&place.path("node")).unwrap();
     let error = place.export("file").unwrap_err();
-    let why = error.downcast_ref::<DataDirError>();
-    assert!(
-        matches!(why, Some(DataDirError::Locked { .. })),
-        "{error:?}"
-    );
+    let why = error.downcast_ref::<NodeIsRunning>().unwrap();
+    assert_eq!(why.pid, std::process::id().to_string());
     drop(running);
     place.export("file").unwrap();
 }

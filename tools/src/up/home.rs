@@ -3,8 +3,11 @@
 //! ```text
 //! <home>/home.json     what `up` was asked for; marks the directory as one that `down --wipe` may empty
 //!        home.lock     held while a start or stop is under way, with what it is
-//!        registry/     store, authority key and tokens;  registry.log, gateway.log
+//!        config.*      path and copy of the settings file
+//!        registry/     store, authority key and tokens
+//!        gateway/      pinned genesis hash and node list
 //!        nodes/node1/  data, log and ports of each node
+//!        *.log         of registry, gateway and supervisor
 //! ```
 
 use std::{
@@ -15,15 +18,20 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_common::genesis::GenesisDocument;
-use axolotl_storage::{data_dir::MAX_GENESIS_BYTES, files::read_if_there};
+use axolotl_common::{NodeId, genesis::GenesisDocument};
+use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
+use super::site::REMEMBERED;
 use crate::output::{self, Usage};
 
 /// Longest text about the holder of the lock.
 const HOLDER_BYTES: u64 = 64;
+/// Directory in which a restart from a snapshot is prepared.
+pub(super) const STAGING: &str = "from-snapshot";
+/// The mark of a home that the first release's start script made.
+const LEGACY_MARK: &str = "axolotl-home";
 
 /// A directory with everything that a local chain keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +42,7 @@ pub(super) struct Home {
 /// What a chain was started with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Description {
-    /// Validators of the genesis.
+    /// Validators of the genesis, or of a restart from a snapshot.
     pub(super) nodes: usize,
     /// Port of the registry.
     pub(super) registry_port: u16,
@@ -46,7 +54,15 @@ pub(super) struct Description {
 
 /// The lock of a home, held until it is dropped.
 #[derive(Debug)]
-pub(super) struct Lock(#[allow(dead_code, reason = "its file is closed on drop")] File);
+pub(super) struct Lock(File);
+
+impl Lock {
+    /// Withdraws what the holder announced, after it failed to do it.
+    pub(super) fn withdraw(&self) {
+        // The holder is already reporting an error.
+        let _ = self.0.set_len(0);
+    }
+}
 
 /// Returns a path without links, dots and doubled slashes, so that two spellings of one directory are equal. Parts of it
 /// need not exist.
@@ -64,6 +80,17 @@ fn canonical(path: &Path) -> io::Result<PathBuf> {
     Ok(found)
 }
 
+/// Returns a text as one word of a shell command.
+pub(super) fn quoted(text: &str) -> String {
+    match text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-".contains(c))
+    {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 impl Home {
     /// Returns the home in `path`; without one, the user's.
     ///
@@ -75,7 +102,7 @@ impl Home {
             None => {
                 let home = std::env::home_dir().filter(|home| !home.as_os_str().is_empty());
                 let missing =
-                    "no home directory: name one for the chain with --home or AXOLOTL_HOME";
+                    "no home directory: specify one for the chain with --home or AXOLOTL_HOME";
                 let home = home.ok_or_else(|| Usage(missing.to_owned()))?;
                 home.join(".axolotl/chain")
             }
@@ -85,7 +112,7 @@ impl Home {
         ensure!(
             path.parent().is_some() && (path.is_dir() || !path.exists()),
             Usage(format!(
-                "AXOLOTL_HOME={shown}: cannot be the home of a chain; choose a directory of its own"
+                "AXOLOTL_HOME={shown}: cannot be the home of a chain; choose a dedicated directory"
             ))
         );
         Ok(Self { path })
@@ -107,7 +134,45 @@ impl Home {
 
     /// Whether a chain was started here.
     pub(super) fn is_marked(&self) -> bool {
-        self.join("home.json").exists()
+        ["home.json", LEGACY_MARK, STAGING]
+            .iter()
+            .any(|name| self.join(name).exists())
+    }
+
+    /// Whether the last command that took the lock was a stop.
+    pub(super) fn is_stopped(&self) -> bool {
+        fs::read_to_string(self.join("home.lock")).is_ok_and(|held| held.starts_with("stop"))
+    }
+
+    /// Whether the registry has its store.
+    pub(super) fn has_store(&self) -> bool {
+        self.join("registry/store").exists()
+    }
+
+    /// Returns the nodes whose data directories hold a chain.
+    pub(super) fn nodes_with_chain(&self) -> Vec<NodeId> {
+        let nodes = fs::read_dir(self.join("nodes"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let mut labels: Vec<NodeId> = nodes
+            .filter(|node| DataDir::has_genesis_in(&node.path().join("data")))
+            .filter_map(|node| node.file_name().to_str()?.parse().ok())
+            .collect();
+        labels.sort();
+        labels
+    }
+
+    /// Returns the path as one word of a shell command.
+    pub(super) fn quoted(&self) -> String {
+        quoted(&self.path.display().to_string())
+    }
+
+    /// Takes the lock if it is free, without announcing anything.
+    pub(super) fn try_lock(&self) -> Option<Lock> {
+        let file = File::open(self.join("home.lock")).ok()?;
+        flock(&file, FlockOperation::NonBlockingLockExclusive).ok()?;
+        Some(Lock(file))
     }
 
     /// Returns the chain's genesis, as its nodes keep it.
@@ -129,7 +194,7 @@ impl Home {
         let new = self.join("home.json.new");
         fs::write(&new, serde_json::to_vec_pretty(description)?)
             .and_then(|()| fs::rename(&new, &path))
-            .with_context(|| format!("{}: run this as the user who made it", path.display()))
+            .with_context(|| format!("{}: run this as the user who created it", path.display()))
     }
 
     /// Takes the lock for `doing`, `start` or `stop`. Waits while another run has it. A stop makes no home: it gets no
@@ -147,7 +212,7 @@ impl Home {
                     .create(&self.path);
                 made.with_context(|| {
                     format!(
-                        "AXOLOTL_HOME={}: cannot be made; choose another directory",
+                        "AXOLOTL_HOME={}: cannot be created; choose another directory",
                         self.path.display()
                     )
                 })?;
@@ -165,7 +230,7 @@ impl Home {
                 Err(_) if !self.path.exists() => continue,
                 Err(error) => {
                     bail!(
-                        "{}: {error}; run this as the user who made {}",
+                        "{}: {error}; run this as the user who created {}",
                         path.display(),
                         self.path.display()
                     )
@@ -176,7 +241,7 @@ impl Home {
                 let mut holder = String::new();
                 let _ = (&file).take(HOLDER_BYTES).read_to_string(&mut holder);
                 output::note(&format!(
-                    "Another run for {} is under way ({}); waiting for its end.",
+                    "Another run for {} is in progress ({}); waiting for it to finish.",
                     self.path.display(),
                     holder.trim()
                 ));
@@ -205,7 +270,7 @@ impl Home {
         while let Some(directory) = directories.pop() {
             match fs::read_dir(&directory) {
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => bail!(
-                    "{}: cannot be looked at; it belongs to another user. Run this as that user",
+                    "{}: cannot be inspected; it belongs to another user. Run this as that user",
                     directory.display()
                 ),
                 Ok(entries) if directory == self.join("nodes") => {
@@ -227,8 +292,13 @@ impl Home {
             other => other,
         };
         let context = || format!("removing the chain in {}", self.path.display());
-        for directory in ["registry", "nodes"] {
+        for directory in ["gateway", "registry", "nodes", STAGING] {
             absent(fs::remove_dir_all(self.join(directory))).with_context(context)?;
+        }
+        if self.join(LEGACY_MARK).exists() {
+            for file in ["registry.pid", "start.lock", "validators"] {
+                absent(fs::remove_file(self.join(file))).with_context(context)?;
+            }
         }
         // The description last but one: a wipe that was interrupted can be run again.
         for file in [
@@ -236,6 +306,12 @@ impl Home {
             "gateway.log",
             "registry.log.1",
             "gateway.log.1",
+            "supervisor.log",
+            "supervisor.log.1",
+            REMEMBERED[0],
+            REMEMBERED[1],
+            REMEMBERED[2],
+            LEGACY_MARK,
             "home.json.new",
             "home.json",
             "home.lock",
@@ -296,6 +372,10 @@ mod tests {
         home.describe(&description).unwrap();
         assert_eq!(home.description(), Some(description));
         fs::create_dir_all(home.join("nodes/node1")).unwrap();
+        fs::create_dir_all(home.join("gateway")).unwrap();
+        for legacy in [LEGACY_MARK, "registry.pid", "start.lock", "validators"] {
+            fs::write(home.join(legacy), "").unwrap();
+        }
         fs::write(home.join("note"), "").unwrap();
         assert_eq!(home.wipe().unwrap(), ["note"]);
         drop(lock);

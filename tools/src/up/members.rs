@@ -7,22 +7,34 @@
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
+    fmt,
     fs::{self, File},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
+use anyhow::Context;
 use axolotl_service::proc_fs;
-use procfs::process::{Process, all_processes};
+use procfs::process::{Process, StatFlags, all_processes};
 use rustix::{
     fs::{FlockOperation, flock},
     process::{Pid, Signal, kill_process},
 };
 
-use super::home::Home;
+use super::{
+    home::Home,
+    launch::{Launch, installed_path},
+};
+use crate::options::asked_at;
 
-/// Variable with the home of a gateway's chain: a gateway has no data.
+/// Variable with the home that a gateway or supervisor belongs to.
 pub(super) const HOME_VARIABLE: &str = "AXOLOTL_HOME";
+/// Where processes listen without `BIND_ADDR`.
+pub(super) const DEFAULT_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// Interval at which a new process is looked for in `/proc`.
+const EXEC_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What a process does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +42,38 @@ pub(super) enum Role {
     Registry,
     Gateway,
     Node,
+    Supervisor,
+}
+
+impl Role {
+    /// What the supervisor restarts. Nodes are the registry's.
+    pub(super) const SERVICES: [Self; 2] = [Self::Registry, Self::Gateway];
+
+    /// Returns the role whose settings it has.
+    pub(super) fn of_settings(self) -> Option<axolotl_settings::Role> {
+        match self {
+            Self::Registry => Some(axolotl_settings::Role::Registry),
+            Self::Gateway => Some(axolotl_settings::Role::Gateway),
+            Self::Node => Some(axolotl_settings::Role::Node),
+            Self::Supervisor => None,
+        }
+    }
+
+    /// Returns the log of a service or of the supervisor.
+    pub(super) fn log(self, home: &Home) -> PathBuf {
+        home.join(&format!("{self}.log"))
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Registry => "registry",
+            Self::Gateway => "gateway",
+            Self::Node => "node",
+            Self::Supervisor => "supervisor",
+        })
+    }
 }
 
 /// A process of Axolotl.
@@ -39,54 +83,67 @@ pub(super) struct Member {
     /// Start time: a process id may be given again.
     started: u64,
     pub(super) role: Role,
-    /// Its data directory, or the home that a gateway was started for.
+    /// Its data directory, or the home of a gateway or supervisor.
     pub(super) directory: PathBuf,
-    /// The port of a registry or gateway.
-    pub(super) port: u16,
+    /// Where a registry or gateway is reached.
+    pub(super) address: SocketAddr,
+    /// How it was started.
+    pub(super) launch: Launch,
 }
 
 impl Member {
-    /// Reads a process; `None` when it is not one of ours, or cannot be looked at.
+    /// Reads a process of this program; `None` when it has no role, or cannot be looked at.
     fn read(process: &Process) -> Option<Self> {
-        let program = process.exe().ok()?;
-        let is_ours = program.file_name()?.to_str()?.starts_with("axolotl");
-        let line = process.cmdline().ok().filter(|_| is_ours)?;
-        let (called, words) = line.split_first()?;
-        let is_link = Path::new(called).file_name() == Some(OsStr::new("axolotl-registry"));
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        // Between fork and exec a child looks like its parent.
+        if process.stat().ok()?.flags & StatFlags::PF_FORKNOEXEC.bits() != 0 {
+            return None;
+        }
+        let mut arguments = process.cmdline().ok()?;
+        if Path::new(arguments.first()?).file_name() == Some(OsStr::new("axolotl-registry")) {
+            "registry".clone_into(&mut arguments[0]);
+        } else {
+            arguments.remove(0);
+        }
+        let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
         let role = match words[..] {
-            ["serve", ..] if is_link => Role::Registry,
             ["registry", "serve", ..] => Role::Registry,
             ["gateway", ..] => Role::Gateway,
             ["node", ..] => Role::Node,
+            ["supervise", ..] => Role::Supervisor,
             _ => return None,
         };
-        let variables = process.environ().ok()?;
-        let option = |flag: &str, variable: &str| option(&words, &variables, flag, variable);
+        let launch = Launch {
+            program: installed_path(&process.exe().ok()?),
+            arguments,
+            environment: process.environ().ok()?,
+            directory: process.cwd().unwrap_or_default(),
+        };
+        let option = |flag: &str, variable: &str| launch.option(flag, variable);
         let (directory, port) = match role {
             Role::Registry => (
                 option("--data-dir", "DATA_DIR").unwrap_or("registry-data".into()),
                 option("--port", "PORT").unwrap_or("9090".into()),
             ),
             Role::Gateway => (
-                option("", HOME_VARIABLE)?,
+                option("--home", HOME_VARIABLE)?,
                 option("--port", "GATEWAY_PORT").unwrap_or("8545".into()),
             ),
             Role::Node => (
                 option("--data-dir", "DATA_DIR").unwrap_or("data".into()),
                 OsString::new(),
             ),
+            Role::Supervisor => (option("--home", HOME_VARIABLE)?, OsString::new()),
         };
+        let host = option("--bind-addr", "BIND_ADDR").and_then(|host| host.to_str()?.parse().ok());
+        let port = port.to_str().and_then(|port| port.parse().ok());
         let pid = u32::try_from(process.pid()).ok()?;
         Some(Self {
             pid,
             started: proc_fs::running(pid)?.starttime,
             role,
-            directory: process.cwd().unwrap_or_default().join(directory),
-            port: port
-                .to_str()
-                .and_then(|port| port.parse().ok())
-                .unwrap_or(0),
+            directory: launch.directory.join(directory),
+            address: SocketAddr::new(host.map_or(DEFAULT_HOST, asked_at), port.unwrap_or(0)),
+            launch,
         })
     }
 
@@ -105,28 +162,50 @@ impl Member {
     }
 }
 
-/// Returns the value of a flag or variable of a process.
-fn option(
-    words: &[&str],
-    variables: &std::collections::HashMap<OsString, OsString>,
-    flag: &str,
-    variable: &str,
-) -> Option<OsString> {
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        if *word == flag {
-            return words.next().map(Into::into);
-        }
-        if let Some(value) = word
-            .strip_prefix(flag)
-            .and_then(|rest| rest.strip_prefix('='))
-            && !flag.is_empty()
-        {
-            return Some(value.into());
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (port, directory) = (self.address.port(), self.directory.display());
+        write!(f, "process {}: a {} ", self.pid, self.role)?;
+        match self.role {
+            Role::Registry => write!(f, "at port {port} with its data in {directory}"),
+            Role::Gateway => write!(f, "at port {port} of the chain in {directory}"),
+            Role::Node => write!(f, "with its data in {directory}"),
+            Role::Supervisor => write!(f, "of the chain in {directory}"),
         }
     }
-    let value = variables.get(OsStr::new(variable))?;
-    (!value.is_empty()).then(|| value.clone())
+}
+
+/// Starts a service in the background; `None` when it exits at once.
+pub(super) async fn spawn(
+    home: &Home,
+    role: Role,
+    launch: &Launch,
+) -> anyhow::Result<Option<Member>> {
+    let child = launch.background(&role.log(home))?.spawn();
+    let mut child = child.with_context(|| format!("starting {}", launch.program.display()))?;
+    // `spawn` may return before `/proc` shows the new arguments and environment.
+    while let (None, Some(pid)) = (child.try_wait()?, child.id()) {
+        let member = Member::read(&Process::new(pid.try_into()?)?);
+        let is_loaded = |member: &Member| {
+            member.role == role
+                && member.launch.environment.is_empty() == launch.environment.is_empty()
+        };
+        if member.as_ref().is_some_and(is_loaded) {
+            // Leaves no zombie.
+            tokio::spawn(async move { child.wait().await });
+            return Ok(member);
+        }
+        tokio::time::sleep(EXEC_INTERVAL).await;
+    }
+    Ok(None)
+}
+
+/// Whether a process runs this program, or another release of it.
+fn is_ours(process: &Process, own: &Path) -> bool {
+    process.exe().is_ok_and(|exe| {
+        let name = exe.file_name().unwrap_or_default();
+        name.as_encoded_bytes().starts_with(b"axolotl") || installed_path(&exe) == own
+    })
 }
 
 /// Returns all processes of Axolotl that can be seen, by id.
@@ -134,8 +213,11 @@ pub(super) fn all() -> Vec<Member> {
     let Ok(processes) = all_processes() else {
         return Vec::new();
     };
+    let own = installed_path(&std::env::current_exe().unwrap_or_default());
     let mut all: Vec<Member> = processes
-        .filter_map(|process| Member::read(&process.ok()?))
+        .flatten()
+        .filter(|process| is_ours(process, &own))
+        .filter_map(|process| Member::read(&process))
         .collect();
     all.sort_by_key(|member| member.pid);
     all
@@ -149,6 +231,11 @@ pub(super) fn of(home: &Home) -> Vec<Member> {
         member.directory.starts_with(home.path()) || holders.contains_key(&member.pid)
     });
     members
+}
+
+/// Returns the process of a home that has this role.
+pub(super) fn find(home: &Home, role: Role) -> Option<Member> {
+    of(home).into_iter().find(|member| member.role == role)
 }
 
 /// Returns the files that processes lock while they use a directory of this home.
@@ -245,7 +332,8 @@ mod tests {
     fn options_are_read_as_the_programs_do() {
         let variables = [("DATA_DIR".into(), "v".into()), ("EMPTY".into(), "".into())].into();
         let words = ["node", "--data-dir", "a", "--port=5"];
-        let read = |flag, variable| option(&words, &variables, flag, variable);
+        let launch = Launch::own(&words, variables, Path::new("/")).unwrap();
+        let read = |flag, variable| launch.option(flag, variable);
         assert_eq!(read("--data-dir", "DATA_DIR"), Some("a".into()));
         assert_eq!(read("--port", "PORT"), Some("5".into()));
         assert_eq!(read("--other", "DATA_DIR"), Some("v".into()));

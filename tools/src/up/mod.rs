@@ -1,47 +1,76 @@
 //! `axolotl up` and `axolotl down`: a whole chain on this machine, from one program.
 //!
-//! `up` starts a registry, which starts the nodes, and a gateway. All are processes of their own: they outlive a crash of
-//! this one, and the next `up` finds them ([`members`]). In the foreground it shows the chain until it is interrupted,
-//! and then ends everything; with `--detach` it returns once the chain takes transactions.
+//! `up` starts a gateway, a registry, which starts the nodes, and a [`supervisor`] of the first two. All are processes of
+//! their own: they outlive a crash of this one, and the next `up` finds them ([`members`]). In the foreground it shows the
+//! chain until it is interrupted, and then ends everything; with `--detach` it returns once the chain takes transactions.
 
+mod admin;
+mod advice;
+mod chain;
+mod docker;
+mod from_snapshot;
 mod home;
+mod launch;
+mod liveness;
 mod members;
+mod old_site;
 mod prune;
+mod ready;
+mod services;
+mod site;
 mod start;
 mod stop;
+mod supervisor;
 mod table;
 mod template;
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
+use axolotl_service::telemetry::{self, LogFormat};
+use axolotl_settings::{self as settings, Plan};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::{home::Home, start::Chain};
+pub use self::{
+    docker::images::{BuildImagesArgs, run as build_images},
+    launch::Environment,
+    site::SiteArgs,
+};
+use self::{from_snapshot::FromSnapshotArgs, home::Home, members::Role, start::Started};
 use crate::{
+    config::{Settings, report},
     options::OutputArgs,
     output::{self, ColourArgs},
 };
 
+/// User and group of the images.
+pub const IMAGE_USER: u32 = 65_532;
+
 /// Arguments of `axolotl up`.
 #[derive(Args, Clone, Debug)]
 pub struct UpArgs {
+    /// Where the chain runs.
     #[command(flatten)]
-    home: HomeArgs,
-    /// Validators of a new chain, 1 to 10 [default: 4]. Four is the smallest number that goes on without one of them.
+    pub site: SiteArgs,
+    /// Validators of a new chain, 1 to 10 [default: 4, or as many as in the snapshot]. Four tolerate one failure.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
     nodes: Option<u8>,
-    /// Genesis of a chain of your own, as `axolotl genesis template` writes it; without one, a new chain is for development.
+    /// Genesis template of a custom chain, from `axolotl genesis template`; without one, a new chain is a development
+    /// chain.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
     genesis: Option<std::ffi::OsString>,
-    /// Return as soon as the chain takes transactions; `axolotl down` ends it.
+    /// Run in the background and return once the chain accepts transactions; stop it with `axolotl down`.
     #[arg(long)]
     detach: bool,
     /// Print no progress and no table.
     #[arg(long)]
     silent: bool,
-    /// Port on which clients find the chain.
+    /// JSON-RPC port for clients.
     #[arg(
         long,
         env = "GATEWAY_PORT",
@@ -57,16 +86,99 @@ pub struct UpArgs {
         value_name = "PORT"
     )]
     registry_port: u16,
-    /// Fewest nodes that scaling may ask for, as the registry takes it.
+    /// Minimum number of nodes when scaling; passed to the registry.
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
-    /// Give up after this long.
+    /// Startup timeout.
     #[arg(long, default_value = "60s", value_parser = crate::options::time, value_name = "TIME")]
     timeout: Duration,
+    #[command(flatten)]
+    liveness: LivenessArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     colour: ColourArgs,
+    #[command(flatten)]
+    restart: FromSnapshotArgs,
+    /// The caller's variables that are no settings of a service.
+    #[arg(skip)]
+    environment: Environment,
+    /// The settings of each role.
+    #[arg(skip)]
+    plan: Plan,
+}
+
+impl UpArgs {
+    /// Returns the genesis template, if one was named.
+    fn template(&self) -> Option<&Path> {
+        let file = self.genesis.as_deref().filter(|file| !file.is_empty());
+        file.filter(|_| self.restart.from_snapshot.is_none())
+            .map(Path::new)
+    }
+
+    /// Distributes the settings, with the flags that outrank them.
+    fn resolve(
+        &mut self,
+        settings: &mut Settings,
+        mut environment: Environment,
+    ) -> anyhow::Result<()> {
+        let template = self.template().map(std::path::absolute).transpose()?;
+        for (name, flag) in [
+            ("GATEWAY_PORT", Some(self.port.to_string())),
+            ("REGISTRY_PORT", Some(self.registry_port.to_string())),
+            ("MIN_NODES", self.min_nodes.clone()),
+            (
+                "GENESIS_TEMPLATE_FILE",
+                template.map(|file| file.to_string_lossy().into_owned()),
+            ),
+        ] {
+            flag.into_iter()
+                .for_each(|value| settings.sources.set(name, value));
+        }
+        self.plan = self.site.plan(settings)?;
+        let is_setting = |name: &str| {
+            let name = name.trim_start_matches('\u{feff}');
+            let has = |role| settings.catalogue.has(role, name);
+            name == "AXOLOTL_CONFIG"
+                || (name != "DOCKER_HOST" && settings::Role::SERVICES.into_iter().any(has))
+        };
+        environment.retain(|name, _| !name.to_str().is_some_and(is_setting));
+        self.environment = environment;
+        Ok(())
+    }
+
+    /// Prints progress, unless that is turned off.
+    fn note(&self, text: &str) {
+        if !self.silent && !self.output.json {
+            output::note(text);
+        }
+    }
+}
+
+/// When a service counts as hung.
+#[derive(Args, Clone, Debug)]
+struct LivenessArgs {
+    /// Restart a registry or gateway that has not responded for this long.
+    #[arg(long, default_value = "30s", value_parser = liveness_timeout, value_name = "TIME")]
+    liveness_timeout: Duration,
+}
+
+fn liveness_timeout(text: &str) -> Result<Duration, &'static str> {
+    let time = Some(crate::options::time(text)?);
+    time.filter(|time| (1..=86_400).contains(&time.as_secs()))
+        .ok_or("expected a time from 1s to 24h")
+}
+
+/// Arguments of `axolotl supervise`.
+#[derive(Args, Clone, Debug)]
+pub struct SuperviseArgs {
+    #[command(flatten)]
+    home: HomeArgs,
+    #[command(flatten)]
+    liveness: LivenessArgs,
+    /// Log format: `text` or `json`.
+    #[arg(long, env = "LOG_FORMAT", value_name = "FORM")]
+    log_format: Option<LogFormat>,
 }
 
 /// Where a chain is kept.
@@ -80,9 +192,10 @@ pub struct HomeArgs {
 /// Arguments of `axolotl down`.
 #[derive(Args, Clone, Debug)]
 pub struct DownArgs {
+    /// Where the chain runs.
     #[command(flatten)]
-    home: HomeArgs,
-    /// Remove the chain, too: keys, blocks, logs and tokens. Refused while anything uses them.
+    pub site: SiteArgs,
+    /// Also delete the chain's keys, blocks, logs and tokens. Refused while they are in use.
     #[arg(long)]
     wipe: bool,
 }
@@ -103,8 +216,23 @@ pub struct PruneArgs {
 ///
 /// # Errors
 /// When the chain does not start; the message says what is in the way.
-pub async fn run(args: UpArgs) -> anyhow::Result<ExitCode> {
-    let home = Home::new(args.home.home.as_deref())?;
+pub async fn run(
+    mut args: UpArgs,
+    mut settings: Settings,
+    environment: Environment,
+) -> anyhow::Result<ExitCode> {
+    args.resolve(&mut settings, environment)?;
+    if args.site.docker {
+        Box::pin(docker::start::run(&args, &settings)).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    // Registry and gateway report their own faults when they start. Those of nodes would only show as a timeout.
+    let node = settings::Role::Node;
+    report(
+        &args.plan.findings,
+        settings.launched_faults(node, args.plan.of(node)),
+    )?;
+    let home = args.site.home()?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut signalled = async || {
@@ -115,26 +243,26 @@ pub async fn run(args: UpArgs) -> anyhow::Result<ExitCode> {
     };
     let begun = tokio::select! {
         biased;
-        begun = start::start(&home, &args) => Some(begun?),
+        begun = start::start(&home, &args, &settings.sources) => Some(begun?),
         () = signalled() => None,
     };
-    let Some(chain) = begun else {
+    let Some(started) = begun else {
         if home.description().is_some_and(|found| found.detached) {
-            output::note("Interrupted. What was started goes on; `axolotl down` ends it.");
+            output::note(
+                "Interrupted. Services already started keep running; `axolotl down` stops them.",
+            );
         } else {
             stop_quietly(&home, &args).await?;
         }
         return Ok(ExitCode::FAILURE);
     };
-    match args.output.json {
-        true => output::print_json(&chain.document())?,
-        false if args.silent => {}
-        false => output::print(&chain.summary(&home))?,
-    }
-    if chain.description.detached {
+    started
+        .chain
+        .print(&args, &format!("Data, logs  {}", home.path().display()))?;
+    if started.description.detached {
         if !args.detach {
             output::note(
-                "This chain was started with --detach and goes on; `axolotl down` ends it.",
+                "This chain was started with --detach and keeps running; `axolotl down` stops it.",
             );
         }
         return Ok(ExitCode::SUCCESS);
@@ -142,7 +270,7 @@ pub async fn run(args: UpArgs) -> anyhow::Result<ExitCode> {
     tokio::select! {
         biased;
         () = signalled() => {}
-        shown = attend(&home, &args, &chain) => shown?,
+        shown = attend(&home, &args, &started) => shown?,
     }
     stop_quietly(&home, &args).await?;
     Ok(ExitCode::SUCCESS)
@@ -155,28 +283,51 @@ async fn stop_quietly(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
         .map(drop)
 }
 
-/// Shows the chain, and starts again what ends, until the chain is stopped by others.
-async fn attend(home: &Home, args: &UpArgs, chain: &Chain) -> anyhow::Result<()> {
+/// Shows the chain, and keeps it supervised, until the chain is stopped by others.
+async fn attend(home: &Home, args: &UpArgs, started: &Started) -> anyhow::Result<()> {
     let mut table =
-        (!args.silent && !args.output.json).then(|| table::Table::new(chain, args.colour.on()));
+        (!args.silent && !args.output.json).then(|| table::Table::new(started, args.colour.on()));
     loop {
         tokio::time::sleep(table::INTERVAL).await;
-        if !home.is_marked() || !start::keep_up(home, args, chain)? {
+        let lock = home.try_lock();
+        if !home.is_marked() || home.is_stopped() {
             return Ok(());
         }
+        if lock.is_some() && members::find(home, Role::Supervisor).is_none() && home.has_store() {
+            Box::pin(services::ensure(home, args, &started.description)).await?;
+        }
+        drop(lock);
         if let Some(table) = &mut table {
             table.show().await?;
         }
     }
 }
 
+/// Restarts the registry and the gateway of a home when they exit or hang, until SIGTERM.
+///
+/// # Errors
+/// When the home or the signal handler cannot be used.
+pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
+    telemetry::init(args.log_format.unwrap_or(LogFormat::Text), "", "info");
+    let home = Home::new(args.home.home.as_deref())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        biased;
+        _ = terminate.recv() => {}
+        outcome = supervisor::run(&home, args.liveness.liveness_timeout) => outcome?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
 /// Stops a chain.
 ///
 /// # Errors
 /// When something uses its home that cannot be stopped from here.
-pub async fn down(args: DownArgs) -> anyhow::Result<ExitCode> {
-    let home = Home::new(args.home.home.as_deref())?;
-    stop::down(&home, args.wipe).await?;
+pub async fn down(args: DownArgs, settings: Settings) -> anyhow::Result<ExitCode> {
+    match args.site.docker {
+        true => docker::stop::run(&args.site, &settings.sources, args.wipe).await?,
+        false => stop::down(&args.site.home()?, args.wipe).await?,
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -38,6 +38,7 @@ fn find(home: &Home) -> io::Result<Vec<Unneeded>> {
     let mut paths = vec![
         log_files::older(&home.join("registry.log")),
         log_files::older(&home.join("gateway.log")),
+        log_files::older(&home.join("supervisor.log")),
     ];
     let running = members::of(home);
     let nodes = match fs::read_dir(home.join("nodes")) {
@@ -75,10 +76,10 @@ fn find(home: &Home) -> io::Result<Vec<Unneeded>> {
 pub(super) fn prune(home: &Home, dry_run: bool) -> anyhow::Result<Vec<Unneeded>> {
     home.check_readable()?;
     // Other programs have directories `nodes` with logs, too. The package's service has a registry and no description.
-    let is_chain = home.is_marked() || home.join("registry/store").is_dir();
+    let is_chain = home.is_marked() || home.has_store();
     ensure!(
         is_chain || !home.path().exists(),
-        "{}: it holds no chain, and is left alone; name the home of one with --home",
+        "{}: it holds no chain, and is left alone; specify a chain's home with --home",
         home.path().display()
     );
     let _lock = home.lock("prune")?;

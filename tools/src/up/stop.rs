@@ -2,6 +2,8 @@
 
 use std::{
     fs,
+    io::ErrorKind,
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -10,11 +12,11 @@ use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::{
-    home::Home,
+    admin,
+    home::{Home, Lock},
     members::{self, Member, Role},
-    start::elsewhere,
 };
-use crate::{http_client, output};
+use crate::output;
 
 /// A node takes 8 s at most to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -22,8 +24,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which processes are looked at.
 const POLL: Duration = Duration::from_millis(50);
-/// Timeout of the request that ends the nodes.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Ends all processes of a home. Returns whether there were any.
 ///
@@ -31,12 +31,17 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// When something uses the home that cannot be stopped from here.
 pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
     home.check_readable()?;
+    end(home, &[Role::Supervisor]).await;
     let running = members::of(home);
+    // A suspended process cannot shut down.
+    running
+        .iter()
+        .for_each(|member| member.signal(Signal::CONT));
     if let Some(registry) = running.iter().find(|member| member.role == Role::Registry) {
         if !is_silent {
             output::note("Stopping the nodes …");
         }
-        if !shut_down(home, registry).await {
+        if admin::post(registry, "/shutdown").await.is_err() {
             output::note("the registry did not shut its nodes down; they are stopped directly");
         } else if !gone(home, &[Role::Node], STOP_TIMEOUT).await {
             output::note("some nodes did not stop in time; they are stopped directly");
@@ -59,7 +64,7 @@ pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         }
     }
     end(home, &[Role::Gateway]).await;
-    let mut left: Vec<String> = members::of(home).iter().map(elsewhere).collect();
+    let mut left: Vec<String> = members::of(home).iter().map(Member::to_string).collect();
     left.extend(members::strangers(home));
     ensure!(
         left.is_empty(),
@@ -68,20 +73,6 @@ pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         left.join("\n")
     );
     Ok(!running.is_empty())
-}
-
-/// Has the registry stop its nodes.
-async fn shut_down(home: &Home, registry: &Member) -> bool {
-    let token = fs::read_to_string(home.join("registry/admin_token")).unwrap_or_default();
-    let Ok(http) = http_client(CALL_TIMEOUT) else {
-        return false;
-    };
-    let request = http
-        .post(format!("http://127.0.0.1:{}/shutdown", registry.port))
-        .bearer_auth(token.trim())
-        .json(&serde_json::json!({}));
-    let answer = request.send().await;
-    answer.is_ok_and(|answer| answer.status().is_success())
 }
 
 async fn gone(home: &Home, roles: &[Role], limit: Duration) -> bool {
@@ -99,11 +90,12 @@ async fn gone(home: &Home, roles: &[Role], limit: Duration) -> bool {
 }
 
 /// Ends processes: in order, or else with SIGKILL.
-async fn end(home: &Home, roles: &[Role]) {
+pub(super) async fn end(home: &Home, roles: &[Role]) {
     for (signal, limit) in [(Signal::TERM, STOP_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
         for member in members::of(home) {
             if roles.contains(&member.role) {
                 member.signal(signal);
+                member.signal(Signal::CONT);
             }
         }
         if gone(home, roles, limit).await {
@@ -117,15 +109,16 @@ async fn end(home: &Home, roles: &[Role]) {
 /// # Errors
 /// As [`stop`], and when the home was not made by `axolotl up`.
 pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
-    let _lock = home.lock("stop")?;
+    let lock = home.lock("stop")?;
     let path = home.path().display();
-    if stop(home, false).await? {
+    let stopped = stop(home, false).await;
+    if stopped.inspect_err(|_| lock.iter().for_each(Lock::withdraw))? {
         output::print("Stopped; no process is left.\n")?;
     } else {
         output::print(&format!("Nothing was running: no process of {path}.\n"))?;
         let others = members::all().into_iter();
         let others = others.filter(|other| other.role == Role::Registry);
-        let others: Vec<String> = others.map(|other| elsewhere(&other)).collect();
+        let others: Vec<String> = others.map(|other| other.to_string()).collect();
         if !others.is_empty() {
             output::note(&format!(
                 "Other chains run and were left alone:\n{}",
@@ -137,18 +130,25 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
     if !wipe {
         if is_ours {
             output::print(&format!(
-                "The chain is kept in {path}; start it again, or remove it with --wipe.\n"
+                "The chain is kept in {path}; restart it, or remove it with --wipe.\n"
             ))?;
         }
         return Ok(());
     }
+    let has_only = |directory: &Path, names: &[&str]| match fs::read_dir(directory) {
+        Ok(entries) => entries
+            .flatten()
+            .all(|entry| names.iter().any(|name| entry.file_name() == *name)),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    // A registry whose home was moved away still renews its lease at the old path.
     let is_empty = || {
-        let mut entries = fs::read_dir(home.path()).into_iter().flatten().flatten();
-        entries.all(|entry| entry.file_name() == "home.lock")
+        has_only(home.path(), &["home.lock", "nodes"])
+            && has_only(&home.join("nodes"), &[".runtime"])
     };
     ensure!(
         is_ours || is_empty(),
-        "{path} was not made by `axolotl up`; it is left alone"
+        "{path} was not created by `axolotl up`; it is left alone"
     );
     if home.path().exists() {
         let left = home.wipe()?;

@@ -2,14 +2,22 @@
 
 use std::{
     io::IsTerminal,
+    net::SocketAddr,
     time::{Duration, Instant, SystemTime},
 };
 
 use axolotl_common::registry_api::Event;
+use axolotl_service::{bearer::BearerToken, http_client::Trust, user_file};
 use serde_json::json;
 
-use super::start::Chain;
-use crate::{json_rpc::JsonRpc, options::RegistryArgs, output, registry, status};
+use super::{admin, start::Started};
+use crate::{
+    client_of,
+    json_rpc::JsonRpc,
+    options::RegistryArgs,
+    output, registry,
+    status::{self, gateway::GatewayStatus},
+};
 
 /// Interval at which the table is drawn.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -23,6 +31,7 @@ const DECISIONS: usize = 5;
 /// What was drawn last.
 pub(super) struct Table {
     registry: RegistryArgs,
+    gateway: SocketAddr,
     rpc: Option<JsonRpc>,
     colours: bool,
     /// Whether the terminal can draw over what is there; else only news are printed.
@@ -33,10 +42,17 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(chain: &Chain, colours: bool) -> Self {
+    pub(super) fn new(started: &Started, colours: bool) -> Self {
+        let gateway = &started.services.gateway;
+        let file = gateway.launch.option("--token-file", "GATEWAY_TOKEN_FILE");
+        let token =
+            file.and_then(|file| user_file::read(&gateway.launch.directory.join(file)).ok());
+        let token = token.and_then(|token| token.parse::<BearerToken>().ok());
+        let http = client_of(Trust::Everybody, token.as_ref(), CALL_TIMEOUT).ok();
         Self {
-            registry: RegistryArgs::at(chain.registry_url()),
-            rpc: JsonRpc::new(&chain.url(), CALL_TIMEOUT).ok(),
+            registry: admin::reader(&started.services.registry),
+            gateway: gateway.address,
+            rpc: http.and_then(|http| JsonRpc::over(http, &started.chain.url).ok()),
             colours,
             is_live: std::io::stdout().is_terminal(),
             lines: 0,
@@ -70,9 +86,10 @@ impl Table {
                 false => output::print(&news),
             };
         }
-        let mut text = status::render(&status, SystemTime::now(), self.colours);
+        let gateway = GatewayStatus::local(self.gateway, CALL_TIMEOUT).await?;
+        let mut text = status::render(&status, Some(&gateway), SystemTime::now(), self.colours);
         text.push_str(&format!(
-            "\n{rate:.0} transactions/s; Ctrl-C ends the chain\n"
+            "\n{rate:.0} transactions/s; Ctrl-C stops the chain\n"
         ));
         text.extend(status.decisions.iter().take(DECISIONS).map(line));
         let up = match self.lines {

@@ -1,33 +1,36 @@
-//! Compares the template that `up` was given with a chain that runs. A registry does so only when it starts.
+//! Checks the template that `up` was given before anything starts, so that its faults and warnings reach the terminal.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
-use anyhow::{Context, ensure};
-use axolotl_common::genesis::{GenesisDocument, GenesisTemplate};
+use anyhow::ensure;
+use axolotl_common::genesis::{Difference, GenesisDocument};
+use axolotl_ledger::findings_in;
 
-/// Differences that are shown: the first ones say which chain it is.
-const DIFFERENCES_SHOWN: usize = 5;
+use crate::genesis::{read_template, warn_of};
 
-/// Checks that a chain that runs was made from this template; an empty file is none.
+/// Checks the template, if there is one, against the existing chain or for a new one.
 ///
 /// # Errors
-/// When it was not, with the differences; or when the file is no template.
-pub(super) fn check(file: &Path, genesis: &GenesisDocument) -> anyhow::Result<()> {
-    let name = || file.display().to_string();
-    let text = fs::read(file).with_context(name)?;
-    if text.is_empty() {
-        return Ok(());
+/// When the chain was made from another template, or no chain may be made from this one.
+pub(super) fn check(file: Option<&Path>, chain: Option<&GenesisDocument>) -> anyhow::Result<()> {
+    if let Some(file) = file {
+        let template = read_template(file)?;
+        let Some(chain) = chain else {
+            let warnings = template.for_new_chain();
+            warn_of(&warnings.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?);
+            return Ok(());
+        };
+        let differences = template.differences(chain);
+        ensure!(
+            differences.is_empty(),
+            "{}: the chain here was created from a different genesis ({}); omit --genesis, or choose \
+             another --home, --port and --registry-port for a second chain",
+            file.display(),
+            Difference::summary(&differences)
+        );
     }
-    let template = GenesisTemplate::parse(&text).with_context(name)?;
-    let differences = template.differences(genesis);
-    let shown = differences.iter().take(DIFFERENCES_SHOWN);
-    let shown: Vec<String> = shown.map(ToString::to_string).collect();
-    ensure!(
-        differences.is_empty(),
-        "{}: the chain that runs here was made from another genesis ({}); leave --genesis out, or choose another --home, \
-         --port and --registry-port for a chain beside it",
-        file.display(),
-        shown.join("; ")
-    );
+    if let Some(chain) = chain {
+        warn_of(&findings_in(chain.value()));
+    }
     Ok(())
 }

@@ -11,7 +11,7 @@ use aes::{
     cipher::{KeyIvInit, StreamCipher},
 };
 use alloy_primitives::{Address, keccak256};
-use axolotl_common::crypto::random_bytes;
+use axolotl_common::{crypto::random_bytes, encrypted::with_byte_order_mark};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
@@ -40,7 +40,7 @@ type Aes128Ctr = ctr::Ctr128BE<Aes128>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeystoreError {
     /// The text is no keystore file.
-    #[error("it is no keystore of version 3: {0}")]
+    #[error("it is not a version 3 keystore: {0}")]
     Format(FormatFault),
     /// The file uses a kind or cost that is not supported.
     #[error("it cannot be opened by this program: {0}")]
@@ -102,14 +102,6 @@ pub enum Unsupported {
         /// Passes.
         p: u32,
     },
-    /// The standard excludes this cost.
-    #[error("scrypt with n = {n}, r = {r}: RFC 7914 wants n below 2^(16 r)")]
-    ScryptRange {
-        /// Cost.
-        n: u64,
-        /// Block size.
-        r: u32,
-    },
     /// The function in PBKDF2 is not supported.
     #[error("PBKDF2 with {name:?}")]
     Prf {
@@ -120,7 +112,7 @@ pub enum Unsupported {
     #[error("PBKDF2 with {0} rounds is too costly")]
     CostlyPbkdf2(u32),
     /// The derived key has another length, bytes.
-    #[error("a derived key of {0} bytes; expected {KEY_BYTES}")]
+    #[error("a derived key of {0} bytes; expected at least {KEY_BYTES}")]
     KeyLength(u32),
 }
 
@@ -128,10 +120,10 @@ pub enum Unsupported {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// The key has another length.
-    #[error("the secret is not of 32 bytes")]
+    #[error("the secret is longer than 32 bytes")]
     Length,
     /// The value is no key.
-    #[error("the secret is no secp256k1 key")]
+    #[error("the secret is not a valid secp256k1 key")]
     NoKey,
     /// The key belongs to another account.
     #[error("it names the address {claimed}, its key belongs to {found}")]
@@ -295,17 +287,18 @@ impl Keystore {
             .as_slice()
             .try_into()
             .map_err(|_| KeystoreError::Format(FormatFault::InitVector))?;
-        let derived = crypto.kdf.derive(password)?;
-        if mac(&derived, &crypto.ciphertext.0)[..] != crypto.mac.0[..] {
+        let is_right =
+            |derived: &[u8; KEY_BYTES]| mac(derived, &crypto.ciphertext.0)[..] == crypto.mac.0[..];
+        let mut derived = crypto.kdf.derive(password)?;
+        if !is_right(&derived) {
+            derived = crypto.kdf.derive(&with_byte_order_mark(password))?;
+        }
+        if !is_right(&derived) {
             return Err(KeystoreError::WrongPassword);
         }
-        let mut secret = Zeroizing::new(crypto.ciphertext.0.clone());
-        apply(&derived, &iv, &mut secret);
-        let secret: Zeroizing<[u8; 32]> = secret
-            .as_slice()
-            .try_into()
-            .map(Zeroizing::new)
-            .map_err(|_| KeystoreError::Damaged(Damage::Length))?;
+        let mut number = Zeroizing::new(crypto.ciphertext.0.clone());
+        apply(&derived, &iv, &mut number);
+        let secret = padded(&number).ok_or(KeystoreError::Damaged(Damage::Length))?;
         let account = Account::from_secret(&secret).ok_or(KeystoreError::Damaged(Damage::NoKey))?;
         match self.address() {
             Some(claimed) if claimed != account.address() => {
@@ -345,11 +338,7 @@ impl Kdf {
                     return Err(wrong());
                 }
                 let log_n = n.trailing_zeros() as u8;
-                if *r > 0 && u64::from(log_n) >= 16 * u64::from(*r) {
-                    let (n, r) = (*n, *r);
-                    return unsupported(Unsupported::ScryptRange { n, r });
-                }
-                let params = scrypt::Params::new(log_n, *r, *p, KEY_BYTES).map_err(|_| wrong())?;
+                let params = scrypt::Params::new(log_n, *r, *p).map_err(|_| wrong())?;
                 scrypt::scrypt(password.as_bytes(), &salt.0, &params, &mut key[..])
                     .expect("32 bytes are a length that scrypt gives");
             }
@@ -377,8 +366,19 @@ impl Kdf {
     }
 }
 
+/// Returns a secret in 32 bytes. Writers that store it as a big integer drop leading zeros, or add one for the sign.
+fn padded(number: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
+    let zeros = number.iter().take_while(|byte| **byte == 0).count();
+    let digits = &number[zeros..];
+    let mut secret = Zeroizing::new([0; 32]);
+    let start = secret.len().checked_sub(digits.len())?;
+    secret[start..].copy_from_slice(digits);
+    Some(secret)
+}
+
+/// A longer derived key starts with the same bytes, and only those are used.
 fn check_length(dklen: u32) -> Result<(), KeystoreError> {
-    if dklen == KEY_BYTES as u32 {
+    if dklen >= KEY_BYTES as u32 {
         return Ok(());
     }
     Err(KeystoreError::Unsupported(Unsupported::KeyLength(dklen)))
@@ -420,8 +420,8 @@ mod tests {
     /// Cheap, for tests only.
     const LOG_N: u8 = 4;
 
-    /// The test vectors of the Web3 Secret Storage Definition. The n of the second is too large for
-    /// its r: no program writes such files.
+    /// The test vectors of the Web3 Secret Storage Definition. The second has r = 1, as files of older
+    /// versions of eth-account do; the bound in RFC 7914 that excludes it is an erratum.
     const SPEC_SECRET: &str = "7a28b5ba57c53603b0b07b56bba752f7784bf506fa95edc395f5cf6c7514fe9d";
     const SPEC_PASSWORD: &str = "testpassword";
     const SPEC_PBKDF2: &str = r#"{"crypto": {"cipher": "aes-128-ctr",
@@ -451,10 +451,10 @@ mod tests {
     }
 
     #[test]
-    fn the_other_vector_breaks_the_rule_of_scrypt_and_is_refused_in_words() {
+    fn scrypt_with_a_block_size_of_one_is_opened() {
         let keystore = Keystore::parse(SPEC_SCRYPT).unwrap();
-        let error = keystore.decrypt(SPEC_PASSWORD).unwrap_err().to_string();
-        assert!(error.contains("RFC 7914"), "{error}");
+        let account = keystore.decrypt(SPEC_PASSWORD).unwrap();
+        assert_eq!(hex::encode(*account.secret()), SPEC_SECRET);
     }
 
     /// Written by eth-account 0.14, by each of its key derivations: secret 4c4c…, password `pässword`.
@@ -569,5 +569,43 @@ mod tests {
         keystore.address = Some(other);
         let error = keystore.decrypt("p").unwrap_err();
         assert!(matches!(error, KeystoreError::Damaged(_)), "{error}");
+    }
+
+    #[test]
+    fn a_password_that_was_read_with_a_byte_order_mark_still_opens() {
+        let account = Account::random();
+        let keystore = Keystore::encrypt(&account, "\u{feff}green pond", 2);
+        assert_eq!(
+            keystore.decrypt("green pond").unwrap().address(),
+            account.address()
+        );
+    }
+
+    #[test]
+    fn secrets_and_derived_keys_of_other_lengths_open() {
+        let mut secret = [7; 32];
+        secret[0] = 0;
+        let account = Account::from_secret(&secret).unwrap();
+        for stored in [secret[1..].to_vec(), [&[0][..], &secret].concat()] {
+            let mut keystore = Keystore::encrypt(&account, "p", 2);
+            let crypto = &mut keystore.crypto;
+            let derived = crypto.kdf.derive("p").unwrap();
+            crypto.ciphertext.0 = stored;
+            apply(
+                &derived,
+                crypto.cipherparams.iv.0[..].try_into().unwrap(),
+                &mut crypto.ciphertext.0,
+            );
+            crypto.mac.0 = mac(&derived, &crypto.ciphertext.0).to_vec();
+            let text = keystore.text().replace(r#""dklen":32"#, r#""dklen":64"#);
+            assert_eq!(
+                Keystore::parse(&text)
+                    .unwrap()
+                    .decrypt("p")
+                    .unwrap()
+                    .address(),
+                account.address()
+            );
+        }
     }
 }

@@ -41,7 +41,7 @@ pub struct WalletCommandArgs {
 /// What can be done with a wallet.
 #[derive(Subcommand, Clone, Debug)]
 pub enum WalletCommand {
-    /// Make an account with a new random key.
+    /// Create an account with a new random key.
     #[command(after_help = "Examples:
   axolotl wallet create alice                          # asks for a new password twice
   axolotl wallet create bob --password-file bob.pass   # for scripts")]
@@ -51,7 +51,7 @@ pub enum WalletCommand {
   axolotl wallet list
   axolotl wallet list --json | jq -r '.accounts[].address'")]
     List(ListArgs),
-    /// Take over an account from a key, a keystore file or a mnemonic.
+    /// Import an account from a private key, a keystore file or a mnemonic.
     #[command(after_help = "Examples:
   axolotl wallet import alice --key-file key.hex       # 64 hexadecimal digits
   pass show key | axolotl wallet import alice --key-file -
@@ -94,7 +94,7 @@ pub struct ImportArgs {
     pub name: String,
     #[command(flatten)]
     from: ImportFrom,
-    /// Which account of the mnemonic: the last number of m/44'/60'/0'/0/N.
+    /// Account index in the mnemonic: N in m/44'/60'/0'/0/N.
     #[arg(
         long,
         default_value_t = 0,
@@ -122,7 +122,7 @@ pub struct ImportFrom {
     /// File with the secret key, hexadecimal; `-` is standard input.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Keystore file of version 3, as geth, eth-account and others write it.
+    /// Version 3 keystore file, as written by geth, eth-account and others.
     #[arg(long, value_name = "FILE")]
     keystore: Option<PathBuf>,
     /// File with an English BIP-39 mnemonic; `-` is standard input.
@@ -236,7 +236,7 @@ fn from_mnemonic(path: &Path, index: u32) -> anyhow::Result<Account> {
     // The library's error may repeat words of it.
     let signer = signer.map_err(|_| {
         anyhow::anyhow!(
-            "{} holds no mnemonic: expected 12 to 24 English words of BIP-39 whose check sum is right",
+            "{} holds no mnemonic: expected 12 to 24 English words of BIP-39 with a valid checksum",
             path.display()
         )
     })?;
@@ -268,7 +268,8 @@ fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(Account, Pas
             let account = open(&password)?;
             ensure!(
                 !password.is_empty(),
-                "the keystore has an empty password; name a new one with --password-file and the old one with --keystore-password-file"
+                "the keystore has an empty password; specify a new one with --password-file and the old \
+                 one with --keystore-password-file"
             );
             Ok((account, password))
         }
@@ -294,7 +295,7 @@ fn store(
         ("Address", account.address().to_string()),
         ("File", path.display().to_string()),
     ]))?;
-    output::note("Keep a copy of the file and the password: nobody can restore either.");
+    output::note("Keep a copy of the file and the password: neither can be recovered.");
     Ok(())
 }
 
@@ -325,7 +326,7 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
     }
     if listing.entries.is_empty() {
         output::note(&format!(
-            "The wallet {} is empty; make an account with `axolotl wallet create NAME`.",
+            "The wallet {} is empty; create an account with `axolotl wallet create NAME`.",
             wallet.dir().display()
         ));
         return Ok(());
@@ -409,7 +410,7 @@ mod tests {
         let (_dir, path) = file("test test test test test test test test test test test test");
         let text = format!("{:#}", from_mnemonic(&path, 0).unwrap_err());
         assert!(
-            text.contains("check sum") && !text.contains("test test"),
+            text.contains("checksum") && !text.contains("test test"),
             "{text}"
         );
         for wrong in ["abcd", &"0".repeat(64), &"f".repeat(64), &"ab".repeat(33)] {

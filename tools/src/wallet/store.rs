@@ -12,7 +12,8 @@ use std::{
 
 use alloy_primitives::Address;
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_storage::files::{create_private_dir, read_if_there, remove_if_there, write_atomic};
+use axolotl_service::user_file;
+use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 
 use super::keystore::{Keystore, MAX_KEYSTORE_BYTES};
 use crate::output::{self, Usage};
@@ -60,7 +61,8 @@ impl Wallet {
                 .filter(|home| !home.as_os_str().is_empty())
                 .ok_or_else(|| {
                     Usage(
-                        "no home directory: name the wallet with --wallet or AXOLOTL_WALLET".into(),
+                        "no home directory: specify the wallet with --wallet or AXOLOTL_WALLET"
+                            .into(),
                     )
                 })?
                 .join(".axolotl")
@@ -92,7 +94,7 @@ impl Wallet {
         match taken {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => bail!(
-                "{} is there already: choose another name, or move the file away",
+                "{} already exists: choose another name, or move the file away",
                 path.display()
             ),
             Err(error) => {
@@ -115,7 +117,7 @@ impl Wallet {
         let path = self.dir.join(format!("{name}.json"));
         ensure!(
             !path.exists(),
-            "{} is there already: choose another name, or move the file away",
+            "{} already exists: choose another name, or move the file away",
             path.display()
         );
         Ok(())
@@ -187,7 +189,7 @@ impl Wallet {
             .map(|entry| entry.name.as_str())
             .collect();
         let what = match known.as_slice() {
-            [] => "it is empty; make an account with `axolotl wallet create NAME`".to_owned(),
+            [] => "it is empty; create an account with `axolotl wallet create NAME`".to_owned(),
             known => format!("it holds {}", known.join(", ")),
         };
         Err(anyhow!("the wallet {dir} holds no key of {who}: {what}"))
@@ -242,13 +244,11 @@ impl Wallet {
 /// # Errors
 /// When the file cannot be read or is no keystore.
 pub fn read_keystore(path: &Path) -> anyhow::Result<Keystore> {
-    let bytes = read_if_there(path, MAX_KEYSTORE_BYTES)?
-        .with_context(|| format!("{} is not there", path.display()))?;
+    let text = crate::read_file(path, MAX_KEYSTORE_BYTES)?;
     ensure!(
-        !bytes.is_empty(),
+        !text.is_empty(),
         "it is empty: remove it, nothing was ever stored in it"
     );
-    let text = String::from_utf8(bytes).context("it is no text")?;
     Ok(Keystore::parse(&text)?)
 }
 
@@ -264,7 +264,7 @@ pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
         .open(path);
     let mut file = opened.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => anyhow!(
-            "cannot write {}: it must not be there yet; name another file",
+            "cannot write {}: it must not exist yet; specify another file",
             path.display()
         ),
         _ => anyhow!("cannot write {}: {error}", path.display()),
@@ -282,16 +282,16 @@ pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
 /// # Errors
 /// When the text is no address.
 pub fn read_address(text: &str) -> Result<Address, Usage> {
-    let wrong = |why: &str| Usage(format!("{text:?} is no address: {why}"));
-    let address: Address = text
+    let wrong = |why: &str| Usage(format!("{text:?} is not a valid address: {why}"));
+    let digits = user_file::value::hex_digits(text).unwrap_or(text);
+    let address: Address = digits
         .parse()
         .map_err(|_| wrong("expected 0x and 40 hexadecimal digits"))?;
-    let digits = &text[2..];
     let mixed = digits.bytes().any(|byte| byte.is_ascii_uppercase())
         && digits.bytes().any(|byte| byte.is_ascii_lowercase());
     if mixed && address.to_checksum(None)[2..] != *digits {
         return Err(wrong(
-            "the check sum in its upper and lower case letters is wrong; look for a typing error",
+            "its mixed-case checksum (EIP-55) is invalid; check for a typo",
         ));
     }
     Ok(address)
@@ -308,7 +308,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
         return Ok(());
     }
     Err(Usage(format!(
-        "{name:?} is no name for an account: expected 1 to {MAX_NAME_CHARS} letters, digits, '-', '_' \
+        "{name:?} is not a valid account name: expected 1 to {MAX_NAME_CHARS} letters, digits, '-', '_' \
          and '.', beginning with a letter or digit but not with 0x"
     )))
 }
@@ -415,7 +415,7 @@ mod tests {
             read_address(typo)
                 .unwrap_err()
                 .to_string()
-                .contains("check sum")
+                .contains("checksum")
         );
         assert!(
             read_address("0x12")

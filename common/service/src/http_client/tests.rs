@@ -30,7 +30,7 @@ async fn call(trust: &Trust, host: &str, address: SocketAddr) -> Result<String, 
 /// Trust in an authority, from a file.
 fn in_file(authority: &Authority) -> Trust {
     let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), authority.certificate.pem()).unwrap();
+    std::fs::write(file.path(), authority.certificate.pem()).unwrap();
     Trust::from_file(file.path(), |_| None).unwrap()
 }
 
@@ -103,7 +103,7 @@ async fn a_server_without_tls_is_recognised() {
 #[test]
 fn a_file_names_authorities_or_a_hash() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), "a token").unwrap();
+    std::fs::write(file.path(), "a token").unwrap();
     let hash = |text: &str| (text == "a token").then_some([7; 32]);
     let trust = Trust::from_file(file.path(), hash).unwrap();
     assert!(matches!(&trust, Trust::Registry(pin) if pin() == Some([7; 32])));

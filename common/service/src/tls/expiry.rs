@@ -1,6 +1,9 @@
 //! The end of a server's certificate, as a metric.
 
-use std::sync::atomic::AtomicU64;
+use std::{
+    sync::atomic::AtomicU64,
+    time::{Duration, SystemTime},
+};
 
 use axolotl_metrics::Catalog;
 use prometheus_client::metrics::gauge::Gauge;
@@ -20,6 +23,12 @@ impl Expiry {
             "End of the certificate that new connections get, seconds since 1970; absent without TLS",
             self.0.clone(),
         );
+    }
+
+    /// Returns when the certificate expires; `None` without one.
+    pub fn end(&self) -> Option<SystemTime> {
+        let seconds = self.0.get();
+        (seconds > 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
     }
 
     /// Notes another certificate. Only the server's own counts: chains keep old certificates of CAs for old clients.

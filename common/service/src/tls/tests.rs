@@ -46,9 +46,9 @@ impl Authority {
         let issued = params
             .signed_by(&key, &self.certificate, &self.key)
             .unwrap();
-        fs::write(directory.join("key.pem"), key.serialize_pem()).unwrap();
+        std::fs::write(directory.join("key.pem"), key.serialize_pem()).unwrap();
         let chain = issued.pem() + &self.certificate.pem();
-        fs::write(directory.join("cert.pem"), chain).unwrap();
+        std::fs::write(directory.join("cert.pem"), chain).unwrap();
     }
 
     /// Connects a client that trusts this authority.
@@ -151,13 +151,13 @@ async fn a_certificate_is_renewed_while_a_connection_stays_open() {
 
     // What cannot be used changes nothing.
     let key = running.directory.path().join("key.pem");
-    fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    std::fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
     let fault = running.tls.reload().unwrap_err();
     assert!(
         matches!(fault, CertificateFault::OtherKey { .. }),
         "{fault}"
     );
-    fs::write(&key, "no key").unwrap();
+    std::fs::write(&key, "no key").unwrap();
     let fault = running.tls.reload().unwrap_err();
     assert!(matches!(fault, CertificateFault::NoKey { .. }), "{fault}");
     let again = authority.connect(running.address).await.unwrap();
@@ -173,7 +173,7 @@ fn files_without_a_certificate_are_refused() {
     let fault = files(directory.path()).unwrap_err();
     assert!(matches!(fault, CertificateFault::Io { .. }), "{fault}");
     Authority::new().issue(directory.path(), NAME, 4000);
-    fs::write(directory.path().join("cert.pem"), "").unwrap();
+    std::fs::write(directory.path().join("cert.pem"), "").unwrap();
     let fault = files(directory.path()).unwrap_err();
     assert!(
         matches!(fault, CertificateFault::NoCertificate { .. }),

@@ -38,7 +38,7 @@ pub enum Misplaced {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MalformedRecord {
     /// The record is of another kind, or lacks a handover.
-    #[error("a {0:?} record hands nothing over")]
+    #[error("a {0:?} record has no handover")]
     Kind(RecordKind),
     /// The record is too large.
     #[error("a record of {0} bytes, at most {MAX_RECORD_BYTES} allowed")]
@@ -55,13 +55,13 @@ pub enum Void {
     #[error("a draft of {0} bytes, at most {MAX_DRAFT_BYTES} allowed")]
     Size(usize),
     /// A draft of a higher ballot is staged.
-    #[error("a draft of ballot {0} is staged, which is higher")]
+    #[error("a draft from the higher ballot {0} is already staged")]
     Ballot(Ballot),
     /// The draft's record is or was in force.
-    #[error("it is in force already")]
+    #[error("it is already in force")]
     InForce,
     /// The record is of another kind, or hands nothing over.
-    #[error("it hands nothing over")]
+    #[error("it has no handover")]
     Kind,
     /// A later epoch, or another one of the same number, is in force.
     #[error("epoch {number} does not come after epoch {in_force}, which is in force")]
@@ -88,7 +88,7 @@ pub enum Void {
     #[error(transparent)]
     Members(#[from] MembersFault),
     /// The record succeeds another epoch.
-    #[error("it does not succeed epoch {epoch}, which the chain up to block {base} gives")]
+    #[error("it does not succeed epoch {epoch}, which is in force after block {base}")]
     Predecessor {
         /// The epoch that the record should succeed.
         epoch: Epoch,
@@ -99,7 +99,7 @@ pub enum Void {
     #[error(transparent)]
     Draft(#[from] DraftError),
     /// The genesis names offline keys, and too few of their holders accepted the loss.
-    #[error("too few holders of offline keys accepted a loss of data in epoch {epoch}")]
+    #[error("too few holders of offline keys accepted data loss in epoch {epoch}")]
     NotAccepted {
         /// The epoch that lost its quorum.
         epoch: Epoch,
@@ -109,7 +109,7 @@ pub enum Void {
     Restart(#[from] RestartFault),
     /// The statements are of an epoch that does not govern the block above their head.
     #[error(
-        "its statements are of epoch {stated}, block {height} is governed by epoch {governing}"
+        "its statements are from epoch {stated}, but block {height} belongs to epoch {governing}"
     )]
     Governing {
         /// The epoch that the statements name.

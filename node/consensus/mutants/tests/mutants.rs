@@ -1,5 +1,4 @@
-//! Each safety rule in turn is switched off in the product's sources, and the simulator finds what breaks: the table
-//! is in `docs/reliability.md`.
+//! Each safety rule in turn is switched off in the product's sources, and the simulator finds what breaks.
 //!
 //! The simulator's own tests show that the same schedules break nothing while every rule holds. `AXOLOTL_SIM_SEED`
 //! replays one seed and prints its trace.
@@ -22,8 +21,8 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    byzantine::ActorKind, fleets, losses::random_loss, lost_votes, random_setup, run, schedules,
-    thefts, world::Setup,
+    byzantine::ActorKind, fleets, losses::random_loss, lost_votes, outages, random_setup, run,
+    schedules, thefts, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -508,4 +507,68 @@ fn who_lacks_the_older_blocks_holds_no_history() {
 fn nothing_is_destroyed_while_a_recovery_is_open() {
     let setup = lost_votes::lost_quorum_and_kept_data;
     finds(OfRegistry::KeptInVain, "kept", 20, setup);
+}
+
+// Outages.
+
+#[test]
+fn a_start_revives_stopped_validators() {
+    finds(
+        OfRegistry::StartKeepsStopped,
+        "progress",
+        3,
+        outages::three_stopped,
+    );
+}
+
+#[test]
+fn a_restarted_registry_recovers() {
+    finds(
+        OfRegistry::LocalLeaseIgnored,
+        "progress",
+        3,
+        outages::two_lost_in_a_reboot,
+    );
+}
+
+#[test]
+fn a_restored_registry_starts_newer_disks() {
+    finds(
+        OfRegistry::DisksNotAdopted,
+        "progress",
+        3,
+        outages::restored_after_a_reboot,
+    );
+}
+
+#[test]
+fn a_restored_registry_waits_for_a_take_over() {
+    finds(
+        OfRegistry::RestoredActs,
+        "restored",
+        3,
+        outages::stopped_after_a_restore,
+    );
+}
+
+#[test]
+fn node_data_prevents_a_second_genesis() {
+    finds(OfRegistry::OrphansIgnored, "one_genesis", 3, |seed| {
+        but(&["replacements"], outages::store_lost(seed))
+    });
+}
+
+#[test]
+fn nothing_is_added_that_cannot_start() {
+    finds(OfRegistry::RefusalIgnored, "refusals", 3, outages::refused);
+}
+
+#[test]
+fn vanished_data_makes_no_survivor() {
+    finds(
+        Mutant::LostDataSeals,
+        "vanished",
+        3,
+        outages::vanished_survivor,
+    );
 }

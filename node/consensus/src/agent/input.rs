@@ -46,6 +46,8 @@ pub struct Situation {
     pub staged_block: Option<Bytes>,
     /// Why this volume must not vote, independent of its consensus log, for people.
     pub unfit: Option<Unfitness>,
+    /// Whether the data directory has vanished. The node votes on, but can promise nothing that must outlast its process.
+    pub data_lost: bool,
     /// The forks that the chain follows and activates.
     pub forks: ForkSchedule,
     /// Connected peers whose status is known.

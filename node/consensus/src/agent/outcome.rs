@@ -44,13 +44,13 @@ impl fmt::Display for DirectiveDone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Met => Ok(()),
-            Self::Surveyed => f.write_str("nothing is promised"),
+            Self::Surveyed => f.write_str("nothing was promised"),
             Self::Sealed(epoch) => write!(f, "epoch {epoch} is sealed"),
             Self::Staged(epoch) => write!(f, "the draft of epoch {epoch} is staged"),
             Self::InForce(epoch) => write!(f, "epoch {epoch} is in force"),
-            Self::Pending(epoch) => write!(f, "epoch {epoch} waits for a block"),
-            Self::StillPending(epoch) => write!(f, "epoch {epoch} waits for a block already"),
-            Self::Dismissed => f.write_str("the node stops"),
+            Self::Pending(epoch) => write!(f, "epoch {epoch} is waiting for a block"),
+            Self::StillPending(epoch) => write!(f, "epoch {epoch} is already waiting for a block"),
+            Self::Dismissed => f.write_str("the node is shutting down"),
         }
     }
 }
@@ -62,7 +62,7 @@ pub enum DirectiveError {
     #[error(transparent)]
     Promise(#[from] PromiseRefusal),
     /// A later epoch is in force here.
-    #[error("epoch {in_force} is in force here, the order is about epoch {epoch}")]
+    #[error("epoch {in_force} is in force here, but the directive is for epoch {epoch}")]
     Superseded {
         /// The epoch in force.
         in_force: Epoch,
@@ -70,7 +70,7 @@ pub enum DirectiveError {
         epoch: Epoch,
     },
     /// The draft's epoch, or a later one, is in force here.
-    #[error("epoch {in_force} is in force here, the draft is of {draft}")]
+    #[error("epoch {in_force} is in force here, but the draft is for {draft}")]
     DraftSuperseded {
         /// The epoch in force.
         in_force: Epoch,
@@ -78,10 +78,13 @@ pub enum DirectiveError {
         draft: Epoch,
     },
     /// The node does not know everything that it signed.
-    #[error("this node is no survivor: {0}")]
+    #[error("this node does not count as a survivor: {0}")]
     Unfit(Unfitness),
+    /// Nothing that the node writes would outlast its process.
+    #[error("this node does not count as a survivor: its data directory has vanished")]
+    DataLost,
     /// The log lacks a part of the lock.
-    #[error("this node is no survivor: {0}")]
+    #[error("this node does not count as a survivor: {0}")]
     LostLock(LostLock),
     /// The chain is alive, as far as the node sees.
     #[error(transparent)]
@@ -102,7 +105,7 @@ pub enum DirectiveError {
     #[error(transparent)]
     Misplaced(#[from] Misplaced),
     /// No peer sent the adopted block.
-    #[error("no peer gave the adopted block {block}; asked {asked}")]
+    #[error("no peer provided the adopted block {block}; asked {asked}")]
     BlockMissing {
         /// Hash of the block.
         block: Hash,
@@ -110,16 +113,16 @@ pub enum DirectiveError {
         asked: usize,
     },
     /// Staging or activating took too long.
-    #[error("it took longer than {} s", super::task::TASK_TIMEOUT.as_secs())]
+    #[error("timed out after {} s", super::task::TASK_TIMEOUT.as_secs())]
     Late,
     /// The planned record was refused.
     #[error(transparent)]
     NotKept(#[from] NotKept),
     /// The node is to stop, and is a validator.
-    #[error("this node is a validator of epoch {0}; it stops once a record has taken its seat")]
+    #[error("this node is a validator of epoch {0}; it stops once it has left the validator set")]
     HasSeat(Epoch),
     /// The directive is not for the agent.
-    #[error("this order is about neither a recovery nor a record")]
+    #[error("this directive concerns neither a recovery nor a record")]
     Foreign,
     /// The node did not process the directive in time.
     #[error("the engine is busy; send the {0} again")]
@@ -154,6 +157,7 @@ impl DirectiveError {
             Self::Promise(why) => why.code(),
             Self::Superseded { .. } | Self::DraftSuperseded { .. } => "superseded",
             Self::Unfit(why) => why.code(),
+            Self::DataLost => "data_lost",
             Self::LostLock(_) => "lost_lock",
             Self::Veto(why) => why.code(),
             Self::Busy(_) => "busy",

@@ -58,6 +58,9 @@ impl Survivor<'_> {
             let number = Epoch(epoch.0.saturating_add(1));
             return Err(Misplaced::from(Void::Jump { number, in_force }).into());
         }
+        if self.situation.data_lost && !mutant!(LostDataSeals) {
+            return Err(DirectiveError::DataLost);
+        }
         match self.unfitness() {
             Some(why) => Err(DirectiveError::Unfit(why)),
             None => Ok(()),
@@ -100,7 +103,7 @@ impl Survivor<'_> {
         out: &mut Vec<Effect>,
     ) -> Result<SignedStatement, DirectiveError> {
         if self.driver.sealed() < Some(epoch) {
-            tracing::warn!(%epoch, %ballot, forced, "this node seals: it votes no more up to this epoch; a recovery goes on without its vote");
+            tracing::warn!(%epoch, %ballot, forced, "sealing: this node no longer votes up to this epoch; the recovery continues without its vote");
             out.extend(self.driver.seal(epoch));
             if self.driver.sealed() < Some(epoch) {
                 return Err(DirectiveError::Stopping);

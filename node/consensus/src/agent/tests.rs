@@ -111,6 +111,7 @@ impl Bench {
             staged: None,
             staged_block: None,
             unfit: None,
+            data_lost: false,
             forks: ForkSchedule::default(),
             peers: Vec::new(),
             running: MINUTE,

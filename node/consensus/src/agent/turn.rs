@@ -155,7 +155,7 @@ impl Turn<'_> {
             Directive::EpochRecord { record } => {
                 let outcome = self.offer(&record);
                 if let Err(why) = &outcome {
-                    tracing::warn!(number = %record.record.number, %why, "a record of the registry is not kept");
+                    tracing::warn!(number = %record.record.number, %why, "discarding a record from the registry");
                 }
                 return self.answer_with(reply, outcome, None);
             }
@@ -177,6 +177,7 @@ impl Turn<'_> {
         outcome: Result<DirectiveDone, DirectiveError>,
     ) {
         said.met = self.promises.met;
+        said.generation = self.promises.generation;
         said.promised = self.promises.promised;
         said.sealed = self.driver.sealed();
         said.staged.clone_from(&self.situation.staged);
@@ -188,7 +189,7 @@ impl Turn<'_> {
         let newer = self.situation.newest.as_ref().filter(newer);
         said.record = newer.map(|signed| Box::new(SignedRecord::clone(signed)));
         if let Err(why) = &outcome {
-            tracing::warn!(%why, code = why.code(), "an order about a recovery is not carried out");
+            tracing::warn!(%why, code = why.code(), "recovery directive not executed");
         }
         self.answer_with(reply, outcome, Some(Box::new(said)));
     }
@@ -267,6 +268,9 @@ impl Turn<'_> {
                 draft: number,
             });
         }
+        if self.situation.data_lost {
+            return Err(DirectiveError::DataLost);
+        }
         if self.tasks.is_busy() {
             return Err(DirectiveError::Busy(Repeat::Directive));
         }
@@ -330,7 +334,7 @@ impl Turn<'_> {
             why @ (Misplaced::Block(_) | Misplaced::Conflict(_)),
         )) = &outcome
         {
-            tracing::error!(%why, draft = %draft.number, "a draft contradicts what this node holds; an operator must look at it before a recovery goes on");
+            tracing::error!(%why, draft = %draft.number, "a draft contradicts this node's data; an operator must investigate before the recovery can continue");
         }
         let mut said = RecoveryAnswer::default();
         if mutant!(FenceIgnored) {
@@ -358,7 +362,7 @@ impl Turn<'_> {
             && why.accuses_authority()
             && !(matches!(source, Source::Gossip(..)) && why.is_in_unsigned_part())
         {
-            tracing::error!(epoch = %number, %why, "the authority signed a record that no registry signs: its key is in other hands");
+            tracing::error!(epoch = %number, %why, "the authority signed a record that no registry would sign: its key is compromised");
             self.accuse_authority(record, AuthorityFault::UnfoundedRecord);
         }
         if outcome == Ok(Activation::Now) {

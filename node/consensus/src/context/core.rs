@@ -415,7 +415,7 @@ impl Handler<'_> {
                 match convert::entry_from_core(epoch, &input) {
                     Some(entry) => self.events.push(CoreEvent::Append(entry)),
                     None => {
-                        tracing::error!(?input, "the core logs what no log takes");
+                        tracing::error!(?input, "the consensus core logged an unsupported input");
                         self.error = Some(FatalError::NotLoggable);
                     }
                 }

@@ -79,7 +79,7 @@ impl Driver {
         if fits {
             current.built = Some((block, bytes));
         } else {
-            tracing::error!(%height, %round, %block, "the block built here is not fit to be proposed");
+            tracing::error!(%height, %round, %block, "the locally built block cannot be proposed");
         }
         Ok(())
     }

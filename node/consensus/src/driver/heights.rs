@@ -344,7 +344,7 @@ impl Driver {
         if let Some(vote) = &vote
             && (vote.vote.validator != me || !self.signer.verify_vote(vote))
         {
-            tracing::warn!(%from, "answer to the amnesia check with a vote that is not ours");
+            tracing::warn!(%from, "the response to the amnesia check has a vote that is not ours");
             return Ok(());
         }
         if self.amnesia.answer(from, vote.as_ref())

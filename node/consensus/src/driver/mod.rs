@@ -492,7 +492,9 @@ impl Driver {
             .map(|body| body.bytes.clone());
         match bytes {
             Some(block) => self.broadcast(Payload::Proposal { proposal, block }),
-            None => tracing::warn!(%block, "the bytes of a proposal are gone; it is not sent"),
+            None => {
+                tracing::warn!(%block, "the proposal's data is no longer available; not sending it");
+            }
         }
     }
 

@@ -174,7 +174,7 @@ impl Driver {
             return Ok(());
         }
         if !note.verify(&self.config.chain, &self.signer.me()) {
-            tracing::warn!(epoch = %note.epoch, "a seal is shown to this node that it did not sign");
+            tracing::warn!(epoch = %note.epoch, "received a seal in this node's name that it did not sign");
             return Ok(());
         }
         self.lost_seal = Some(note.epoch);

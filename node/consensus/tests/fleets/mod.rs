@@ -4,7 +4,7 @@
 use crate::{
     SEEDS, holds,
     quorum_loss::run_all,
-    sim::{fleets, run, seeds, world::Setup},
+    sim::{fleets, outages, run, seeds, world::Setup},
 };
 
 /// Events that must occur in this many histories, so that the test covers them.
@@ -189,5 +189,38 @@ fn observers_follow_the_load_whatever_fails_meanwhile() {
             }
             Err((violation, trace)) => panic!("{trace}\nseed {seed}: {violation:?}"),
         }
+    }
+}
+
+#[test]
+fn after_outages_a_start_revives_the_chain() {
+    let (runs, tally) = run_all(SEEDS, outages::random_outages);
+    println!("{tally:#?}");
+    let wanted = [
+        "reboot",
+        "restore",
+        "take-over",
+        "recovery record",
+        "warning: cannot_heal",
+    ];
+    assert!(
+        (runs as u64) < SEEDS || wanted.iter().all(|what| tally.contains_key(*what)),
+        "not all of {wanted:?} happened"
+    );
+}
+
+#[test]
+fn the_outages_that_find_mutants_break_nothing_by_themselves() {
+    for setup in [
+        outages::three_stopped,
+        outages::two_lost_in_a_reboot,
+        outages::restored_after_a_reboot,
+        outages::stopped_after_a_restore,
+        outages::store_lost,
+        outages::refused,
+        outages::three_vanished,
+        outages::vanished_survivor,
+    ] {
+        run_all(3, setup);
     }
 }

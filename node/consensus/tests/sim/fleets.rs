@@ -1,6 +1,6 @@
 //! Faults around a registry that runs the nodes itself, drawn from a seed.
 
-use axolotl_registry_core::{instance::Origin, recovery::Trust};
+use axolotl_registry_core::{instance::Origin, types::rules::Trust};
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 

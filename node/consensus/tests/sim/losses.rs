@@ -1,7 +1,7 @@
 //! Faults of runs in which quorums are lost, drawn from a seed.
 
 use axolotl_common::QuorumRule;
-use axolotl_registry_core::recovery::Trust;
+use axolotl_registry_core::types::rules::Trust;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 

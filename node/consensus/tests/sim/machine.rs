@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axolotl_common::{Zone, recovery::Ballot};
 use axolotl_registry_core::instance::{Crash, Exit, Origin};
 
-use super::net::Micros;
+use super::{net::Micros, outages::Outage};
 
 /// Setup of a registry that starts and stops nodes, with the faults of these nodes.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +56,8 @@ pub(crate) enum FleetFault {
     Reads(u32),
     /// An operator upgrades all nodes; a broken release ends at once.
     Upgrade { is_broken: bool },
+    /// Something happens to the machine as a whole, or to the registry's store.
+    Outage(Outage),
 }
 
 /// Name of a release that ends at once.
@@ -127,6 +129,17 @@ pub(crate) struct Machine {
     pub(crate) added: usize,
     /// Number of reasons to add a node: failures, departures, and additional desired validators.
     pub(crate) reasons: usize,
+    /// See [`Outage::Unattended`].
+    pub(crate) is_unattended: bool,
+    /// Whether the runtime refuses to start nodes.
+    pub(crate) is_refusing: bool,
+    /// Removed nodes whose data is still there, and nodes whose key was destroyed.
+    pub(crate) retained: BTreeSet<usize>,
+    pub(crate) keyless: BTreeSet<usize>,
+    /// Running nodes whose data directory vanished, and whether the registry hears of that.
+    pub(crate) vanished: BTreeMap<usize, bool>,
+    /// Whether the store was restored, and has not taken over since.
+    pub(crate) awaits_take_over: bool,
 }
 
 impl Machine {
@@ -134,6 +147,7 @@ impl Machine {
     pub(crate) fn mend(&mut self) {
         self.is_away = false;
         self.is_unplugged = false;
+        self.is_refusing = false;
         self.late = 0;
         self.mistaken.clear();
         self.frozen.clear();

@@ -16,6 +16,7 @@ pub(crate) mod lost_votes;
 pub(crate) mod machine;
 pub(crate) mod net;
 pub(crate) mod node;
+pub(crate) mod outages;
 pub(crate) mod registry;
 pub(crate) mod schedules;
 pub(crate) mod survivors;
@@ -99,17 +100,22 @@ pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Returns the seeds of one test: `AXOLOTL_SIM_SEED` selects a single one, `AXOLOTL_SIM_SEEDS` sets their number.
+/// Returns the seeds of one test: `AXOLOTL_SIM_SEED` selects a single one, `AXOLOTL_SIM_SEEDS` sets their number,
+/// `AXOLOTL_SIM_MAX_SEEDS` caps it, and `AXOLOTL_SIM_FIRST_SEED` shifts the batch.
 pub(crate) fn seeds(default: u64) -> Vec<u64> {
     let number = |name| {
         std::env::var(name)
             .ok()
             .and_then(|text| text.parse::<u64>().ok())
     };
-    match number("AXOLOTL_SIM_SEED") {
-        Some(seed) => vec![seed],
-        None => (0..number("AXOLOTL_SIM_SEEDS").unwrap_or(default)).collect(),
+    if let Some(seed) = number("AXOLOTL_SIM_SEED") {
+        return vec![seed];
     }
+    // The search for a mutant stops at its first hit, and may need every seed.
+    let cap = number("AXOLOTL_SIM_MAX_SEEDS").filter(|_| !cfg!(mutants));
+    let count = number("AXOLOTL_SIM_SEEDS").unwrap_or(default);
+    let first = number("AXOLOTL_SIM_FIRST_SEED").unwrap_or(0);
+    (first..first + count.min(cap.unwrap_or(count))).collect()
 }
 
 /// Returns the number of seeds that were run, and the rate.

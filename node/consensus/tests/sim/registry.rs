@@ -11,12 +11,13 @@ use axolotl_common::{
     registry_api::Heartbeat,
 };
 use axolotl_registry_core::{
-    Core, Rules, Settings,
-    observers::{LoadTarget, ObserverRules},
+    ControlStream, Core, Rules, Sent, Settings, Timings,
     plan::Action,
-    recovery::Trust,
     stored::{Stored, StoredGenesis},
-    streams::{ControlStream, Sent},
+    types::{
+        observers::{LoadTarget, ObserverRules},
+        rules::Trust,
+    },
 };
 
 use super::{
@@ -67,7 +68,10 @@ pub(crate) fn settings(n: usize, trust: Trust, fleet: Option<Fleet>) -> Settings
     Settings {
         rules: Rules {
             max_nodes: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
-            heartbeat_interval: HEARTBEAT,
+            timings: Timings {
+                heartbeat_interval: HEARTBEAT,
+                ..Timings::PRODUCTION
+            },
             trust,
             keep_replaced: KEEP_REPLACED,
             zones: (0..fleet.map_or(0, |fleet| fleet.zones))

@@ -1,7 +1,7 @@
 //! A survivor of a lost quorum that lies to the registry.
 
 use axolotl_common::{Hash, QuorumRule, membership::MAX_EPOCH_STEP, recovery::Statement};
-use axolotl_registry_core::recovery::Trust;
+use axolotl_registry_core::types::rules::Trust;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 

@@ -40,14 +40,17 @@ pub enum EngineError {
     Consensus(#[from] FatalError),
     /// This chain and a record of the authority exclude each other.
     #[error(
-        "this chain contradicts a record of the authority: {0}; the data directory is kept for investigation, and votes no more: let the node join again with another one"
+        "this chain contradicts a record of the authority: {0}; the data directory is kept for investigation and can no longer \
+         vote: let the node rejoin with a new one"
     )]
     Conflict(ChainConflict),
     /// This node built a block that it would not accept.
-    #[error("a block of our own is invalid: {0}")]
+    #[error("a locally built block is invalid: {0}")]
     OwnBlock(ExecutionError),
     /// Votes and chain differ.
-    #[error("block {block} was decided at height {height}, where the chain holds another or none")]
+    #[error(
+        "block {block} was decided at height {height}, where the chain has a different block or none"
+    )]
     OtherBlock {
         /// Hash of the decided block.
         block: Hash,
@@ -82,10 +85,10 @@ pub enum EngineError {
         source: io::Error,
     },
     /// A task panicked.
-    #[error("a task of the engine: {0}")]
+    #[error("engine task: {0}")]
     Task(#[from] tokio::task::JoinError),
     /// The worker thread has ended.
-    #[error("the worker thread has ended")]
+    #[error("the worker thread exited")]
     WorkerEnded,
 }
 
@@ -128,7 +131,7 @@ pub enum Refusal {
     #[error(transparent)]
     UnknownFork(#[from] UnknownFork),
     /// The block was not executed to its end, or its time stamp is ahead of this node's clock.
-    #[error("it was not executed to its end")]
+    #[error("its execution did not complete")]
     NotYet,
 }
 

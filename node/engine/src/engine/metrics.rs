@@ -96,13 +96,13 @@ impl EngineMetrics {
         catalog.histogram(
             "axolotl_chain_job_seconds",
             &["job"],
-            "Duration of the jobs of the thread that writes the chain: build, check, commit, apply (blocks from sync), activate, stage",
+            "Duration of chain writer jobs: build, check, commit, apply (blocks from sync), activate, stage",
             self.jobs.clone(),
         );
         catalog.histogram(
             "axolotl_chain_execution_seconds",
             &[],
-            "Duration of executing a block that another node built, state root included",
+            "Duration of executing a block built by another node, including the state root",
             self.execution.clone(),
         );
         catalog.histogram(
@@ -114,13 +114,13 @@ impl EngineMetrics {
         catalog.counter(
             "axolotl_consensus_late_rounds_total",
             &[],
-            "Rounds beyond the first that decided blocks needed",
+            "Extra rounds needed to decide blocks",
             self.late_rounds.clone(),
         );
         catalog.counter(
             "axolotl_consensus_future_proposals_total",
             &[],
-            "Proposals whose time stamp was more than 15 s ahead of this node's clock",
+            "Proposals whose timestamp was more than 15 s ahead of this node's clock",
             self.future_proposals.clone(),
         );
     }

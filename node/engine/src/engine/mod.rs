@@ -34,7 +34,7 @@ mod worker;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, PoisonError, atomic::AtomicU64},
+    sync::{Arc, OnceLock, PoisonError, atomic::AtomicU64},
     time::{Duration, Instant},
 };
 
@@ -54,7 +54,10 @@ use axolotl_consensus::{
 use axolotl_network::{MessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::TxPool;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot, watch},
+};
 use tokio_util::sync::CancellationToken;
 
 pub use self::error::{ChainConflict, EngineError, Refusal};
@@ -267,6 +270,8 @@ pub struct Engine {
     chain: Chain,
     book: StatusBook,
     status: watch::Receiver<EngineStatus>,
+    /// The runtime of the consensus thread, once that has started.
+    thread: Arc<OnceLock<Handle>>,
 }
 
 impl Engine {
@@ -293,12 +298,17 @@ impl Engine {
         .measured_by(parts.metrics.clone());
         let (runner, status) = Runner::new(parts, jobs.clone())?;
         spawn("worker", move || worker.run(job_queue))?;
+        let thread = Arc::new(OnceLock::new());
+        let published = Arc::clone(&thread);
         spawn("engine", move || {
             let outcome = match tokio::runtime::Builder::new_current_thread()
                 .enable_time()
                 .build()
             {
-                Ok(runtime) => runtime.block_on(runner.run(inbound, answers, shutdown)),
+                Ok(runtime) => {
+                    published.get_or_init(|| runtime.handle().clone());
+                    runtime.block_on(runner.run(inbound, answers, shutdown))
+                }
                 Err(source) => Err(EngineError::Thread {
                     name: "engine",
                     source,
@@ -316,9 +326,18 @@ impl Engine {
                 chain,
                 book,
                 status,
+                thread,
             },
             end,
         ))
+    }
+
+    /// Returns once the consensus thread has run a task: never while it is blocked on a lock or a disk.
+    pub async fn ping(&self) {
+        if let Some(thread) = self.thread.get() {
+            // An error means that the engine has stopped, which ends the process.
+            let _ = thread.spawn(async {}).await;
+        }
     }
 
     /// Queues a consensus message from a peer.
@@ -464,7 +483,7 @@ impl Engine {
             .is_err()
         {
             tracing::info!(
-                "no other validator took over the lead; the next block comes a round late"
+                "no other validator took over as leader; the next block is delayed by one round"
             );
         }
     }

@@ -1,6 +1,6 @@
 //! The promises of a node to registries, durable before an answer is sent.
 
-use axolotl_common::recovery::Promises;
+use axolotl_common::{legacy, recovery::Promises};
 use axolotl_storage::{DataDir, data_dir::DataDirError};
 
 /// Name of the small record in the data directory.
@@ -10,10 +10,10 @@ const RECORD: &str = "promises";
 #[derive(Debug, thiserror::Error)]
 pub enum PromiseError {
     /// The data directory failed.
-    #[error("the promises of this node cannot be kept: {0}")]
+    #[error("cannot persist this node's promises: {0}")]
     Data(#[from] DataDirError),
     /// The record does not decode.
-    #[error("the promises of this node cannot be kept: {0}")]
+    #[error("cannot persist this node's promises: {0}")]
     Undecodable(#[from] std::io::Error),
 }
 
@@ -31,7 +31,7 @@ impl Kept {
     pub(super) fn open(data: &DataDir) -> Result<Self, PromiseError> {
         let bytes = data.record(RECORD)?;
         let promises = match bytes {
-            Some(bytes) => borsh::from_slice(&bytes)?,
+            Some(bytes) => legacy::decode_promises(&bytes)?,
             None => Promises::default(),
         };
         Ok(Self { promises })

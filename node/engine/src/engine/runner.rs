@@ -225,7 +225,7 @@ impl Runner {
         let sealed = self.validator.driver().sealed();
         self.status.send_modify(|status| status.sealed = sealed);
         self.facts(|facts| facts.sealed = sealed);
-        tracing::info!(height = %self.height(), records = replayed, ?sealed, "consensus begins");
+        tracing::info!(height = %self.height(), records = replayed, ?sealed, "consensus started");
         Ok(())
     }
 
@@ -370,7 +370,7 @@ impl Runner {
         let (height, epoch) = (next.height, next.validators.epoch());
         let is_validator = next.validators.contains(&self.key);
         if self.status.borrow().epoch != epoch {
-            tracing::info!(%epoch, %height, validators = next.validators.len(), quorum = next.validators.quorum(), is_validator, "a new epoch governs");
+            tracing::info!(%epoch, %height, validators = next.validators.len(), quorum = next.validators.quorum(), is_validator, "entered a new epoch");
         }
         self.note_round();
         self.status.send_modify(|status| {

@@ -97,7 +97,7 @@ pub(super) async fn fetch(
                 return Ok(Notice::Fetched { task, block });
             }
             Ok(Some(_)) => {
-                tracing::warn!(%peer, %block, "a peer gave another block than was asked for");
+                tracing::warn!(%peer, %block, "a peer sent a different block than requested");
                 network.report(peer, axolotl_network::Fault::Garbage);
             }
             Ok(None) => tracing::debug!(%peer, %block, "a peer does not have the block"),

@@ -370,7 +370,7 @@ impl Worker {
         } else {
             match self.execute(bytes, limit) {
                 Ok(executed) if executed.hash.0 != block.0 => {
-                    tracing::warn!(%height, %block, found = %executed.hash, "a proposed block has another hash");
+                    tracing::warn!(%height, %block, found = %executed.hash, "a proposed block does not match its hash");
                     Verdict::Invalid
                 }
                 Ok(executed) => {

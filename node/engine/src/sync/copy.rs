@@ -124,18 +124,18 @@ impl fmt::Display for Failure {
             Self::NotAhead => f.write_str("it serves no newer state than this node has"),
             Self::Untrusted(height) => write!(
                 f,
-                "its chain does not go through block {height} as TRUSTED_BLOCK names it"
+                "its chain does not include block {height} as specified by TRUSTED_BLOCK"
             ),
             Self::BelowTrusted(height) => write!(
                 f,
-                "its state is of a block below {height}, which TRUSTED_BLOCK names"
+                "its state is older than block {height}, which TRUSTED_BLOCK specifies"
             ),
             Self::OtherGenesis => {
                 f.write_str("its first block does not follow the genesis that this node knows")
             }
-            Self::Stopped => f.write_str("this node ends"),
-            Self::Slow => write!(f, "it sends less than {} KiB a second", MIN_SPEED >> 10),
-            Self::Unreadable => f.write_str("its answer cannot be read"),
+            Self::Stopped => f.write_str("this node is shutting down"),
+            Self::Slow => write!(f, "it sends less than {} KiB/s", MIN_SPEED >> 10),
+            Self::Unreadable => f.write_str("its response is malformed"),
             Self::Copy(error) => error.fmt(f),
             Self::Panic(error) => error.fmt(f),
         }
@@ -196,7 +196,7 @@ impl Copier {
         let prepared = self.choose(&network, peers, unfinished.as_ref());
         let peers = stop.run_until_cancelled(prepared).await;
         for peer in peers.unwrap_or_default() {
-            tracing::info!(%peer, "this node is far behind: it copies the state of a peer");
+            tracing::info!(%peer, "this node is far behind: starting state sync");
             let source = Source::new(network.clone(), peer);
             let begun = Instant::now();
             let outcome = self.copy(&source, unfinished, &progress, &stop).await;
@@ -205,13 +205,13 @@ impl Copier {
                 Ok(height) => {
                     let (accounts, slots) = (copied.accounts, copied.slots);
                     let seconds = begun.elapsed().as_secs_f64();
-                    tracing::info!(%peer, %height, accounts, slots, seconds, "the state of the peer is copied");
+                    tracing::info!(%peer, %height, accounts, slots, seconds, "state sync from the peer finished");
                     result.tip = Some(height);
                     return result;
                 }
                 Err(Failure::Stopped) => return result,
                 Err(failure) => {
-                    tracing::warn!(%peer, "the state of a peer could not be copied: {failure}");
+                    tracing::warn!(%peer, "state sync from a peer failed: {failure}");
                     if failure.is_wrong() {
                         network.report(peer, Fault::InvalidBlock);
                     }
@@ -522,7 +522,7 @@ pub fn serve(chain: &Chain, request: &[u8]) -> Option<Bytes> {
             Some(answer.into())
         }
         Err(error) => {
-            tracing::warn!(%error, "the state that a peer asked for cannot be read");
+            tracing::warn!(%error, "cannot read the state that a peer requested");
             None
         }
     }

@@ -198,7 +198,7 @@ impl SyncHandle {
         let mut status = self.status.clone();
         let ended = async { while status.changed().await.is_ok() {} };
         if tokio::time::timeout(END_TIMEOUT, ended).await.is_err() {
-            tracing::warn!("sync does not end; the next start fetches the last part again");
+            tracing::warn!("sync did not stop in time; the next start fetches the last part again");
         }
     }
 
@@ -444,7 +444,7 @@ fn applied(result: Result<Height, ApplyError>) -> Result<Input, SyncFatal> {
             refused: false,
         }),
         Err(error) if error.is_peer_fault() => {
-            tracing::warn!(%error, "a block from a peer was refused; it is asked of another");
+            tracing::warn!(%error, "rejected a block from a peer; requesting it from another");
             Ok(Input::Applied {
                 tip: error.tip,
                 refused: true,

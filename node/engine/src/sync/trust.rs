@@ -84,7 +84,7 @@ impl Trust {
         };
         if timeout(wait, answered).await.is_err() {
             tracing::warn!(
-                "the registry does not say which epoch is in force; the newest one that peers prove counts"
+                "the registry does not report the current epoch; using the newest one that peers can prove"
             );
             // The next copy does not wait again.
             self.known.send_modify(|known| known.is_awaited = false);

@@ -12,6 +12,7 @@ mod deadline;
 mod evm;
 mod records;
 mod simulate;
+mod struct_logs;
 mod traces;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub use records::{DueRecord, Governance, RequestFault, check_request};
 pub use simulate::{
     Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError, simulate, unsigned,
 };
+pub use struct_logs::StepSink;
 pub use traces::{Replay, TraceError, TraceLimits, TraceMemory, trace_call};
 
 pub(crate) use evm::intrinsic_gas;

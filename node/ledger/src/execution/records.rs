@@ -74,11 +74,17 @@ pub enum RequestFault {
     Restart(#[from] RestartFault),
 }
 
-fn decode(request: &[u8]) -> Result<SignedRecord, RequestFault> {
+fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault> {
     if request.len() > MAX_RECORD_BYTES {
         return Err(RequestFault::Size(request.len()));
     }
-    decode_record(request).ok_or(RequestFault::NoRecord)
+    // The shorter encoding of release 6eadb4c is valid only on a chain that it could run, which has no log limit. On any other,
+    // release c010081 would reject the block.
+    let is_allowed =
+        |signed: &SignedRecord| spec.max_log_bytes.is_none() || request.len() == 1 + signed.size();
+    decode_record(request)
+        .filter(is_allowed)
+        .ok_or(RequestFault::NoRecord)
 }
 
 fn check_authority(spec: &ChainSpec, signed: &SignedRecord) -> Result<(), RequestFault> {
@@ -101,7 +107,7 @@ pub fn check_request(
     height: u64,
     request: &[u8],
 ) -> Result<SignedRecord, RequestFault> {
-    let signed = decode(request)?;
+    let signed = decode(spec, request)?;
     let (chain, authorities) = (&spec.chain, &spec.authorities);
     check_planned(chain, authorities, validators, Height(height), &signed)?;
     Ok(signed)
@@ -115,7 +121,7 @@ fn check_due(
     request: Option<&Bytes>,
 ) -> Result<(), RequestFault> {
     let number = due.signed.record.number;
-    let signed = decode(request.ok_or(RequestFault::Missing(number))?)?;
+    let signed = decode(spec, request.ok_or(RequestFault::Missing(number))?)?;
     if signed.record != due.signed.record {
         return Err(RequestFault::Other(number));
     }

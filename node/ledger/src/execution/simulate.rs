@@ -79,8 +79,8 @@ pub struct SimulatedBlock {
 pub struct SimulatedCall {
     /// How it ended.
     pub outcome: CallOutcome,
-    /// Its logs, with those of transfers where they are wanted.
-    pub logs: Vec<Log>,
+    /// Its logs, with those of transfers where they are wanted, each with its index in the block.
+    pub logs: Vec<(u64, Log)>,
     /// Gas that it needed before refunds.
     pub max_used_gas: u64,
     /// Whether it had less gas than it asked for, because of [`Simulation::gas_cap`].
@@ -204,10 +204,13 @@ fn simulate_block<'a>(
         }
         let gas = required.min(*gas_left);
         let state = &mut evm.ctx.journaled_state.database;
-        let nonce = call.nonce.map_or_else(|| state.nonce(call.from), Ok)?;
+        let account_nonce = state.nonce(call.from)?;
+        let nonce = call.nonce.unwrap_or(account_nonce);
         (call.gas, call.nonce) = (Some(gas), Some(nonce));
         let tx = TxEnv {
             gas_limit: gas,
+            // revm refuses the highest nonce even when it checks none.
+            nonce: if simulation.validates { nonce } else { 0 },
             ..tx_env(spec, &call)?
         };
         // As for other calls, one that pays nothing sees no base fee.
@@ -216,13 +219,19 @@ fn simulate_block<'a>(
         evm.ctx.chain.restart();
         evm.inspector.open.clear();
         let done = evm.inspect_tx(tx);
-        let done = done.map_err(|error| match refusal(error, &evm.ctx, base_fee) {
+        let mut done = done.map_err(|error| match refusal(error, &evm.ctx, base_fee) {
             Refusal::Transaction(why) => SimulationError::Transaction { why, gas },
             Refusal::State(error) => error.into(),
             Refusal::Interrupted => CallError::Interrupted.into(),
         })?;
         let max_used_gas = done.result.gas().total_gas_spent();
         let ended = outcome(done.result, &evm.ctx);
+        if account_nonce == u64::MAX
+            && let Some(sender) = done.state.get_mut(&call.from)
+        {
+            // It wraps in geth, and saturates in revm.
+            sender.info.nonce = 0;
+        }
         evm.commit(done.state);
 
         let (gas_used, success, data, emitted) = match &ended {
@@ -237,7 +246,10 @@ fn simulate_block<'a>(
             CallOutcome::Halt { gas_used, .. } => (*gas_used, false, 0, Vec::new()),
         };
         let logs = std::mem::take(&mut evm.inspector.done);
-        let logged: usize = logs.iter().map(|log| 512 + 2 * log.data.data.len()).sum();
+        let logged: usize = logs
+            .iter()
+            .map(|(_, log)| 512 + 2 * log.data.data.len())
+            .sum();
         if !limits.memory.take(CALL_BYTES + 2 * data + logged) {
             return Err(SimulationError::TooLarge);
         }
@@ -337,8 +349,10 @@ pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
 struct CallLogs {
     transfers: bool,
     /// Logs of the calls that have not ended.
-    open: Vec<Vec<Log>>,
-    done: Vec<Log>,
+    open: Vec<Vec<(u64, Log)>>,
+    done: Vec<(u64, Log)>,
+    /// Logs of the block so far. As in geth, dropped ones use up their index.
+    count: u64,
 }
 
 impl CallLogs {
@@ -353,13 +367,18 @@ impl CallLogs {
         }
         let topics = vec![TRANSFER_TOPIC, from.into_word(), to.into_word()];
         let data: Bytes = value.to_be_bytes::<32>().into();
-        self.add([Log {
+        self.emit(Log {
             address: TRANSFER_EMITTER,
             data: LogData::new_unchecked(topics, data),
-        }]);
+        });
     }
 
-    fn add(&mut self, logs: impl IntoIterator<Item = Log>) {
+    fn emit(&mut self, log: Log) {
+        self.add([(self.count, log)]);
+        self.count += 1;
+    }
+
+    fn add(&mut self, logs: impl IntoIterator<Item = (u64, Log)>) {
         self.open.last_mut().unwrap_or(&mut self.done).extend(logs);
     }
 
@@ -373,11 +392,15 @@ impl CallLogs {
 
 impl<'a> Inspector<EvmContext<'a>> for CallLogs {
     fn log(&mut self, _: &mut EvmContext<'a>, log: Log) {
-        self.add([log]);
+        self.emit(log);
     }
 
     fn call(&mut self, _: &mut EvmContext<'a>, inputs: &mut CallInputs) -> Option<CallEnd> {
-        let value = inputs.transfer_value().unwrap_or_default();
+        // CALLCODE leaves its value with the caller.
+        let value = inputs
+            .transfer_value()
+            .filter(|_| !inputs.scheme.is_call_code())
+            .unwrap_or_default();
         self.begin(inputs.transfer_from(), inputs.transfer_to(), value);
         None
     }

@@ -1,7 +1,8 @@
 //! Executions under a tracer, bounded in time and memory.
 //!
 //! [`Replay`] executes the transactions of a block again, on the state before it, and traces those that the caller picks;
-//! [`trace_call`] traces a client's call. The tracers are those of `revm-inspectors`, in geth's forms.
+//! [`trace_call`] traces a client's call. The tracers are those of `revm-inspectors`, in geth's forms, except
+//! for the default one: its steps go to the [`StepSink`], and its result has none.
 //!
 //! What a tracer records can be a thousand times as large as the transaction, and the library bounds only a part of it.
 //! A [`Guard`] therefore runs before each tracer: it counts an upper bound of what will be recorded, and ends the
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use alloy_consensus::Header;
 use alloy_primitives::{Address, B256, Log, U256};
 use alloy_rpc_types_trace::geth::{
-    GethDebugBuiltInTracerType, GethDebugTracerType, GethDebugTracingOptions, GethTrace,
+    DefaultFrame, GethDebugBuiltInTracerType, GethDebugTracingOptions, GethTrace,
 };
 use revm::{
     ExecuteCommitEvm, ExecuteEvm, InspectEvm, Inspector, JournalEntry,
@@ -34,6 +35,7 @@ use super::{
     database::BlockState,
     deadline::{Evm, EvmContext, TimeLimit},
     evm::{Refusal, block_env, cfg, evm, permit, refusal, rules_of, tx_env},
+    struct_logs::{StepSink, StructLogger},
 };
 use crate::{
     genesis::ChainSpec,
@@ -42,7 +44,7 @@ use crate::{
 };
 
 /// Memory for what a tracer records.
-pub trait TraceMemory {
+pub trait TraceMemory: StepSink {
     /// Takes so many more bytes. Returns `false` when there are not so many left, which ends the trace.
     fn take(&self, bytes: usize) -> bool;
 }
@@ -116,42 +118,13 @@ const CALL_BYTES: usize = 2_048;
 /// Memory for each level of a call: flat traces name the path to it.
 const LEVEL_BYTES: usize = 16;
 
-/// What a tracer records of each step.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Steps {
-    /// Anything.
-    recorded: bool,
-    /// The whole memory.
-    memory: bool,
-    /// Hashed data, whose length it takes from the stack.
-    preimages: bool,
-}
-
-impl Steps {
-    fn of(options: &GethDebugTracingOptions) -> Self {
-        let tracer = options.tracer.as_ref().filter(|t| !t.as_str().is_empty());
-        match tracer {
-            None => Self {
-                recorded: true,
-                memory: options.config.is_memory_enabled(),
-                preimages: false,
-            },
-            Some(GethDebugTracerType::BuiltInTracer(GethDebugBuiltInTracerType::Erc7562Tracer)) => {
-                Self {
-                    recorded: true,
-                    memory: true,
-                    preimages: true,
-                }
-            }
-            Some(_) => Self::default(),
-        }
-    }
-}
-
 /// Counts what a tracer is about to record, and stops the execution when that is too much.
 pub(super) struct Guard<'a> {
     memory: &'a dyn TraceMemory,
-    steps: Steps,
+    /// Whether the library's tracer records each step, with its memory and hashed data.
+    records_steps: bool,
+    /// The default tracer, which runs in place of the library's.
+    logger: Option<StructLogger<'a>>,
     /// Slots that each contract has touched.
     slots: BTreeMap<Address, BTreeSet<U256>>,
     exceeded: bool,
@@ -172,16 +145,14 @@ fn own_heir(interpreter: &Interpreter, context: &EvmContext<'_>) -> Option<(Addr
 
 impl Guard<'_> {
     fn take(&mut self, bytes: usize) {
-        self.exceeded |= !self.memory.take(bytes);
+        self.exceeded |= self.logger.is_none() && !self.memory.take(bytes);
     }
 
     fn take_step(&mut self, interpreter: &Interpreter) {
         let stack = &interpreter.stack;
         let mut bytes = STEP_BYTES + STACK_WORD_BYTES * stack.len();
-        if self.steps.memory {
-            // A copy, and its text.
-            bytes = bytes.saturating_add(interpreter.memory.size().saturating_mul(4));
-        }
+        // A copy, and its text.
+        bytes = bytes.saturating_add(interpreter.memory.size().saturating_mul(4));
         match interpreter.bytecode.opcode() {
             opcode::SLOAD | opcode::SSTORE => {
                 let slots = self.slots.entry(interpreter.input.target_address());
@@ -189,7 +160,7 @@ impl Guard<'_> {
                 slots.extend(stack.peek(0).ok());
                 bytes += SLOT_BYTES * slots.len();
             }
-            opcode::KECCAK256 if self.steps.preimages => {
+            opcode::KECCAK256 => {
                 let length = stack.peek(1).unwrap_or_default();
                 bytes = bytes.saturating_add(length.saturating_to());
             }
@@ -202,7 +173,12 @@ impl Guard<'_> {
 impl<'a> Inspector<EvmContext<'a>> for Guard<'_> {
     fn step(&mut self, interpreter: &mut Interpreter, context: &mut EvmContext<'a>) {
         self.own_heir = own_heir(interpreter, context);
-        if self.steps.recorded && !self.exceeded {
+        if let Some(logger) = &mut self.logger
+            && !self.exceeded
+        {
+            self.exceeded = logger.before(interpreter, context).is_err();
+        }
+        if self.records_steps && !self.exceeded {
             self.take_step(interpreter);
         }
         if self.exceeded {
@@ -212,7 +188,10 @@ impl<'a> Inspector<EvmContext<'a>> for Guard<'_> {
         }
     }
 
-    fn step_end(&mut self, _: &mut Interpreter, context: &mut EvmContext<'a>) {
+    fn step_end(&mut self, interpreter: &mut Interpreter, context: &mut EvmContext<'a>) {
+        if let Some(logger) = &mut self.logger {
+            self.exceeded |= logger.after(interpreter, context).is_err();
+        }
         // revm reports a SELFDESTRUCT to tracers by its entry in the journal, and makes none for this one.
         if let Some((contract, balance)) = self.own_heir.take() {
             context
@@ -255,14 +234,23 @@ impl<'a> Inspector<EvmContext<'a>> for Guard<'_> {
 pub(super) type Watched<'a> = (Guard<'a>, DebugInspector);
 
 fn watch(
-    options: GethDebugTracingOptions,
+    mut options: GethDebugTracingOptions,
     memory: &dyn TraceMemory,
 ) -> Result<Watched<'_>, TraceError> {
-    let steps = Steps::of(&options);
+    let records_steps = options.tracer == Some(GethDebugBuiltInTracerType::Erc7562Tracer.into());
+    let is_default = options
+        .tracer
+        .as_ref()
+        .is_none_or(|name| name.as_str().is_empty());
+    let logger = is_default.then(|| StructLogger::new(options.config, memory));
+    if is_default {
+        options.tracer = Some(GethDebugBuiltInTracerType::NoopTracer.into());
+    }
     let tracer = DebugInspector::new(options).map_err(|error| wrong_tracer(&error))?;
     let guard = Guard {
         memory,
-        steps,
+        records_steps,
+        logger,
         slots: BTreeMap::new(),
         exceeded: false,
         own_heir: None,
@@ -273,8 +261,8 @@ fn watch(
 fn wrong_tracer(error: &DebugInspectorError) -> TraceError {
     let detail = match error {
         DebugInspectorError::JsTracerNotEnabled => {
-            "there is none of this name, and JavaScript is not supported; use callTracer, flatCallTracer, \
-             prestateTracer, 4byteTracer, muxTracer, erc7562Tracer or none"
+            "unknown name, and JavaScript is not supported; use callTracer, flatCallTracer, prestateTracer, 4byteTracer, \
+             muxTracer, erc7562Tracer or none"
                 .to_owned()
         }
         error => error.to_string(),
@@ -292,6 +280,9 @@ fn traced(
     evm.ctx.chain.restart();
     evm.inspector.0.exceeded = false;
     evm.inspector.0.slots.clear();
+    if let Some(logger) = &mut evm.inspector.0.logger {
+        logger.reset();
+    }
     let fused = evm.inspector.1.fuse();
     fused.map_err(|error| wrong_tracer(&error))?;
     let executed = evm.inspect_tx(tx);
@@ -299,6 +290,15 @@ fn traced(
         return Err(TraceError::TooLarge);
     }
     let executed = executed.map_err(|error| refusal(error, &evm.ctx, base_fee))?;
+    if evm.inspector.0.logger.is_some() {
+        let frame = DefaultFrame {
+            failed: !executed.result.is_success(),
+            gas: executed.result.tx_gas_used(),
+            return_value: executed.result.into_output().unwrap_or_default(),
+            ..DefaultFrame::default()
+        };
+        return Ok((frame.into(), executed.state));
+    }
     let (context, tracer) = (&mut evm.ctx, &mut evm.inspector.1);
     let database = &mut context.journaled_state.database;
     let trace = tracer.get_result(

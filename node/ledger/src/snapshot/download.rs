@@ -18,13 +18,13 @@ use crate::state::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartError {
     /// The answer is of another kind than the request.
-    #[error("the answer is of another kind than the request")]
+    #[error("the response type does not match the request")]
     Kind,
     /// Keys are not in their range, not ascending, or values are not in their shortest form.
-    #[error("the answer is malformed")]
+    #[error("the response is malformed")]
     Malformed,
     /// The answer does not hash to the value in the node above.
-    #[error("the answer does not hash to what the state root commits to")]
+    #[error("the response does not match the state root")]
     Hash,
 }
 

@@ -147,7 +147,7 @@ impl Account {
                 storage_root,
             })
         } else {
-            Err(error(&"bytes after its end"))
+            Err(error(&"trailing bytes"))
         }
     }
 }

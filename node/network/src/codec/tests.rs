@@ -274,6 +274,28 @@ async fn a_status_or_a_request_near_overflow_does_not_decode() {
     assert!(matches!(read, Incoming::Bad(_)), "{read:?}");
 }
 
+#[test]
+fn unknown_fields_are_skipped_within_bounds() {
+    let with_unknown = |value: &[u8]| {
+        let message = [b"\xa2\x65taken\x07\x61x", value].concat();
+        decode::<TransactionsResponse>(&message)
+    };
+    let nested = |opening: u8, depth: usize| [vec![opening; depth], vec![0]].concat();
+    let (list, tag) = (0x81, 0xc6);
+    assert_eq!(
+        with_unknown(&nested(list, 100)),
+        Ok(TransactionsResponse { taken: 7 })
+    );
+    assert!(with_unknown(&nested(list, MAX_CBOR_DEPTH)).is_err());
+    assert!(with_unknown(&nested(tag, 1 << 20)).is_err());
+    // Bytes, text, a list and a map that each claim 2^62 elements.
+    for major in [0x5b, 0x7b, 0x9b, 0xbb] {
+        let claim = [major, 0x40, 0, 0, 0, 0, 0, 0, 0];
+        assert!(with_unknown(&claim).is_err());
+        assert!(decode::<WireBytes>(&claim).is_err());
+    }
+}
+
 #[tokio::test]
 async fn lists_stop_at_their_bound() {
     // 0x9a: a list with a length of four bytes; its elements are one byte each, and no blocks.

@@ -73,7 +73,7 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     let mut list = FlatList::begin(rpc)?;
     let options = options();
     before.trace(rpc, &options, &options.deadline(rpc), index, |_, trace| {
-        for trace in flat_traces(trace) {
+        for trace in flat_traces(trace.result) {
             list.push(&trace)?;
         }
         Ok(false)
@@ -91,7 +91,7 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam) -> Answer {
         let before = Before::of(rpc, &stored, None)?;
         let options = options();
         before.trace(rpc, &options, &options.deadline(rpc), 0, |_, trace| {
-            for trace in flat_traces(trace) {
+            for trace in flat_traces(trace.result) {
                 list.push(&trace)?;
             }
             Ok(true)
@@ -187,7 +187,7 @@ impl Filter {
             }
             let before = Before::of(rpc, &stored, None)?;
             before.trace(rpc, &options, &deadline, 0, |_, trace| {
-                for trace in flat_traces(trace) {
+                for trace in flat_traces(trace.result) {
                     if list.count >= self.count {
                         return Ok(false);
                     }

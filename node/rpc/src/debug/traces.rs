@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::raw;
 use crate::{
     Answer, Rpc,
-    answers::GrowingMemory,
+    answers::AnswerBuffer,
     call::RpcCall,
     error::RpcError,
     eth::{
@@ -28,6 +28,7 @@ use crate::{
     },
     params::{BlockParam, Count, Params, Quantity},
     state::View,
+    trace_memory::GrowingMemory,
     yielding::Yielding,
 };
 
@@ -93,6 +94,31 @@ impl Options {
     }
 }
 
+/// A tracer's result, and the struct logs that were streamed beside it.
+pub(super) struct Trace {
+    pub(super) result: GethTrace,
+    steps: AnswerBuffer,
+}
+
+impl Trace {
+    fn new(rpc: &RpcCall, result: GethTrace, memory: &GrowingMemory) -> Self {
+        let steps = memory.swap_steps(rpc.answer());
+        Self { result, steps }
+    }
+
+    fn write(self, answer: &mut AnswerBuffer) -> Result<(), RpcError> {
+        let GethTrace::Default(frame) = self.result else {
+            return answer.push_json(&self.result);
+        };
+        let (gas, failed) = (frame.gas, frame.failed);
+        answer.push(format!(r#"{{"gas":{gas},"failed":{failed},"returnValue":"#).as_bytes())?;
+        answer.push_json(&frame.return_value)?;
+        answer.push(br#","structLogs":["#)?;
+        answer.append(self.steps)?;
+        answer.push(b"]}")
+    }
+}
+
 /// A block, and the state before it.
 pub(super) struct Before {
     stored: Arc<StoredBlock>,
@@ -136,7 +162,7 @@ impl Before {
         options: &Options,
         deadline: &Yielding,
         from: usize,
-        mut each: impl FnMut(usize, GethTrace) -> Result<bool, RpcError>,
+        mut each: impl FnMut(usize, Trace) -> Result<bool, RpcError>,
     ) -> Result<(), RpcError> {
         let memory = rpc.memory();
         let failed = |error| self.failed(rpc, &memory, error);
@@ -154,7 +180,7 @@ impl Before {
                 continue;
             }
             let trace = replay.trace(tx).map_err(failed)?;
-            if !each(index, trace)? {
+            if !each(index, Trace::new(rpc, trace, &memory))? {
                 break;
             }
             memory.clear();
@@ -174,7 +200,7 @@ impl Before {
         let memory = rpc.memory();
         let failed = |error| self.failed(rpc, &memory, error);
         let limits = TraceLimits {
-            time: &rpc.call_deadline,
+            time: rpc,
             memory: &memory,
         };
         let header = (&self.stored.block.header, self.stored.hash);
@@ -205,7 +231,7 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answ
     let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
     let mut answer = rpc.answer();
     before.trace(rpc, options, &options.deadline(rpc), index, |_, trace| {
-        answer.push_json(&trace)?;
+        trace.write(&mut answer)?;
         Ok(false)
     })?;
     Ok(answer)
@@ -224,7 +250,7 @@ pub(crate) fn block(rpc: &RpcCall, named: BlockParam, options: &Options) -> Answ
         answer.push(b"{\"txHash\":")?;
         answer.push_json(&stored.block.transactions.get(index).map(|tx| tx.hash()))?;
         answer.push(b",\"result\":")?;
-        answer.push_json(&trace)?;
+        trace.write(&mut answer)?;
         answer.push(b"}")?;
         Ok(true)
     })?;
@@ -294,6 +320,9 @@ impl TracedCall {
             self.options.tracer.clone(),
             limits,
         );
-        rpc.json(&trace.map_err(|error| failed(rpc, view, &memory, error))?)
+        let trace = trace.map_err(|error| failed(rpc, view, &memory, error))?;
+        let mut answer = rpc.answer();
+        Trace::new(rpc, trace, &memory).write(&mut answer)?;
+        Ok(answer)
     }
 }

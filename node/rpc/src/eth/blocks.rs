@@ -3,6 +3,7 @@
 use alloy_primitives::{B256, U64};
 use axolotl_chain::StoredBlock;
 use axolotl_common::Height;
+use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_ledger::receipts::log_bytes;
 use serde_json::Value;
 
@@ -13,7 +14,6 @@ use crate::{
     convert,
     error::RpcError,
     params::{BlockParam, HashParam, NumberOrTag, Params, Quantity},
-    state::NOT_HELD,
 };
 
 /// Most logs of a receipt that is made without another thread, and their bytes: making it takes some 20 µs, about as long
@@ -159,7 +159,7 @@ pub(crate) fn need_receipts(stored: &StoredBlock) -> Result<(), RpcError> {
             "the receipts of block {} are not available on this node: ask another one",
             stored.block.header.number
         ))
-        .because(NOT_HELD));
+        .because(BLOCK_NOT_HELD));
     }
     Ok(())
 }

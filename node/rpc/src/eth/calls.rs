@@ -1,10 +1,17 @@
 //! Calls of the EVM that change nothing.
 
-use alloy_eips::{eip2718::Encodable2718, eip2930::AccessList};
-use alloy_primitives::{Bytes, U64, hex};
+use std::time::SystemTime;
+
+use alloy_consensus::Header;
+use alloy_eips::{
+    eip2718::Encodable2718,
+    eip2930::AccessList,
+    eip2935::{HISTORY_SERVE_WINDOW, HISTORY_STORAGE_ADDRESS},
+};
+use alloy_primitives::{Bytes, U64, U256, hex};
 use axolotl_ledger::{
-    CallError, CallOutcome, CallRequest, StateOverrides, call, create_access_list, estimate_gas,
-    unsigned,
+    CallError, CallOutcome, CallRequest, StateOverride, StateOverrides, call, create_access_list,
+    estimate_gas, unsigned,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -59,7 +66,7 @@ impl Call {
             &self.request,
             &self.overrides,
             rpc.limits().call_gas_cap,
-            &rpc.call_deadline,
+            rpc,
         );
         match outcome.map_err(|error| refused(rpc, &view, error))? {
             CallOutcome::Success { output, .. } => {
@@ -76,15 +83,19 @@ impl Call {
     }
 
     fn gas(&self, rpc: &RpcCall) -> Result<u64, RpcError> {
-        let view = self.view(rpc)?;
+        let (mut view, mut overrides) = (rpc.view(self.block)?, self.overrides.clone());
+        if matches!(self.block, BlockParam::Latest | BlockParam::Pending) {
+            advance(&mut view.header, &mut overrides);
+        }
+        view.header = self.header.apply(&view.header)?;
         let estimate = estimate_gas(
             rpc.chain().spec(),
             &view.header,
             view.state.as_ref(),
             &self.request,
-            &self.overrides,
+            &overrides,
             rpc.limits().call_gas_cap,
-            &rpc.call_deadline,
+            rpc,
         );
         let estimate = estimate.map_err(|error| refused(rpc, &view, error))?;
         estimate.map_err(|outcome| ended_badly(rpc, outcome))
@@ -108,7 +119,7 @@ impl Call {
             &self.request,
             &self.overrides,
             rpc.limits().call_gas_cap,
-            &rpc.call_deadline,
+            rpc,
         );
         let (access_list, outcome) = found.map_err(|error| refused(rpc, &view, error))?;
         let (error, gas_used) = match outcome {
@@ -177,6 +188,26 @@ impl Call {
     }
 }
 
+/// Turns the head's header into that of the block which will include a transaction. Contracts that do some work once
+/// per block or per second, such as oracles, would skip it at the head and be underestimated.
+fn advance(header: &mut Header, overrides: &mut StateOverrides) {
+    header.parent_hash = header.hash_slow();
+    // BLOCKHASH reads the history contract (EIP-2935), which learns the head's hash only in the next block.
+    let slot = U256::from(header.number % HISTORY_SERVE_WINDOW as u64);
+    overrides
+        .entry(HISTORY_STORAGE_ADDRESS)
+        .or_insert_with(|| StateOverride {
+            state_diff: Some([(slot.into(), header.parent_hash)].into()),
+            ..StateOverride::default()
+        });
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_secs();
+    header.number += 1;
+    header.timestamp = now.max(header.timestamp.saturating_add(1));
+}
+
 /// The error for a call that was not executed.
 pub(crate) fn refused(rpc: &Rpc, view: &View, error: CallError) -> RpcError {
     match error {
@@ -195,7 +226,7 @@ fn bounded(rpc: &Rpc, output: &Bytes) -> Result<(), RpcError> {
     let most = rpc.limits().max_call_output_bytes;
     if output.len() > most {
         return Err(RpcError::limit(format!(
-            "limit exceeded: the call returned {} bytes, the most are {most}; ask for less at once",
+            "limit exceeded: the call returned {} bytes, the limit is {most}; request less data per call",
             output.len()
         )));
     }

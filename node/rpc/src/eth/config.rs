@@ -97,7 +97,11 @@ pub(crate) fn capabilities(rpc: &RpcCall) -> Answer {
             retention_blocks: U64::from(number.saturating_sub(oldest.0) + 1),
         }),
     };
-    let blocks = since(rpc.chain().oldest_block());
+    // The genesis is always there, so a log that starts at block 1 is complete.
+    let blocks = since(match rpc.chain().oldest_block() {
+        Height(1) => Height(0),
+        oldest => oldest,
+    });
     let state = since(rpc.chain().oldest_state());
     rpc.json(&Capabilities {
         head: HeadId {

@@ -6,7 +6,6 @@ pub(super) mod calls;
 pub(super) mod config;
 pub(super) mod fees;
 pub(super) mod logs;
-pub(super) mod polling;
 pub(super) mod pool;
 pub(super) mod request;
 pub(super) mod send;

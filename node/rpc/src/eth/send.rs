@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{B256, Bytes, U256, keccak256};
+use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Role, TransactionError};
 use axolotl_metrics::spans::Stage;
 use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
@@ -11,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     Answer,
     call::RpcCall,
-    error::{ErrorKind, RpcError},
+    error::RpcError,
     eth::{blocks::receipt, fees::next_fee},
     groups::Groups,
     params::{BlockParam, Count, Data, Params},
@@ -139,10 +140,7 @@ pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answe
             return rpc.read(move |rpc| receipt(rpc, height, index)).await;
         }
         if !matches!(timeout_at(deadline, heads.changed()).await, Ok(Ok(()))) {
-            let text = format!(
-                "The transaction was added to the transaction pool but wasn't processed in {time:?}"
-            );
-            return Err(RpcError::new(ErrorKind::NotMined, text).with_data(hash.into()));
+            return Err(RpcError::not_mined(hash, time));
         }
     }
 }
@@ -160,7 +158,7 @@ fn not_kept(failure: &JournalFailure) -> RpcError {
          {failure}; it was passed on and may still be mined: ask for it by its hash, or send the same \
          transaction to another node"
     ))
-    .because("journal")
+    .because(JOURNAL)
 }
 
 /// Returns the message of geth's transaction pool where it differs from that of its block

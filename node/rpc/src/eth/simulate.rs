@@ -102,7 +102,7 @@ impl Request {
         let blocks = plan(self.blocks, &view.header, rpc.chain().spec().chain_id())?;
         let memory = rpc.memory();
         let limits = TraceLimits {
-            time: &rpc.call_deadline,
+            time: rpc,
             memory: &memory,
         };
         let simulation = Simulation {
@@ -272,11 +272,9 @@ impl BlockResult {
             block_timestamp: Some(header.timestamp),
         };
         let hashes: Vec<B256> = transactions.iter().map(|(_, tx)| *tx.tx_hash()).collect();
-        let mut log_index = 0;
         let results = calls.into_iter().zip(&hashes).enumerate();
-        let calls = results.map(|(index, (call, transaction))| {
-            CallResult::new(call, &place(index, *transaction), &mut log_index)
-        });
+        let calls = results
+            .map(|(index, (call, transaction))| CallResult::new(call, &place(index, *transaction)));
         let calls = calls.collect();
         let transactions = match full {
             false => BlockTransactions::Hashes(hashes),
@@ -315,7 +313,7 @@ impl BlockResult {
 }
 
 impl CallResult {
-    fn new(call: SimulatedCall, place: &TransactionInfo, log_index: &mut u64) -> Self {
+    fn new(call: SimulatedCall, place: &TransactionInfo) -> Self {
         let capped = match call.is_capped {
             true => " (gas limit was capped by the RPC server's global gas cap)",
             false => "",
@@ -325,27 +323,22 @@ impl CallResult {
                 output, gas_used, ..
             } => (output, gas_used, None),
             CallOutcome::Revert { output, gas_used } => {
-                let error = RpcError::reverted(output.clone());
-                (output, gas_used, Some(error))
+                (Bytes::new(), gas_used, Some(RpcError::reverted(output)))
             }
             CallOutcome::Halt { reason, gas_used } => {
                 let error = RpcError::new(ErrorKind::Failed, format!("{reason}{capped}"));
                 (Bytes::new(), gas_used, Some(error))
             }
         };
-        let logs = call.logs.into_iter().map(|log| {
-            let index = *log_index;
-            *log_index += 1;
-            Log {
-                inner: log,
-                block_hash: place.block_hash,
-                block_number: place.block_number,
-                block_timestamp: place.block_timestamp,
-                transaction_hash: place.hash,
-                transaction_index: place.index,
-                log_index: Some(index),
-                removed: false,
-            }
+        let logs = call.logs.into_iter().map(|(index, log)| Log {
+            inner: log,
+            block_hash: place.block_hash,
+            block_number: place.block_number,
+            block_timestamp: place.block_timestamp,
+            transaction_hash: place.hash,
+            transaction_index: place.index,
+            log_index: Some(index),
+            removed: false,
         });
         Self {
             return_data,

@@ -216,3 +216,33 @@ async fn a_dropped_transaction_has_a_reason() {
     assert_eq!(replaced["reason"], "replaced", "{replaced}");
     assert_eq!(ok(&rpc, "txpool_dropped", second).await, Value::Null);
 }
+
+#[tokio::test]
+async fn simulations_treat_reverts_and_the_highest_nonce_as_geth_does() {
+    let fixture = Fixture::new(RpcLimits::default());
+    let rpc = fixture.rpc();
+    let [from, reverts, logs] = [0xc0, 0xc1, 0xc2].map(Address::repeat_byte);
+    let highest = format!("{:#x}", u64::MAX);
+    let block = json!({
+        "stateOverrides": {
+            from.to_string(): { "nonce": highest },
+            // Logs twice, then reverts with one byte.
+            reverts.to_string(): { "code": "0x5f5fa05f5fa060015ffd" },
+            logs.to_string(): { "code": "0x5f5fa0" },
+        },
+        "calls": [{ "from": from, "to": reverts }, { "from": from, "to": logs }],
+    });
+    let mut options = json!({ "blockStateCalls": [block], "returnFullTransactions": true });
+    let blocks = ok(&rpc, "eth_simulateV1", json!([options])).await;
+    let (calls, transactions) = (&blocks[0]["calls"], &blocks[0]["transactions"]);
+    assert_eq!(calls[0]["returnData"], "0x");
+    assert_eq!(calls[0]["error"]["data"], "0x00");
+    assert_eq!(calls[1]["logs"][0]["logIndex"], "0x2");
+    assert_eq!(transactions[0]["nonce"], highest);
+    assert_eq!(transactions[1]["nonce"], "0x0");
+
+    options["validation"] = json!(true);
+    options["blockStateCalls"][0]["blockOverrides"] = json!({ "baseFeePerGas": "0x0" });
+    let (_, message) = err(&rpc, "eth_simulateV1", json!([options])).await;
+    assert!(message.contains("nonce has max value"), "{message}");
+}

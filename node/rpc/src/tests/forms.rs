@@ -12,13 +12,11 @@ use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
 use axolotl_chain::StorageOptions;
 use axolotl_common::genesis::DEV_CHAIN_ID;
+use axolotl_jsonrpc::subscriptions::Subscriber;
 use serde_json::{Value, json};
 
 use super::{Fixture, MAX_FEE, call_from, logger, ok, send};
-use crate::{
-    Rpc, RpcLimits,
-    subscriptions::{Caller, Subscriber},
-};
+use crate::{Rpc, RpcLimits, call::Caller};
 
 mod blocks;
 mod rows;

@@ -1,6 +1,7 @@
 //! Every method with thousands of wrong parameters, which are the same at every run.
 
 use alloy_primitives::TxKind;
+use axolotl_jsonrpc::subscriptions::Subscriber;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
@@ -10,10 +11,7 @@ use super::{
     forms::{Row, Varied, every_row},
     ok,
 };
-use crate::{
-    ErrorKind, RpcError, RpcLimits, fuzzing,
-    subscriptions::{Caller, Subscriber},
-};
+use crate::{ErrorKind, RpcError, RpcLimits, call::Caller, fuzzing};
 
 /// Calls of all methods together.
 const CALLS: u64 = 10_000;

@@ -28,7 +28,7 @@ use tokio_tungstenite::{
 use tokio_util::sync::CancellationToken;
 
 use super::Fixture;
-use crate::{RpcLimits, http::process, serve, subscriptions::Caller};
+use crate::{RpcLimits, call::Caller, http::process, serve};
 
 /// No test waits longer for anything.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);

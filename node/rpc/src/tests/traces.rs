@@ -4,10 +4,18 @@ use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use serde_json::{Value, json};
 
 use super::{Fixture, deploy, err, logger, ok, send, text};
-use crate::{RpcLimits, subscriptions::Caller};
+use crate::{RpcLimits, call::Caller};
 
 const TOPIC: B256 = B256::repeat_byte(0x77);
 const TARGET: Address = Address::repeat_byte(0x42);
+
+/// Limits that no trace here reaches by time, however busy the machine is.
+fn unhurried() -> RpcLimits {
+    RpcLimits {
+        call_timeout: std::time::Duration::from_secs(120),
+        ..RpcLimits::default()
+    }
+}
 
 /// Code that calls `inner` with the bytes `0xdeadbeef`.
 fn calling(inner: Address) -> Vec<u8> {
@@ -111,7 +119,10 @@ async fn tracers_show_what_a_transaction_did() {
 
 #[tokio::test]
 async fn traces_end_at_their_limits_and_give_their_memory_back() {
-    let fixture = Fixture::new(RpcLimits::default());
+    let fixture = Fixture::new(RpcLimits {
+        max_response_bytes: 8 << 20,
+        ..unhurried()
+    });
     let rpc = fixture.rpc();
     let free = rpc.answers.left();
     let traced = |code: &str, options: Value| {
@@ -176,4 +187,56 @@ async fn a_block_can_be_looked_into_between_two_transactions() {
     }
     let value = ok(&rpc, "eth_getStorageAt", json!([contract, "0x0", "0x2"])).await;
     assert_eq!(value, json!(B256::from(U256::from(3))));
+}
+
+#[tokio::test]
+async fn struct_logs_are_bounded_by_their_json_and_by_limit() {
+    let fixture = Fixture::new(unhurried());
+    let rpc = fixture.rpc();
+    // JUMPDEST, PUSH0, JUMP cost 11 gas a round. The second run would be 70 MB without its limit.
+    for (rounds, limit, steps) in [(20_000, 0, 60_001), (300_000, 100, 100)] {
+        let gas = 21_000 + 11 * rounds;
+        let options = json!({ "limit": limit, "stateOverrides": { TARGET.to_string(): { "code": "0x5b5f56" } } });
+        let params = json!([{ "to": TARGET, "gas": format!("{gas:#x}") }, "latest", options]);
+        let trace = ok(&rpc, "debug_traceCall", params).await;
+        assert_eq!(trace["structLogs"].as_array().unwrap().len(), steps);
+        assert_eq!(json!([trace["gas"], trace["failed"]]), json!([gas, true]));
+        let error = (limit == 0).then_some("out of gas");
+        assert_eq!(trace["structLogs"][steps - 1]["error"], json!(error));
+    }
+}
+
+#[tokio::test]
+async fn struct_logs_have_the_fields_that_geth_writes() {
+    let fixture = Fixture::new(unhurried());
+    let inner = Address::repeat_byte(0x43);
+    let word = |value: u32| B256::from(U256::from(value)).to_string();
+    // PUSH0, SLOAD, PUSH0, PUSH0, SSTORE: clears a slot. The callee returns one byte.
+    let code = Bytes::from([vec![0x5f, 0x54, 0x5f, 0x5f, 0x55], calling(inner)].concat());
+    let options = json!({ "enableMemory": true, "enableReturnData": true, "stateOverrides": {
+        TARGET.to_string(): { "code": code, "stateDiff": { word(0): word(7) } },
+        inner.to_string(): { "code": "0x60015ff3" },
+    } });
+    let params = json!([{ "to": TARGET, "gas": format!("{:#x}", 71_000) }, "latest", options]);
+    let trace = ok(&fixture.rpc(), "debug_traceCall", params).await;
+    let [push, load, _, _, store, .., returns, stop] = &trace["structLogs"].as_array().unwrap()[..]
+    else {
+        panic!("{trace}");
+    };
+    assert_eq!(
+        *push,
+        json!({ "pc": 0, "op": "PUSH0", "gas": 50_000, "gasCost": 2, "depth": 1, "stack": [] })
+    );
+    assert_eq!(load["storage"], json!({ word(0): word(7) }));
+    let expected = json!({
+        "pc": 4, "op": "SSTORE", "gas": 47_894, "gasCost": 2_900, "depth": 1, "stack": ["0x7", "0x0", "0x0"],
+        "storage": { word(0): word(0) }, "refund": 4_800,
+    });
+    assert_eq!(*store, expected);
+    assert_eq!(
+        json!([returns["depth"], returns["refund"], returns["memory"]]),
+        json!([2, 4_800, null])
+    );
+    assert_eq!(stop["returnData"], "0x00");
+    assert_eq!(stop["memory"], json!([word(0xdead_beef)]));
 }

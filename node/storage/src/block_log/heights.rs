@@ -36,7 +36,7 @@ impl HeightIndex {
             .mode(0o600)
             .open(path)
             .at("open", path)?;
-        let length = file.metadata().at("look at", path)?.len();
+        let length = file.metadata().at("stat", path)?.len();
         let mut magic = [0; INDEX_HEADER_BYTES as usize];
         let whole = length >= INDEX_HEADER_BYTES
             && file.read_exact_at(&mut magic, 0).is_ok()

@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::{DataDir, DataDirError, MAX_GENESIS_BYTES, line};
 use crate::{
-    files::{At, FileError, copy_atomic, read_if_there, remove_if_there, write_atomic},
+    files::{At, FileError, copy_text, read_if_there, remove_if_there, write_atomic},
     genesis_file::{
         Funds, GenesisFileFault, GenesisHead, GenesisSummary, Stamp, SummaryFault, read_genesis,
     },
@@ -190,6 +190,11 @@ impl DataDir {
             },
         })?;
         self.check_written(path, head.document.hash())?;
+        if Self::genesis_hash_in(&self.path)?.is_none() {
+            // Release 6eadb4c did not write it.
+            let hash = head.document.hash().to_string();
+            line::write(&self.path.join(GENESIS_HASH), &hash)?;
+        }
         self.store_head(&head, given, intact)?;
         Ok(head)
     }
@@ -291,7 +296,7 @@ impl DataDir {
             None => {
                 let (own, hash) = (self.genesis_path(), head.document.hash().to_string());
                 line::write(&self.path.join(GENESIS_HASH), &hash)?;
-                copy_atomic(path, &own)?;
+                copy_text(path, &own)?;
                 if !head.is_of(path)? {
                     remove_if_there(&own)?;
                     return Err(DataDirError::Damaged {
@@ -314,9 +319,7 @@ impl DataDir {
     /// damaged, or of another version of the program, counts as none, since it is made of the document.
     fn stored_head(&self) -> Option<(GenesisHead, Option<Stamp>, Integrity)> {
         let warn = |_: &DataDirError| {
-            tracing::warn!(
-                "records/genesis: it is not readable, and is made again from the document"
-            );
+            tracing::warn!("records/genesis: unreadable; rebuilding it from the document");
         };
         let bytes = self.record(HEAD).inspect_err(warn).ok()??;
         let stored: StoredHead = serde_json::from_slice(&bytes).ok()?;

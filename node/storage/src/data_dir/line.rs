@@ -26,16 +26,16 @@ pub(super) fn read<T: std::str::FromStr>(
     };
     let text = String::from_utf8_lossy(&bytes);
     let line = text.strip_suffix('\n');
-    let line = line.ok_or_else(|| damaged("it has no end of line".to_owned()))?;
+    let line = line.ok_or_else(|| damaged("the trailing newline is missing".to_owned()))?;
     let value = match line.split_once(' ') {
         Some((value, crc)) if crc != format!("{:08x}", crc32c::crc32c(value.as_bytes())) => {
-            return Err(damaged("the checksum is wrong".to_owned()));
+            return Err(damaged("checksum mismatch".to_owned()));
         }
         Some((value, _)) => value,
         None => line,
     };
     match value.parse() {
         Ok(value) => Ok(Some(value)),
-        Err(_) => Err(damaged(format!("{value:?} is not what belongs there"))),
+        Err(_) => Err(damaged(format!("{value:?} is not a valid value"))),
     }
 }

@@ -28,7 +28,7 @@ mod line;
 use std::{
     fs::{File, OpenOptions},
     io::{Read, Seek, Write},
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
@@ -83,8 +83,8 @@ pub enum DataDirError {
     },
     /// A newer program wrote it, or a flipped bit made another number of its version, which has no checksum.
     #[error(
-        "{} has format version {found}, this program knows up to {FORMAT_VERSION}; use a newer program. If none has used \
-         the directory, its file `version` is damaged: {RESTORE}",
+        "{} has format version {found}, this binary supports up to {FORMAT_VERSION}; use a newer release. \
+         If none has used the directory, its file `version` is damaged: {RESTORE}",
         path.display()
     )]
     Newer {
@@ -137,7 +137,7 @@ pub enum DataDirError {
         fault: KeyFileFault,
     },
     /// The name of a record is invalid.
-    #[error("{name:?} is no name for a record")]
+    #[error("{name:?} is not a valid record name")]
     RecordName {
         /// The given name.
         name: String,
@@ -158,7 +158,7 @@ pub struct VolumeIdentity {
 pub struct DataDir {
     path: PathBuf,
     /// The lock lives as long as this file is open.
-    _lock: File,
+    lock: File,
     key: KeyPair,
     volume_id: VolumeId,
     incarnation: u64,
@@ -206,7 +206,7 @@ impl DataDir {
         let was_stopped = remove_if_there(&path.join("stopped"))?;
         Ok(Self {
             path: path.to_owned(),
-            _lock: lock,
+            lock,
             key,
             volume_id: identity.volume_id,
             incarnation,
@@ -250,6 +250,16 @@ impl DataDir {
     /// The directory.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the directory, or what a restart needs of it, was deleted or replaced since it was opened. Open files still take
+    /// writes, but nothing outlasts this process.
+    pub fn has_vanished(&self) -> bool {
+        let named = |name| std::fs::metadata(self.path.join(name));
+        let is_missing =
+            |name| named(name).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
+        let is_replaced = matches!((self.lock.metadata(), named("lock")), (Ok(open), Ok(now)) if (open.dev(), open.ino()) != (now.dev(), now.ino()));
+        is_replaced || [KEY_FILE, "consensus"].into_iter().any(is_missing)
     }
 
     /// The node's key.
@@ -328,7 +338,7 @@ impl DataDir {
             Some((_, payload)) => Ok(Some(payload.to_vec())),
             None => Err(DataDirError::Damaged {
                 path,
-                why: "the checksum is wrong".into(),
+                why: "checksum mismatch".into(),
                 advice: RESTORE,
             }),
         }
@@ -449,7 +459,7 @@ fn check_version(dir: &Path, text: &str) -> Result<(), DataDirError> {
         Ok(1..) => Ok(()),
         _ => Err(DataDirError::Damaged {
             path: dir.join("version"),
-            why: format!("{text:?} is no version"),
+            why: format!("{text:?} is not a valid version"),
             advice: RESTORE,
         }),
     }

@@ -66,15 +66,15 @@ fn a_second_process_learns_who_has_it() {
 #[test]
 fn faults_are_named() {
     let cases: [(&str, Option<&[u8]>, &str); 10] = [
-        ("version", Some(b"2\n"), "newer program"),
-        ("version", Some(b"x"), "no version"),
-        ("version", Some(b"0\n"), "no version"),
+        ("version", Some(b"2\n"), "newer release"),
+        ("version", Some(b"x"), "not a valid version"),
+        ("version", Some(b"0\n"), "not a valid version"),
         ("node.key", None, "missing"),
         ("node.key", Some(b"abcd"), "64 hexadecimal"),
         ("node.key", Some(&[b'1'; 64]), "belongs to"),
         ("volume.json", Some(b"{}"), "volume.json is damaged"),
         ("incarnation", Some(b"many\n"), "larger than all"),
-        ("incarnation", Some(b"7"), "no end of line"),
+        ("incarnation", Some(b"7"), "trailing newline is missing"),
         ("label", Some(b"node7 00000000\n"), "checksum"),
     ];
     for (name, bytes, expected) in cases {

@@ -3,7 +3,6 @@
 use std::{
     cell::Cell,
     fmt,
-    fs::File,
     io::{self, BufReader, Read},
     rc::Rc,
 };
@@ -41,7 +40,7 @@ pub(super) struct Parsed {
 
 /// Reads a document.
 pub(super) fn parse(
-    file: File,
+    file: impl Read,
     accounts: Sorter,
     texts: Option<Sorter>,
 ) -> Result<Parsed, GenesisFileFault> {
@@ -244,7 +243,7 @@ fn next_name<'de, A: MapAccess<'de>>(
     let name: Option<String> = map.next_key()?;
     match name {
         Some(name) if known.contains_key(&name) => {
-            let why = format_args!("the field `{name}` is there twice");
+            let why = format_args!("the field `{name}` appears twice");
             Err(A::Error::custom(why))
         }
         name => Ok(name),

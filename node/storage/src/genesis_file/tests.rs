@@ -230,16 +230,16 @@ fn each_fault_is_named_with_its_place() {
         // The same name, and two spellings of one address or slot.
         (
             with(&[member(1, rich), member(1, rich)]),
-            vec!["alloc.0x", "there twice"],
+            vec!["alloc.0x", "appears twice"],
         ),
-        (with(&[lower, upper]), vec!["alloc.0x", "there twice"]),
+        (with(&[lower, upper]), vec!["alloc.0x", "appears twice"]),
         (
             with(&[member(1, &stored(r#"{"1": "1", "0x01": "2"}"#))]),
-            vec![".storage", "there twice"],
+            vec![".storage", "appears twice"],
         ),
         (
             with(&[member(1, &stored(r#"{"1": "0", "1": "0"}"#))]),
-            vec![".storage.1", "there twice"],
+            vec![".storage.1", "appears twice"],
         ),
         (
             with(&[member(1, r#"{"balance": "1", "storage": {"1": "1"}}"#)]),
@@ -251,7 +251,7 @@ fn each_fault_is_named_with_its_place() {
         ),
         (
             whole.replacen("\"config\"", "\"timestamp\"", 1),
-            vec!["`timestamp` is there twice"],
+            vec!["`timestamp` appears twice"],
         ),
         (
             whole.replacen("chainId", "chainid", 1),

@@ -74,7 +74,7 @@ pub enum LogError {
     #[error(transparent)]
     Write(Arc<FileError>),
     /// An earlier write or sync failed.
-    #[error("the log refuses further use after: {0}")]
+    #[error("the log is unusable after an earlier error: {0}")]
     Refused(Arc<FileError>),
     /// The record does not fit.
     #[error("a record of {bytes} bytes; 1 to {max} are allowed")]
@@ -328,7 +328,7 @@ impl RecordLog {
             let took = began.elapsed();
             if took >= SLOW_SYNC {
                 let (log, took_ms) = (self.dir.display(), took.as_millis());
-                tracing::warn!(%log, took_ms, "a sync to disk was slow, and votes wait for it; check what else writes to this disk");
+                tracing::warn!(%log, took_ms, "slow fsync is delaying votes; check what else writes to this disk");
             }
             self.durable = self.active.end();
         }

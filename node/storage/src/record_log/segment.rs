@@ -112,7 +112,7 @@ pub(super) fn read_record(
         return short_read(e, &segment.path);
     }
     if header[..4] != marker(salt) {
-        return Ok(Err("no record begins here"));
+        return Ok(Err("no record starts here"));
     }
     let length = le32(&header[8..12]) as usize;
     if length == 0 || length > max_record_bytes {
@@ -286,7 +286,7 @@ pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, F
             .and_then(|digits| digits.parse().ok());
         if let Some(base) = base {
             let file = File::open(&path).at("open", &path)?;
-            let len = file.metadata().at("look at", &path)?.len();
+            let len = file.metadata().at("stat", &path)?.len();
             let salt = read_header(&file, &path, base)?;
             let segment = Segment {
                 base,

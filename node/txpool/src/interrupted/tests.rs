@@ -95,7 +95,7 @@ fn the_second_interruption_sets_aside() {
     let refused = add(&pool, &own[1]).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "transaction set aside by this node: its execution did not end within 150 ms; it may still be \
+        "transaction set aside by this node: its execution did not finish within 150 ms; it may still be \
          included by another validator until its nonce is used"
     );
     assert!(!refused.may_pass());

@@ -119,7 +119,7 @@ pub enum JournalFailure {
         os: Option<i32>,
     },
     /// The writer did not write the entry in time.
-    #[error("the disk did not take it within {} s", .0.as_secs())]
+    #[error("the disk write timed out after {} s", .0.as_secs())]
     Slow(Duration),
 }
 
@@ -318,7 +318,7 @@ impl Journal {
                 }
             });
         if let Err(error) = started {
-            tracing::error!(%error, "the journal's thread cannot be started; transactions of clients are refused");
+            tracing::error!(%error, "cannot start the journal thread; rejecting client transactions");
             shared.lock().failure = Some(JournalFailure::file("start its thread")(error));
         }
         let handle = Handle {
@@ -425,7 +425,7 @@ fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize)
     let parsed = match read_file(path, bytes_max) {
         Ok(bytes) => format::parse(&bytes),
         Err(error) => {
-            tracing::error!(path = %path.display(), %error, "the journal of accepted transactions cannot be read; they may be lost");
+            tracing::error!(path = %path.display(), %error, "cannot read the transaction journal; accepted transactions may be lost");
             format::Parsed {
                 unreadable: true,
                 ..format::Parsed::default()
@@ -440,7 +440,7 @@ fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize)
     if parsed.unreadable {
         let aside = beside(path, "unreadable");
         if let Err(error) = std::fs::rename(path, &aside) {
-            tracing::warn!(path = %path.display(), %error, "the unreadable journal cannot be kept and is overwritten");
+            tracing::warn!(path = %path.display(), %error, "cannot preserve the unreadable journal; overwriting it");
         }
     }
     let mut seen = HashSet::new();

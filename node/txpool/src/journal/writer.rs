@@ -185,7 +185,7 @@ impl Writer {
         state.written = written;
         state.retry_at = None;
         if state.failure.take().is_some() {
-            tracing::info!(path = %self.path.display(), "the journal of accepted transactions is written again");
+            tracing::info!(path = %self.path.display(), "the transaction journal is writable again");
         }
         drop(state);
         self.shared.written.notify_all();
@@ -198,7 +198,7 @@ impl Writer {
         if state.failure.is_none() {
             tracing::error!(
                 path = %self.path.display(), %failure,
-                "the journal of accepted transactions cannot be written; until it can, transactions of clients are refused"
+                "cannot write the transaction journal; rejecting client transactions until it is writable"
             );
         }
         state.failure = Some(failure);

@@ -48,7 +48,8 @@ impl Pool {
     }
 
     /// Evicts transactions that rank lower or pay less than the new one, which is already in the pool, until the
-    /// bounds hold. Returns `None`, and evicts none, when that is not enough.
+    /// bounds hold; as a last resort, for an executable one, its sender's highest nonces.
+    /// Returns `None`, and evicts none, when that is not enough.
     pub(super) fn make_room(&mut self, new: &Tx, origin: Origin) -> Option<Vec<Tx>> {
         let ready = self.senders.get(&new.sender()).map_or(0, |q| q.ready);
         let worth = (
@@ -58,15 +59,20 @@ impl Pool {
         let mut out: Vec<(Pooled, SenderState)> = Vec::new();
         while self.len() > self.limits.max_count || self.bytes > self.limits.max_bytes {
             let victim = self.tails.first().copied().filter(|victim| {
-                victim.sender != new.sender()
-                    && (victim.rank, victim.price) < worth
-                    && out.len() < MAX_EVICTIONS
+                victim.sender != new.sender() && (victim.rank, victim.price) < worth
             });
-            let taken = victim.and_then(|victim| {
-                let queue = self.senders.get(&victim.sender)?;
-                let (state, nonce) = (queue.state, *queue.txs.last_key_value()?.0);
-                Some((self.take(&victim.sender, nonce, true)?, state))
-            });
+            let own = (new.nonce() < ready).then_some(new.sender());
+            let victim = victim.map(|victim| victim.sender).or(own);
+            let taken = victim
+                .filter(|_| out.len() < MAX_EVICTIONS)
+                .and_then(|sender| {
+                    let queue = self.senders.get(&sender)?;
+                    let (state, nonce) = (queue.state, *queue.txs.last_key_value()?.0);
+                    if (sender, nonce) == (new.sender(), new.nonce()) {
+                        return None;
+                    }
+                    Some((self.take(&sender, nonce, true)?, state))
+                });
             match taken {
                 Some(taken) => out.push(taken),
                 None => {

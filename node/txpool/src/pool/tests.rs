@@ -1,5 +1,7 @@
 //! The pool, compared with a simple reference implementation.
 
+mod progress;
+
 use std::collections::BTreeMap;
 
 use alloy_primitives::{Address, U256};
@@ -56,7 +58,11 @@ impl Reference {
     fn add(&mut self, tx: &Tx) -> bool {
         let (sender, nonce) = (tx.sender(), tx.nonce());
         let state = self.states[&sender];
-        let own = self.of(sender);
+        let (mut own, ready) = (self.of(sender), self.ready(sender));
+        let closes_gap = nonce == ready && own.iter().any(|other| other.nonce() == nonce + 1);
+        let is_overdrawn = own.iter().map(|other| other.max_cost()).sum::<U256>() > state.balance;
+        let counted = if is_overdrawn { nonce + 1 } else { ready };
+        own.retain(|other| nonce > ready || other.nonce() < counted);
         let old = own
             .iter()
             .find(|old| old.nonce() == nonce)
@@ -73,7 +79,7 @@ impl Reference {
             && nonce - state.nonce <= self.limits.max_nonce_gap
             && tx.max_fee_per_gas() >= u128::from(BASE_FEE)
             && spent + tx.max_cost() <= state.balance
-            && (old.is_some() || own.len() < self.limits.max_per_sender)
+            && (old.is_some() || closes_gap || own.len() < self.limits.max_per_sender)
             && old.as_ref().is_none_or(|old| {
                 more(tx.max_fee_per_gas(), old.max_fee_per_gas())
                     && more(
@@ -103,10 +109,12 @@ impl Reference {
                 })
                 .min_by_key(|(worth, place, _)| (*worth, *place))
                 .map(|(worth, _, last)| (worth, Arc::clone(last)));
+            let highest = Tx::clone(self.of(sender).last().unwrap());
             match victim {
                 Some((cheaper, victim)) if cheaper < worth && victim.sender() != sender => {
                     self.txs.retain(|other| *other != victim);
                 }
+                _ if nonce <= ready && highest != *tx => self.txs.retain(|other| *other != highest),
                 _ => {
                     self.txs = before;
                     return false;
@@ -251,7 +259,8 @@ proptest! {
                 let ready = reference.ready(part.sender);
                 prop_assert!(part.pending.iter().all(|tx| tx.nonce() < ready));
                 prop_assert!(part.queued.iter().all(|tx| tx.nonce() > ready));
-                prop_assert!(part.pending.len() + part.queued.len() <= limits.max_per_sender);
+                prop_assert!(part.queued.len() <= limits.max_per_sender);
+                prop_assert!((part.pending.len() + part.queued.len()) as u64 <= limits.max_nonce_gap + 1);
                 let pending = (!part.pending.is_empty()).then_some(ready);
                 prop_assert_eq!(pool.pending_nonce(&part.sender), pending);
                 executable += part.pending.len();

@@ -6,14 +6,15 @@ mod signing;
 use std::time::Duration;
 
 use axolotl_common::{
-    KeyPair, ProcessId, Versions, VolumeId,
-    genesis::{Timing, chain_config},
+    KeyPair, Versions, VolumeId,
+    genesis::{GenesisTemplate, Timing, chain_config},
     registry_api::{Role, RuntimeInfo},
 };
 
 use super::*;
-use crate::{
+use crate::types::{
     instance::Origin,
+    rules::Rules,
     stored::{StoredEpoch, WriteRefusal},
 };
 
@@ -90,7 +91,7 @@ impl<'a> Life<'a> {
         self.input(|core, at| core.meet_runtime(at, runtime))?;
         let found = machine.clone();
         let doubles = self.input(|core, at| core.observe(at, found, true))?;
-        assert!(doubles.is_empty(), "{doubles:?}");
+        assert_eq!(doubles.unwrap(), []);
         loop {
             let plan = self.input(Core::plan)?;
             if plan.actions.is_empty() {
@@ -161,7 +162,7 @@ fn live(
             assert_eq!(answer.node_id, NodeId::numbered(i.into()));
             shown = answer.genesis.or(shown.take());
         }
-        let chain = life.core.state().chain.as_ref().unwrap();
+        let chain = life.core.state().membership.chain().unwrap();
         let mut members = chain.validators.members().to_vec();
         members.rotate_left(1);
         life.input(|core, at| core.propose(at, members, SeatChange::Renumbered))
@@ -289,8 +290,8 @@ fn a_start_that_is_reported_late_does_not_hide_who_stopped_the_node() {
     for change in [Change::Started(found), ended] {
         life.input(|core, at| core.changed(at, change)).unwrap();
     }
-    let managed = &life.core.state().managed[&node];
-    assert!(managed.running.is_none());
+    let managed = &life.core.state().fleet.managed()[&node];
+    assert!(!managed.is_running());
     assert_eq!(managed.record.stopped, None, "taken for a stop by hand");
 }
 

@@ -1,13 +1,12 @@
-//! Observers: as many as are wanted ([`crate::observers`]), the idle ones first to go.
+//! Observers: as many as are wanted ([`crate::fleet::scaling`]), the idle ones first to go.
 //!
 //! Validators come first. While one has failed or is restarted for an upgrade, or a recovery may need any volume, no observer is
 //! added, which would need room on the machines, and none is removed.
 
 use std::cmp::Reverse;
 
-use super::{View, failed, upgrades};
-use crate::{
-    observers::Observer,
+use super::{View, failed, observed::Observer, upgrades};
+use crate::types::{
     plan::{Action, Need, Plan},
     reason::Removal,
 };
@@ -32,6 +31,9 @@ pub(super) fn scale(view: View<'_>, plan: &mut Plan) {
     let mut present: Vec<&Observer> = fleet.present.iter().filter(is_of_use).collect();
     let (have, wanted) = (present.len(), fleet.wanted);
     if have < wanted {
+        if observed.is_refused {
+            return;
+        }
         if let Some(at) = observed.spawn_not_before.filter(|at| *at > now) {
             plan.look_at(at);
             return;

@@ -7,20 +7,19 @@ mod world;
 mod zones;
 
 use axolotl_common::{
-    NodeId, QuorumRule,
+    QuorumRule,
     registry_api::{Notice, RecoveryPhase, UpgradePhase},
 };
 use proptest::prelude::*;
 
-use self::world::{Life, World};
-use super::super::{
-    Now,
-    instance::Origin,
-    observed::{Condition, NEWS_GRACE, Observed, STOP_GRACE, Stage},
-    plan::{Action, Plan, QuorumLack, Recovering, Waiting},
-    planner::{may_leave, plan},
-    reason::{Reason, Removal},
-    upgrade::{UpgradeStep, turn::Rollout},
+use super::{
+    observed::Rollout,
+    tests::world::{Life, World},
+    *,
+};
+use crate::{
+    fleet::STOP_GRACE,
+    types::{plan::Recovering, reason::Reason, upgrade::UpgradeStep},
 };
 
 /// Something that happens.

@@ -9,14 +9,15 @@ use std::{cmp::Reverse, time::Duration};
 
 use axolotl_common::NodeId;
 
-use super::{View, failed};
+use super::{
+    View, failed,
+    observed::{NEWS_GRACE, Place, Rollout, Seat, Turn, TurnStage},
+};
 use crate::{
     mutant,
-    observed::{NEWS_GRACE, Place, Seat},
-    plan::{Action, Plan, QuorumLack, Waiting},
-    upgrade::{
-        Hold, Setback, UpgradeStep,
-        turn::{Rollout, Turn, TurnStage},
+    types::{
+        plan::{Action, Plan, QuorumLack, Waiting},
+        upgrade::{Hold, Setback, UpgradeStep},
     },
 };
 
@@ -82,7 +83,7 @@ enum RestartCost {
 /// Returns what the restart of this instance costs the chain. A registry that has just started does not know yet which
 /// validators vote.
 fn cost(view: View<'_>, place: &Place) -> RestartCost {
-    let is_known = view.now >= view.observed.rules.unhealthy_after;
+    let is_known = view.now >= view.observed.rules.timings.unhealthy_after;
     let mut seats = view.observed.seats.iter();
     match seats.find(|seat| runs_as(seat, &place.label)) {
         Some(seat) if !is_known || seat.condition.votes() => RestartCost::Vote,

@@ -1,7 +1,6 @@
 //! How many nodes without a seat are needed.
 
-use super::is_victim;
-use crate::{desired::Desired, observed::Observed};
+use super::{desired::Desired, is_victim, observed::Observed};
 
 /// Returns how many seats are to be given to nodes that have none. Leaving seats beyond the desired number
 /// are not filled, unless a lost quorum is being recovered: then the new set is as large as the old one.

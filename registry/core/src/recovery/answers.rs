@@ -12,16 +12,18 @@ use axolotl_common::{
 };
 
 use super::{
-    Epochs, MAX_ANSWERING, Memory,
+    Epochs, MAX_ANSWERING,
     reported::{Position, is_oversized},
 };
-use crate::{Now, mutant};
+use crate::{Now, mutant, types::ledger::Memory};
 
 /// The last answer of one node to each question.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Said {
     /// The newest start that the node has met.
     pub(super) met: Option<RegistryStart>,
+    /// Generation of the authority under which the node met it.
+    pub(super) generation: u64,
     /// The highest ballot that the node answered.
     pub(super) promised: Option<Ballot>,
     /// The node is sealed up to this epoch.
@@ -44,22 +46,22 @@ pub(super) struct Said {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerFault {
     /// The acknowledgement is of another node.
-    #[error("the acknowledgement is another node's")]
+    #[error("the acknowledgement belongs to another node")]
     ForeignAcknowledgement,
     /// The statement is of another node.
-    #[error("the statement is another node's")]
+    #[error("the statement belongs to another node")]
     ForeignStatement,
     /// Neither a certificate nor a record of this authority makes its last block final.
-    #[error("it does not show that its last block is final")]
+    #[error("it does not prove that its last block is final")]
     NotFinal,
     /// No record could have a number above the sealed epoch; nodes refuse to seal so far ahead.
-    #[error("it claims a seal too far above the epoch in force")]
+    #[error("it claims a seal too far above the current epoch")]
     SealJump,
     /// The statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
     /// The record is not signed by this authority.
-    #[error("record {epoch} is not this authority's")]
+    #[error("record {epoch} is not signed by this authority")]
     Authority {
         /// Epoch of the record.
         epoch: Epoch,
@@ -129,6 +131,7 @@ impl Answers {
         let said = self.said.entry(key).or_default();
         // A node that becomes a member later has met this start as a learner.
         said.met = answer.met.or(said.met);
+        said.generation = said.generation.max(answer.generation);
         said.promised = said.promised.max(answer.promised);
         said.sealed = said.sealed.max(answer.sealed);
         said.unverified = said.unverified.max(unverified);

@@ -8,12 +8,18 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, Change, HOLD_DOWN, Intent, Ledger, Milestone, Opening, Recovery, SURVEY_LIFETIME,
-    Seen, Step, Summary,
-    draft::{self, Reached},
-    machine::Asked,
+    ASK_AGAIN, Change, SURVEY_LIFETIME, Seen, Step, draft,
+    draft::Reached,
+    machine::{Asked, Recovery},
+    report::Summary,
 };
-use crate::Now;
+use crate::{
+    Now,
+    types::{
+        ledger::{Intent, Ledger},
+        milestone::{Milestone, Opening},
+    },
+};
 
 impl Recovery {
     /// Returns the members of the epochs to be sealed that can be reached, and those among them that have
@@ -33,7 +39,7 @@ impl Recovery {
 
     pub(super) fn is_steady(&self, key: &PublicKey, now: Now) -> bool {
         let since = self.reach.get(key).map(|(_, since)| *since);
-        since.is_some_and(|since| now.saturating_sub(since) >= HOLD_DOWN)
+        since.is_some_and(|since| now.saturating_sub(since) >= self.timings.hold_down)
     }
 
     /// Returns directives for the nodes that did not receive the same one just now.

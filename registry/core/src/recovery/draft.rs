@@ -11,7 +11,8 @@ use axolotl_common::{
     },
 };
 
-use super::{Arithmetic, Facts, Intent, Lack, Seen};
+use super::{Facts, Seen, report::Lack};
+use crate::types::{ledger::Intent, milestone::Arithmetic};
 
 /// Members of a set that can be reached, and whose answers count.
 pub(super) type Reached = BTreeSet<PublicKey>;

@@ -7,8 +7,8 @@
 
 use axolotl_common::{ValidatorSet, recovery::Ballot, registry_api::RecoveryPhase};
 
-use super::{Memory, Recovery, Seen, Step, Summary};
-use crate::mutant;
+use super::{Seen, Step, machine::Recovery, report::Summary};
+use crate::{mutant, types::ledger::Memory};
 
 /// What the lease says about the registry that acted last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +32,9 @@ impl Recovery {
     ) -> Option<Ballot> {
         self.lease = named.map_or(Lease::Blank, Lease::Names);
         let start = self.start()?;
+        if self.memory.ledger.provenance.is_unconfirmed() {
+            return None;
+        }
         let is_newest = match named {
             Some(_) => self.newer_store().is_none(),
             // As without a lease: a quorum has met this start, or it goes on with a recovery.
@@ -45,17 +48,36 @@ impl Recovery {
         is_newest.then_some(newest)
     }
 
+    /// As [`Self::read_lease`], for a lease that lies beside the nodes' data on one machine. It `counts` only while every
+    /// validator runs there. One of another store proves nothing: then a quorum must meet this start, as without a lease.
+    pub fn read_local_lease(
+        &mut self,
+        set: Option<&ValidatorSet>,
+        named: Option<Ballot>,
+        counts: bool,
+    ) -> Option<Ballot> {
+        self.lease_counts = counts && !mutant!(LocalLeaseIgnored);
+        let known = named.filter(|ballot| self.knows(ballot));
+        self.read_lease(set, known)
+    }
+
+    fn knows(&self, ballot: &Ballot) -> bool {
+        let Memory { starts, ledger, .. } = &self.memory;
+        starts.contains(&ballot.start) && (ballot.attempt == 0 || ledger.knows(ballot))
+    }
+
     /// Returns the ballot that the lease names, if this store does not know it. A take-over goes on from whatever there
     /// was.
     pub(super) fn newer_store(&self) -> Option<Summary> {
         let Lease::Names(ballot) = self.lease else {
             return None;
         };
-        let Memory { starts, ledger, .. } = &self.memory;
-        let is_known =
-            starts.contains(&ballot.start) && (ballot.attempt == 0 || ledger.knows(&ballot));
-        let takes_over = ledger.intent.is_some_and(|intent| intent.take_over);
-        let is_newest = is_known || takes_over || mutant!(NewerStoreIgnored);
+        let takes_over = self
+            .memory
+            .ledger
+            .intent
+            .is_some_and(|intent| intent.take_over);
+        let is_newest = self.knows(&ballot) || takes_over || mutant!(NewerStoreIgnored);
         (!is_newest).then_some(Summary::NewerStore { ballot })
     }
 

@@ -10,10 +10,22 @@ use axolotl_common::{
 };
 
 use super::{
-    AnswerFault, Change, Epochs, Intent, Ledger, MEET_AGAIN, Memory, Milestone, Opening, PROBE_FOR,
-    REPORT_SHOWN, Seen, Shown, Step, Summary, answers::Answers, lease::Lease,
+    Change, Epochs, MEET_AGAIN, REPORT_SHOWN, Seen, Step,
+    answers::{AnswerFault, Answers},
+    lease::Lease,
+    report::Summary,
+    shown::Shown,
 };
-use crate::{Now, mutant, rate::Bucket, reason::Fence};
+use crate::{
+    Now, mutant,
+    types::{
+        ledger::{Intent, Ledger, Memory, Provenance},
+        milestone::{Milestone, Opening},
+        rate::Bucket,
+        reason::Fence,
+        timings::Timings,
+    },
+};
 
 /// The last directive to a node, so that it is not repeated at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +56,7 @@ const PROBE_BURST: f64 = 8.0;
 #[derive(Clone, Debug)]
 pub struct Recovery {
     pub(super) memory: Memory,
+    pub(super) timings: Timings,
     pub(super) answers: Answers,
     /// Since when each node is reachable, and through which stream.
     pub(super) reach: BTreeMap<PublicKey, (u64, Now)>,
@@ -53,6 +66,8 @@ pub struct Recovery {
     /// Whether this start took over from another registry.
     took_over: bool,
     pub(super) lease: Lease,
+    /// Whether the lease proves anything; one that is local to a machine does only while all validators run there.
+    pub(super) lease_counts: bool,
     pub(super) lost_since: Option<Now>,
     pub(super) sealing_since: Option<Now>,
     pub(super) draft: Option<Draft>,
@@ -65,15 +80,17 @@ pub struct Recovery {
 
 impl Recovery {
     /// Returns the recovery of a process with this store. The last start in the store is that of the process.
-    pub fn new(memory: Memory) -> Self {
+    pub fn new(memory: Memory, timings: Timings) -> Self {
         Self {
             memory,
+            timings,
             answers: Answers::default(),
             reach: BTreeMap::new(),
             asked: BTreeMap::new(),
             reminded: BTreeMap::new(),
             took_over: false,
             lease: Lease::default(),
+            lease_counts: true,
             lost_since: None,
             sealing_since: None,
             draft: None,
@@ -295,6 +312,9 @@ impl Recovery {
             self.show_stranger(seen, &Summary::Fenced(why));
             return Step::Rest;
         }
+        if self.memory.ledger.provenance.is_unconfirmed() {
+            return self.await_take_over(seen, set, start);
+        }
         match self.memory.ledger.intent {
             Some(intent) if intent.ballot.start != start => {
                 self.open(intent, start, Opening::Resumed)
@@ -304,6 +324,29 @@ impl Recovery {
             Some(intent) => self.attempt(seen, intent, set, now),
             None => self.idle(seen, set, start, now),
         }
+    }
+
+    /// Returns the step of a store that was restored or adopted.
+    fn await_take_over(
+        &mut self,
+        seen: &Seen<'_>,
+        set: &ValidatorSet,
+        start: RegistryStart,
+    ) -> Step {
+        let ledger = &self.memory.ledger;
+        if ledger.provenance == Provenance::Adopted
+            && self.answers.met(set, start).len() >= set.quorum()
+        {
+            return Step::Write {
+                change: Change::Ledger(Ledger {
+                    provenance: Provenance::Own,
+                    ..ledger.clone()
+                }),
+                milestone: Milestone::TakenOver { sealed: false },
+            };
+        }
+        self.show_stranger(seen, &Summary::Fenced(Fence::TakeOverNeeded));
+        Step::Rest
     }
 
     /// Records since when nodes are reachable.
@@ -360,7 +403,9 @@ impl Recovery {
         if let Some((node, ballot)) = self.answers.foreign_ballot(&self.memory, set) {
             return Some(Summary::UnknownBallot { node, ballot });
         }
-        if let Lease::Names(_) = self.lease {
+        if self.lease_counts
+            && let Lease::Names(_) = self.lease
+        {
             return self.newer_store();
         }
         let (met, needed) = (self.answers.met(set, start).len(), set.quorum());
@@ -425,7 +470,7 @@ impl Recovery {
             return Step::Rest;
         }
         let since = *self.lost_since.get_or_insert(now);
-        let due = since + PROBE_FOR;
+        let due = since + self.timings.probe_for;
         if now < due {
             self.show(seen, RecoveryPhase::Probing, &Summary::QuorumMissing);
             return Step::Rest;

@@ -17,7 +17,7 @@
 //! - A record is written once for its number, and only under the newest ballot of the store.
 //!
 //! # Parts
-//! [`Memory`] is the stored part. [`Recovery`] adds what is lost in a crash: answers, the current draft,
+//! [`Memory`](crate::types::ledger::Memory) is the stored part. [`Recovery`] adds what is lost in a crash: answers, the current draft,
 //! acknowledgements. [`Seen`] is the cluster at one moment. `docs/recovery.md` has the theory, `model/` the
 //! checked rules.
 
@@ -26,15 +26,11 @@ mod attempt;
 mod draft;
 mod lease;
 mod machine;
-mod memory;
-mod milestone;
 mod operator;
 mod report;
 mod reported;
 mod shown;
 mod staging;
-#[cfg(test)]
-mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,27 +38,21 @@ use std::{
 };
 
 use axolotl_common::{
-    Authorities, ChainRef, Epoch, EpochRecord, Hash, Height, Member, NodeId, PublicKey, QuorumRule,
+    Authorities, ChainRef, Epoch, EpochRecord, Hash, Height, Member, NodeId, PublicKey,
     SignedRecord, ValidatorSet,
     recovery::{Acknowledgement, Ballot, Sets, SignedStatement},
     registry_api::Directive,
 };
 
-use crate::reason::Fence;
+pub use self::{
+    answers::AnswerFault,
+    machine::Recovery,
+    operator::Granted,
+    report::{Advice, Lack, Objection, Summary},
+    shown::Shown,
+};
+use crate::types::{ledger::Ledger, milestone::Milestone, reason::Fence, rules::Trust};
 
-pub use answers::AnswerFault;
-pub use machine::Recovery;
-pub use memory::{Intent, Ledger, Memory};
-pub use milestone::{Arithmetic, Milestone, Opening, Staging};
-pub use operator::{Granted, Refused};
-pub use report::{Advice, Lack, Objection, Summary};
-pub use shown::Shown;
-
-/// A quorum must be missing for this long before anything is written: crashed nodes are started again
-/// meanwhile.
-pub const PROBE_FOR: Duration = Duration::from_secs(5);
-/// Members count only when they have been reachable for this long without a break.
-pub const HOLD_DOWN: Duration = Duration::from_secs(10);
 /// A directive without an answer is sent again after this time.
 pub const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// An answer that has not come within this time is no longer waited for.
@@ -77,32 +67,6 @@ pub const REPORT_SHOWN: Duration = Duration::from_secs(30);
 pub const MEET_AGAIN: Duration = Duration::from_secs(5);
 /// Most nodes whose answers are kept: all that may be on record, members or not.
 pub const MAX_ANSWERING: usize = crate::MAX_NODES_KNOWN;
-
-/// How far survivors are trusted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Trust {
-    /// Survivors stop and come back, but do not lie: a recovery runs by itself at a margin of 0.
-    #[default]
-    Crash,
-    /// As many survivors may lie as the chain tolerates: a recovery runs by itself at a margin of f.
-    Byzantine,
-}
-
-impl Trust {
-    /// Returns the least margin at which a recovery of `n` validators runs by itself.
-    pub fn least_margin(self, rule: QuorumRule, n: usize) -> i64 {
-        match self {
-            Self::Crash => 0,
-            Self::Byzantine => i64::try_from(rule.byzantine_faults(n)).unwrap_or(i64::MAX),
-        }
-    }
-
-    /// Whether a recovery takes as many survivors as a quorum, so that none ever runs by itself.
-    pub fn never_at(self, rule: QuorumRule, n: usize) -> bool {
-        let least = usize::try_from(self.least_margin(rule, n)).unwrap_or(usize::MAX);
-        n - rule.quorum(n) + 1 + least >= rule.quorum(n)
-    }
-}
 
 /// Epochs and records as the registry knows them.
 #[derive(Clone, Copy, Debug)]
@@ -230,3 +194,6 @@ pub enum Step {
     /// Send these directives.
     Send(Vec<(PublicKey, Directive)>),
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,110 +3,18 @@
 use std::collections::BTreeSet;
 
 use axolotl_common::{
-    Decision, Epoch, ValidatorSet,
+    Decision, ValidatorSet,
     membership::Member,
     recovery::{RegistryStart, StartId, fewest_survivors},
     registry_api::RecoverRequest,
 };
-use serde::Serialize;
-use strum::{IntoStaticStr, VariantNames};
 
-use super::{Facts, Intent, Ledger, Milestone, Recovery, Seen};
-use crate::reason::Fence;
-
-/// Why an operator's decision about a recovery is refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
-#[serde(tag = "code", content = "data", rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum Refused {
-    /// The request asks for neither decision, or for both.
-    #[error("ask for one thing: either \"accept_data_loss\":true or \"take_over\":true")]
-    OneThing,
-    /// The genesis is not formed, so there is nothing to recover.
-    #[error("there is no chain yet")]
-    NoChain,
-    /// The request names another epoch than the one in force.
-    #[error(
-        "epoch {in_force} is in force, not {named}; GET /status says which has lost its quorum"
-    )]
-    Epoch {
-        /// Epoch in the request.
-        named: Epoch,
-        /// Epoch in force.
-        in_force: Epoch,
-    },
-    /// A signed record is not in force yet.
-    #[error("epoch {epoch} is signed already, and sent to every node")]
-    RecordSigned {
-        /// Epoch of the record.
-        epoch: Epoch,
-    },
-    /// The chain is not lost: a quorum is alive and unsealed.
-    #[error(
-        "{alive} of {n} validators are alive and unsealed, {quorum} make a quorum: the chain needs no \
-         recovery"
-    )]
-    QuorumLives {
-        /// Validators that are alive and unsealed.
-        alive: usize,
-        /// Validators.
-        n: usize,
-        /// Quorum of the epoch.
-        quorum: usize,
-    },
-    /// The recovery runs by itself, and safely.
-    #[error(
-        "{survivors} of {n} validators can be reached and {needed} are needed: the recovery runs by \
-         itself, and loses nothing"
-    )]
-    ConditionHolds {
-        /// Validators that can be reached.
-        survivors: usize,
-        /// Validators.
-        n: usize,
-        /// Survivors needed.
-        needed: usize,
-    },
-    /// The genesis names offline keys, and too few of their holders accepted the loss.
-    #[error(
-        "a loss of data in epoch {epoch} needs the approvals of the offline keys that the genesis names; their \
-         holders make them with: axolotl authority accept-loss --epoch {epoch}"
-    )]
-    NotApproved {
-        /// The epoch that lost its quorum.
-        epoch: Epoch,
-    },
-    /// No validator is left to continue with.
-    #[error(
-        "none of the {n} validators can be reached: somebody must be there to go on with; without their data, \
-         continue from a snapshot"
-    )]
-    NobodyReached {
-        /// Validators.
-        n: usize,
-    },
-    /// The nodes do not refuse this registry.
-    #[error("this registry is refused by nobody: there is nothing to take over")]
-    NotRefused,
-    /// Too few members have answered.
-    #[error(
-        "a take-over needs the answers of {needed} of {n} validators and has {have}: so many share one \
-         with every recovery before; bring more of them back, or accept a loss of data"
-    )]
-    TooFewAnswer {
-        /// Validators that have answered.
-        have: usize,
-        /// Validators.
-        n: usize,
-        /// Answers needed.
-        needed: usize,
-    },
-    /// The registry must not act now. The fence provides the code.
-    #[error("{0}")]
-    #[serde(untagged)]
-    #[strum(transparent)]
-    Fenced(Fence),
-}
+use super::{Facts, Seen, machine::Recovery};
+use crate::types::{
+    ledger::{Intent, Ledger, Provenance},
+    milestone::Milestone,
+    refusal::Refused,
+};
 
 /// The start of what an operator decided. All of it must be durable at once, before anything is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,11 +89,46 @@ impl Recovery {
         Ok(granted)
     }
 
+    /// Checks that the offline keys, if there are any, have appointed an authority of this `generation` after the one that
+    /// the validators obey.
+    ///
+    /// # Errors
+    /// [`Refused::NotAppointed`].
+    pub fn check_appointed(&self, seen: &Seen<'_>, generation: u64) -> Result<(), Refused> {
+        let Some(set) = seen
+            .epochs
+            .governing()
+            .filter(|_| seen.epochs.authorities.offline.is_some())
+        else {
+            return Ok(());
+        };
+        let answers = set
+            .members()
+            .iter()
+            .filter_map(|member| self.answers.of(&member.public_key));
+        let refusing = answers.filter(|said| {
+            said.met
+                .is_some_and(|met| !self.memory.starts.contains(&met))
+        });
+        let mut obeyed: Vec<u64> = refusing.map(|said| said.generation).collect();
+        obeyed.sort_unstable();
+        // Liars must not be able to demand a generation that nobody can exceed.
+        let liars = set.rule().byzantine_faults(set.len());
+        let last = obeyed.into_iter().rev().nth(liars).unwrap_or_default();
+        match generation > last {
+            true => Ok(()),
+            false => Err(Refused::NotAppointed {
+                generation: last.saturating_add(1),
+            }),
+        }
+    }
+
     fn is_stranger(&self, set: &ValidatorSet, start: RegistryStart) -> bool {
         let going_on = self.memory.ledger.intent.is_some();
         let foreign = self.answers.foreign_ballot(&self.memory, set).is_some();
         self.answers.refusing(&self.memory, set).next().is_some()
             || foreign
+            || self.memory.ledger.provenance.is_unconfirmed()
             || self.newer_store().is_some()
             || (self.is_unmet(set, start).is_some() && !going_on)
     }
@@ -334,6 +277,7 @@ impl Recovery {
             id: fresh,
         };
         let mut ledger = self.memory.ledger.clone();
+        ledger.provenance = Provenance::Own;
         for ballot in ballots {
             ledger.note(ballot);
         }

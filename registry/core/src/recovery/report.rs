@@ -11,8 +11,7 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::Staging;
-use crate::reason::Fence;
+use crate::types::{milestone::Staging, reason::Fence};
 
 /// A node's objection to a directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -121,16 +120,16 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::QuorumMissing => f.write_str(
-                "a quorum is missing; what crashed is started again, replacements are readied",
+                "quorum lost; restarting crashed nodes and preparing replacements",
             ),
             Self::NoBlocks => f.write_str(
-                "a quorum of validators answers the registry, yet no block comes: they are slow, or cut off \
-                 from one another. Nothing is recovered",
+                "a quorum of validators responds to the registry, but no blocks are produced: they are slow, or partitioned \
+                 from one another. No recovery is started",
             ),
             Self::UnknownBallot { node, ballot } => write!(
                 f,
-                "{node} has answered ballot {ballot}, which this store does not know: another registry \
-                 recovers, or has"
+                "{node} has answered ballot {ballot}, which this store does not know: another registry is running a recovery, \
+                 or has run one"
             ),
             Self::Unmet {
                 met,
@@ -138,18 +137,17 @@ impl fmt::Display for Summary {
                 needed,
             } => write!(
                 f,
-                "only {met} of {validators} validators have met this start of the registry, {needed} must \
-                 before it recovers by itself: another one may have met the others"
+                "only {met} of {validators} validators have contacted this registry process, and automatic recovery requires \
+                 {needed}: the others may be connected to another registry"
             ),
             Self::NewerStore { ballot } => write!(
                 f,
-                "the registry's lease names ballot {ballot}, which this store does not know: there is, or was, a \
-                 newer store"
+                "the registry's lease names ballot {ballot}, which this store does not know: a newer store exists or existed"
             ),
             Self::NobodyAnswers => f.write_str(
-                "no validator answers: start them with their data; if they run, they call another registry, and this \
-                 one is a copy; if all their data is lost, continue from a snapshot (docs/disasters.md, \"The whole \
-                 site was lost\")",
+                "no validator responds: start them with their data; if they are running, they use another registry and this \
+                 one is a copy; if all their data is lost, continue from a snapshot (docs/disasters.md, \"The whole site was \
+                 lost\")",
             ),
             Self::TooFew { missing, absent } => {
                 let names: Vec<&str> = absent.iter().map(NodeId::as_str).collect();
@@ -165,7 +163,7 @@ impl fmt::Display for Summary {
                 validators,
             } => write!(
                 f,
-                "{unsealed} of {validators} validators say that they are unsealed"
+                "{unsealed} of {validators} validators report that they are unsealed"
             ),
             Self::TakingOver {
                 epoch,
@@ -174,14 +172,13 @@ impl fmt::Display for Summary {
                 needed,
             } => write!(
                 f,
-                "taking over: {met} of {validators} validators of epoch {epoch} have met this registry, \
-                 {needed} must"
+                "taking over: {met} of {validators} validators of epoch {epoch} have contacted this registry, {needed} required"
             ),
-            Self::SealsMissing { missing } => write!(f, "answers are missing yet: {missing}"),
+            Self::SealsMissing { missing } => write!(f, "waiting for seal responses: {missing} outstanding"),
             Self::Lacking { lack, vetoes } => {
                 lack.fmt(f)?;
                 vetoes.iter().try_for_each(|Objection { node, why }| {
-                    write!(f, "; {node} does not seal yet: {why}")
+                    write!(f, "; {node} has not sealed yet: {why}")
                 })
             }
             Self::Staging { staging, refusals } => {
@@ -190,7 +187,7 @@ impl fmt::Display for Summary {
             }
             Self::RecordSigned { epoch } => write!(
                 f,
-                "epoch {epoch} is signed, and sent to every node until it is in force"
+                "epoch {epoch} is signed; sending it to every node until it is in force"
             ),
             Self::Fenced(fence) => fence.fmt(f),
         }
@@ -301,9 +298,9 @@ impl fmt::Display for Lack {
             Self::Obstacle {
                 why,
                 contradiction: true,
-            } => write!(f, "{why}: nothing is recovered, the evidence is in the log"),
+            } => write!(f, "{why}: recovery halted, the evidence is in the log"),
             Self::Obstacle { why, .. } => why.fmt(f),
-            Self::EpochUnsealed { epoch } => write!(f, "epoch {epoch} is to be sealed as well"),
+            Self::EpochUnsealed { epoch } => write!(f, "epoch {epoch} must also be sealed"),
             Self::UnknownRecord { node, epoch } => write!(
                 f,
                 "{node} holds a record of epoch {epoch} that this store cannot verify; see docs/disasters.md, \"A record cannot be verified\""
@@ -315,12 +312,12 @@ impl fmt::Display for Lack {
                 needed,
             } => write!(
                 f,
-                "{survivors} of {validators} validators answer, so {margin} of them may lie without harm; \
-                 RECOVERY_TRUST=byzantine wants {needed}, or an operator's decision"
+                "{survivors} of {validators} validators respond, which tolerates {margin} Byzantine among them; \
+                 RECOVERY_TRUST=byzantine requires {needed}, or an operator's decision"
             ),
             Self::Acknowledgements { reachable, needed } => write!(
                 f,
-                "{reachable} of the validators that have sealed can be reached, {needed} must acknowledge"
+                "{reachable} of the sealed validators are reachable, {needed} must acknowledge"
             ),
             Self::Voting {
                 voting,
@@ -328,18 +325,18 @@ impl fmt::Display for Lack {
                 quorum,
             } => write!(
                 f,
-                "{voting} of the {validators} new validators would vote at once, {quorum} make a quorum: \
-                 more replacements must catch up"
+                "{voting} of the {validators} new validators could vote immediately (quorum {quorum}): more replacements must \
+                 catch up"
             ),
             Self::Replacements { missing } => write!(
                 f,
-                "{missing} more replacements must register: the new set is as large as the old one"
+                "{missing} more replacements must register: the new validator set must be as large as the old one"
             ),
             Self::RecordSize { bytes } => write!(
                 f,
-                "the record would have {bytes} bytes, {MAX_DRAFT_BYTES} are allowed"
+                "the record would be {bytes} bytes, the limit is {MAX_DRAFT_BYTES}"
             ),
-            Self::Draft { why } => write!(f, "the draft does not hold: {why}"),
+            Self::Draft { why } => write!(f, "invalid recovery draft: {why}"),
         }
     }
 }
@@ -361,17 +358,17 @@ impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::BringBack => {
-                "bring the missing validators back with their volumes, and the chain goes on; if they are \
-                 gone for good, POST /recover {\"epoch\":…,\"accept_data_loss\":true} goes on without them, \
-                 and blocks that were final may be lost"
+                "start the missing validators with their data: `axolotl registry nodes start NODE`, or on their own \
+                 machines; as a last resort, POST /recover {\"epoch\":…,\"accept_data_loss\":true} continues without \
+                 them, and may lose final blocks"
             }
             Self::OneRegistry => {
-                "end the other registry if there is one, or start this one on the newest store; if that is \
-                 lost for good, POST /recover {\"epoch\":…,\"take_over\":true}"
+                "stop the other registry if there is one, or start this one on the newest store; if that is lost for \
+                 good, run `axolotl registry take-over`"
             }
             Self::KeepEvidence => {
-                "more validators than the chain bears have lied, or the program failed: keep all volumes and \
-                 look at the log before anything else"
+                "Byzantine fault threshold exceeded, or a software fault: keep all volumes and check the log before doing \
+                 anything else"
             }
         })
     }

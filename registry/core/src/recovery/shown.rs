@@ -6,7 +6,12 @@ use axolotl_common::{
     registry_api::{RecoveryPhase, RecoveryStatus},
 };
 
-use super::{Advice, Facts, Intent, Lack, Objection, Recovery, Seen, Summary};
+use super::{
+    Facts, Seen,
+    machine::Recovery,
+    report::{Advice, Lack, Objection, Summary},
+};
+use crate::types::ledger::Intent;
 
 /// The shown part, without the events.
 pub type Shown = RecoveryStatus;
@@ -55,7 +60,15 @@ impl Recovery {
     /// Shows that the recovery waits for an operator's decision, or for the right store.
     pub(super) fn show_stranger(&mut self, seen: &Seen<'_>, why: &Summary) {
         self.show(seen, RecoveryPhase::Waiting, why);
-        self.advise(Advice::OneRegistry);
+        // A take-over needs the answers of a quorum.
+        let is_possible = self
+            .shown
+            .as_ref()
+            .is_some_and(|shown| shown.survivors >= shown.quorum);
+        self.advise(match is_possible {
+            true => Advice::OneRegistry,
+            false => Advice::BringBack,
+        });
     }
 
     /// Shows that the recovery waits for members.

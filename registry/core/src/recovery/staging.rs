@@ -8,12 +8,18 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, CALL_TIMEOUT, Change, Intent, Lack, Milestone, Objection, Opening, Recovery,
-    STAGING_GRACE, Seen, Staging, Step, Summary,
-    draft::{self, Reached},
-    machine::{Asked, Draft},
+    ASK_AGAIN, CALL_TIMEOUT, Change, STAGING_GRACE, Seen, Step, draft,
+    draft::Reached,
+    machine::{Asked, Draft, Recovery},
+    report::{Lack, Objection, Summary},
 };
-use crate::Now;
+use crate::{
+    Now,
+    types::{
+        ledger::Intent,
+        milestone::{Milestone, Opening, Staging},
+    },
+};
 
 impl Recovery {
     /// Handles an intent for which somebody may have sealed: all members receive a directive to seal, and

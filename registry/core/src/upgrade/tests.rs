@@ -6,9 +6,11 @@ mod network;
 use axolotl_common::{Height, registry_api::Coded};
 use proptest::prelude::*;
 
-use self::network::{NEXT_FORK, Network};
-use super::*;
-use crate::{CallError, registration::Refusal};
+use super::{
+    tests::network::{NEXT_FORK, Network},
+    *,
+};
+use crate::types::{call::CallError, refusal::Refusal, upgrade::UpgradeChange};
 
 /// Steps in which an upgrade of four nodes, or its return, must end.
 const LONG: usize = 400;

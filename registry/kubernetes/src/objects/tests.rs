@@ -7,9 +7,32 @@ use axolotl_common::{
     recovery::{RegistryStart, StartId},
     tokens::TokenKey,
 };
+use axolotl_registry_runtime::NodeFile;
 
 use super::*;
-use crate::lease::{vacant, written};
+use crate::{
+    PodTemplate,
+    lease::{vacant, written},
+};
+
+const TEMPLATE: &str = "
+metadata:
+  labels: {team: payments}
+  annotations: {example.com/owner: ops}
+spec:
+  imagePullSecrets: [{name: pull}]
+  nodeSelector: {pool: chain}
+  tolerations: [{key: dedicated, operator: Exists}]
+  priorityClassName: high
+  runtimeClassName: gvisor
+  serviceAccountName: chain
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+          - matchExpressions: [{key: ssd, operator: Exists}]
+          - matchFields: [{key: metadata.name, operator: NotIn, values: [small]}]
+";
 
 fn options() -> KubernetesOptions {
     KubernetesOptions {
@@ -26,22 +49,40 @@ fn options() -> KubernetesOptions {
         registry_url: "https://registry:9443".to_owned(),
         tokens: TokenKey::derive(&KeyPair::from_seed(&[9; 32])),
         environment: vec![("LOG_FORMAT".to_owned(), "json".to_owned())],
+        files: vec![NodeFile {
+            setting: "RPC_TOKEN_FILE".to_owned(),
+            path: "token".into(),
+        }],
+        template: PodTemplate::default(),
     }
 }
 
-#[test]
-fn objects_are_those_that_are_checked_in() {
-    let options = options();
-    let spec = SpawnSpec {
+fn with_template() -> KubernetesOptions {
+    KubernetesOptions {
+        template: PodTemplate::parse(TEMPLATE).unwrap(),
+        ..options()
+    }
+}
+
+fn spec() -> SpawnSpec {
+    SpawnSpec {
         node: NodeId::numbered(3),
         number: 3,
         generation: 2,
         leader: false,
         observer: false,
+        archive: false,
         home: None,
         zones: Vec::new(),
         release: None,
-    };
+    }
+}
+
+#[test]
+fn objects_are_those_that_are_checked_in() {
+    let (options, spec) = (options(), spec());
+    let contents =
+        FileContents::from([("rpc_token_file".to_owned(), ByteString(vec![0, 255, 10]))]);
     let text = EventText {
         id: 4_294_967_299,
         code: "epoch_in_force",
@@ -60,11 +101,11 @@ fn objects_are_those_that_are_checked_in() {
         ("owner", options.owner()),
         ("lease", lease.unwrap()),
         ("claim", options.claim(node)),
-        ("secret", options.secret(node, "token", uid)),
+        ("secret", options.secret(node, "token", uid, &contents)),
         ("backup", options.backup(&files)),
         (
             "pod",
-            avoiding(options.pod(&spec, uid), &["machine3"].into()),
+            avoiding(options.pod(&spec, uid, "d16e"), &["machine3"].into()),
         ),
         ("key_pod", options.key_pod(node, uid)),
         ("budget", options.budget("v1", 3)),
@@ -82,6 +123,79 @@ fn objects_are_those_that_are_checked_in() {
         }
         let shown: Value = serde_json::from_str(&fs::read_to_string(&path).unwrap()).unwrap();
         assert_eq!(object, shown, "{name}");
+    }
+}
+
+#[test]
+fn a_template_adds_to_both_kinds_of_pod_and_removes_nothing() {
+    let spec = SpawnSpec {
+        release: Some("next".to_owned()),
+        ..spec()
+    };
+    let pods = |options: KubernetesOptions| {
+        [
+            options.pod(&spec, "0b1e", "d16e"),
+            options.key_pod(&spec.node, "0b1e"),
+        ]
+    };
+    let terms = json!([
+        { "matchExpressions": [{ "key": "ssd", "operator": "Exists" }] },
+        { "matchFields": [{ "key": "metadata.name", "operator": "NotIn", "values": ["small"] }] },
+    ]);
+    for (mut expected, pod) in pods(options()).into_iter().zip(pods(with_template())) {
+        expected["metadata"]["labels"]["team"] = json!("payments");
+        expected["metadata"]["annotations"]["example.com/owner"] = json!("ops");
+        let fields = &mut expected["spec"];
+        let mut tolerations = fields["tolerations"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
+        tolerations.push(json!({ "key": "dedicated", "operator": "Exists" }));
+        fields["tolerations"] = json!(tolerations);
+        fields["imagePullSecrets"] = json!([{ "name": "pull" }]);
+        fields["nodeSelector"] = json!({ "pool": "chain" });
+        fields["priorityClassName"] = json!("high");
+        fields["runtimeClassName"] = json!("gvisor");
+        fields["serviceAccountName"] = json!("chain");
+        fields["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+            json!({ "nodeSelectorTerms": terms });
+        assert_eq!(pod, expected);
+    }
+}
+
+#[test]
+fn every_term_of_a_template_avoids_a_silent_machine() {
+    let pod = with_template().pod(&spec(), "0b1e", "d16e");
+    let pod = avoiding(pod, &["machine3"].into());
+    let not_on =
+        |name: &str| json!({ "key": "metadata.name", "operator": "NotIn", "values": [name] });
+    let terms = json!([
+        {
+            "matchExpressions": [{ "key": "ssd", "operator": "Exists" }],
+            "matchFields": [not_on("machine3")],
+        },
+        { "matchFields": [not_on("small"), not_on("machine3")] },
+    ]);
+    assert_eq!(
+        pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"],
+        json!({ "nodeSelectorTerms": terms })
+    );
+}
+
+#[test]
+fn the_kubelet_expands_nothing_in_a_setting() {
+    let options = KubernetesOptions {
+        environment: vec![("RUST_LOG".to_owned(), "$(POD_IP) $$ $".to_owned())],
+        ..options()
+    };
+    let pod = options.pod(&spec(), "0b1e", "d16e");
+    let variables = pod["spec"]["containers"][0]["env"].as_array().unwrap();
+    for (name, value) in [
+        ("RUST_LOG", "$$(POD_IP) $$$$ $$"),
+        ("ADVERTISE_ADDR", "$(POD_IP)"),
+    ] {
+        let expected = json!({ "name": name, "value": value });
+        assert!(variables.contains(&expected), "{variables:?}");
     }
 }
 

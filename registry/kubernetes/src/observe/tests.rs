@@ -60,6 +60,7 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
     let waiting = |reason: &str| json!({ "waiting": { "reason": reason } });
     let killed = Exit::Crash(Crash::Signal { signal: 9 });
     let never = Process::Ended(Exit::Crash(Crash::NeverStarted));
+    let last_words = json!({ "terminated": { "exitCode": 0, "message": "other_process: in use" } });
     let table = [
         ("no status yet", json!({}), Process::Awaited),
         ("pending", json!({ "phase": "Pending" }), Process::Awaited),
@@ -105,8 +106,18 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
         ),
         (
             "ended on purpose",
-            status("Succeeded", 0, &terminated(0, "Completed"), &none),
+            status("Succeeded", 0, &last_words, &none),
             Process::Ended(Exit::Clean),
+        ),
+        (
+            "SIGTERM from a kubelet that shuts down",
+            status("Succeeded", 0, &terminated(0, "Completed"), &none),
+            Process::Ended(Exit::Crash(Crash::Evicted)),
+        ),
+        (
+            "a controller gave up its machine",
+            json!({ "phase": "Failed", "reason": "NodeLost" }),
+            Process::Unknown,
         ),
         (
             "out of memory, for good",
@@ -252,4 +263,38 @@ fn a_volume_has_one_process() {
     assert_eq!(start(&[], 1, None), make(1, Vec::new()));
     let newer = start(one(&runs), 3, Some("axolotl-node:2"));
     assert_eq!(newer, Start::Free(vec![&runs]), "another release runs");
+}
+
+#[test]
+fn a_sidecar_neither_hides_nor_fakes_an_exit() {
+    let beside = |sidecar: &Value, node: &Value| {
+        let mut status = status("Running", 0, node, &json!({}));
+        let own = status["containerStatuses"][0].clone();
+        let mut other = own.clone();
+        other["name"] = json!("istio-proxy");
+        other["state"] = sidecar.clone();
+        status["containerStatuses"] = json!([other, own]);
+        process(&pod(&status))
+    };
+    let failed = terminated(1, "Error");
+    assert_eq!(beside(&running(), &failed), restarts(crash(1), false));
+    assert_eq!(beside(&failed, &running()), Process::Runs);
+}
+
+#[test]
+fn a_rejected_pod_and_a_full_volume_are_failed_starts() {
+    let fault = |pod: &Pod| match process(pod).ended() {
+        Some(Exit::Crash(Crash::StartFailed { fault })) => fault,
+        other => panic!("{other:?}"),
+    };
+    for reason in ["NodeShutdown", "OutOfmemory"] {
+        let rejected = pod(&json!({ "phase": "Failed", "reason": reason, "message": "not here" }));
+        assert_eq!(
+            fault(&rejected).message,
+            format!("pod node3-g2: {reason}: not here")
+        );
+        assert!(matches!(start(&[rejected], 3, None), Start::Make { .. }));
+    }
+    let full = pod(&status("Running", 0, &terminated(28, "Error"), &json!({})));
+    assert_eq!(fault(&full).code, "disk_full");
 }

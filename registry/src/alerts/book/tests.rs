@@ -18,6 +18,7 @@ fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
         last_seen: "2026-01-01T00:00:00Z".to_owned(),
         height: Height(7),
         tx_pool_size: 0,
+        tx_pool_queued: 0,
         peer_id: String::new(),
         addresses: Vec::new(),
         http_url: String::new(),
@@ -146,8 +147,13 @@ fn warnings_have_the_severity_of_their_kind() {
         ("cut_off", Severity::Critical),
         ("refused", Severity::Critical),
         ("old_store", Severity::Critical),
+        ("cannot_heal", Severity::Critical),
+        ("data_lost", Severity::Critical),
+        ("orphaned_data", Severity::Critical),
         ("shutting_down", Severity::Info),
         ("open_registration", Severity::Info),
+        ("stale_settings", Severity::Info),
+        ("alerts_undelivered", Severity::Warning),
         ("not_there", Severity::Warning),
     ];
     for (code, severity) in table {
@@ -156,6 +162,18 @@ fn warnings_have_the_severity_of_their_kind() {
         let found = conditions(&status);
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].severity, severity, "{code}");
+    }
+}
+
+#[test]
+fn a_failed_delivery_causes_no_further_alert() {
+    let mut book = AlertBook::new(Severity::Info);
+    let mut status = status(0);
+    let cause = "status 500".to_owned();
+    let warning = Warning::AlertsUndelivered { cause };
+    status.warnings.push(Notice::from(&warning));
+    for second in 0..60 {
+        assert_eq!(book.compare(Duration::from_secs(second), &status), []);
     }
 }
 

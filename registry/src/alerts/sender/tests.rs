@@ -59,6 +59,8 @@ async fn sent(answers: &[StatusCode], alerts: Vec<Alert>) -> Vec<Value> {
     let settings = AlertSettings {
         url: url.parse().unwrap(),
         secret: Some(secret),
+        trust: Default::default(),
+        proxy: None,
         format: Format::Json,
         least: Severity::Info,
     };
@@ -132,6 +134,8 @@ async fn the_least_severe_is_dropped_when_too_many_wait() {
     let sender = Sender::new(AlertSettings {
         url: "http://127.0.0.1:1/".parse().unwrap(),
         secret: None,
+        trust: Default::default(),
+        proxy: None,
         format: Format::Json,
         least: Severity::Info,
     });
@@ -158,6 +162,8 @@ async fn an_error_does_not_show_the_address() {
             .parse()
             .unwrap(),
         secret: None,
+        trust: Default::default(),
+        proxy: None,
         format: Format::Slack,
         least: Severity::Info,
     });

@@ -11,7 +11,7 @@ import { Follower } from "./live.js";
 import { Network } from "./network.js";
 import { Nodes } from "./nodes.js";
 import { Operations } from "./operate.js";
-import { quorum, showFigures, showNotices, showQuorum, showWork } from "./overview.js";
+import { largestPool, quorum, showFigures, showNotices, showQuorum, showWork } from "./overview.js";
 import { resourcesOf, showPlots, showResources } from "./plots.js";
 import { Timeline } from "./timeline.js";
 
@@ -71,7 +71,7 @@ function sample() {
   const now = Date.now();
   if (status && connection.mode !== "cut") {
     const seen = blocks.reachable && blocks.newest.length ? rates(blocks.newest, now) : {};
-    const pool = Math.max(0, ...Object.values(status.nodes).map((node) => node.tx_pool_size));
+    const { pool } = largestPool(status);
     history.add({ time: now, ...seen, pool, voting: quorum(status).voting, ...resourcesOf(Object.values(status.nodes)) });
   }
   showHour(now);

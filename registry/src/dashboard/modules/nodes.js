@@ -4,7 +4,7 @@ import { el, say, show } from "./dom.js";
 import { byLabel, clock, number, tone } from "./format.js";
 import { explain, t } from "./language.js";
 
-const COLUMNS = ["node", "state", "role", "#height", "#peers", "#pool", "heartbeat", "why"];
+const COLUMNS = ["node", "state", "role", "#height", "#peers", "#pool", "#queued", "heartbeat", "why"];
 
 /** Returns why a node is in its state, with what its peers report of it. */
 export function reason(node) {
@@ -17,7 +17,7 @@ export function reason(node) {
 
 function row() {
   const cells = COLUMNS.map((name) => el("td", { class: name.startsWith("#") ? "number" : name === "why" ? "why" : null }));
-  const [id, state, role, height, peers, pool, heartbeat, why] = cells;
+  const [id, state, role, height, peers, pool, queued, heartbeat, why] = cells;
   const badge = el("span");
   state.append(badge);
   const element = el("tr", {}, cells);
@@ -31,7 +31,8 @@ function row() {
     say(role, node.voting ? `${t(node.role)}, ${t("votes")}` : t(node.role));
     say(height, number(node.height));
     say(peers, node.peers);
-    say(pool, number(node.tx_pool_size));
+    say(pool, number(node.tx_pool_size - node.tx_pool_queued));
+    say(queued, number(node.tx_pool_queued));
     // A node that never reported has the time 0.
     say(heartbeat, Date.parse(node.last_seen) ? clock(node.last_seen) : t("never"));
     say(why, reason(node));

@@ -26,9 +26,15 @@ function figure() {
   return element;
 }
 
+/** Returns the most executable transactions of any node, and the most behind a nonce gap. */
+export function largestPool(status) {
+  const most = (count) => Math.max(0, ...Object.values(status.nodes).map(count));
+  return { pool: most((node) => node.tx_pool_size - node.tx_pool_queued), queued: most((node) => node.tx_pool_queued) };
+}
+
 export function showFigures(status, height, rates) {
   const { all, voting } = quorum(status);
-  const pool = Math.max(0, ...Object.values(status.nodes).map((node) => node.tx_pool_size));
+  const { pool, queued } = largestPool(status);
   const { healthy, target } = status.observers;
   const figures = [
     ["height", number(height)],
@@ -37,6 +43,7 @@ export function showFigures(status, height, rates) {
     ["voting", t("members", { voting, all })],
     ...(healthy || target ? [["observers", t("members", { voting: healthy, all: target })]] : []),
     ["pool", number(pool)],
+    ["queued", number(queued)],
     ["epoch", number(status.epoch)],
     ["leader", status.leader ?? t("unknown")],
   ];

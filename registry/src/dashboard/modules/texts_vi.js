@@ -11,7 +11,7 @@ export const texts = {
   cut: "Mất kết nối từ {time}", locked: "Cần token", locked_notice: "Registry này chỉ cho người có token xem. Hãy nhập token đọc hoặc token quản trị ở trang Vận hành.",
   cut_notice: "Registry không trả lời từ {time}. Những gì bạn thấy là của lúc đó; bản thân chuỗi vẫn chạy mà không cần registry.",
 
-  height: "Độ cao", blocks_rate: "Khối/giây", transactions_rate: "Giao dịch/giây", voting: "Bỏ phiếu", epoch: "Kỷ nguyên", pool: "Hàng chờ", leader: "Nút dẫn đầu", members: "{voting} trên {all}",
+  height: "Độ cao", blocks_rate: "Khối/giây", transactions_rate: "Giao dịch/giây", voting: "Bỏ phiếu", epoch: "Kỷ nguyên", pool: "Hàng chờ", queued: "Chờ nonce", leader: "Nút dẫn đầu", members: "{voting} trên {all}",
   none: "không có", unknown: "chưa rõ",
 
   quorum_line: "{voting} trên {all} nút bỏ phiếu, túc số {quorum}",
@@ -53,7 +53,7 @@ export const texts = {
   loading: "Đang tải …",
 
   reference: "Tài liệu API",
-  token: "Token truy cập", token_kept: "Token chỉ nằm trong bộ nhớ của trang này và mất khi đóng trang. axolotl-registry admin-token in ra token quản trị.",
+  token: "Token truy cập", token_kept: "Token chỉ nằm trong bộ nhớ của trang này và mất khi đóng trang. axolotl registry admin-token in ra token quản trị.",
   use_token: "Dùng", token_set: "Đã có token.", token_unset: "Chưa có token.", forget: "Quên",
   scale: "Số validator", scale_range: "Từ {min} đến {max}; hiện muốn có {now}.", ask_scale: "Thay đổi",
   scale_title: "Đổi số validator thành {count}?",
@@ -70,5 +70,5 @@ export const texts = {
   take_over: "Tiếp quản", take_over_title: "Tiếp quản từ registry khác?", take_over_text: "Chỉ làm khi registry mà các nút đã gặp trước đây mất hẳn. Nếu nó còn chạy, hai registry cùng thay đổi các validator và chuỗi có thể bị tách.",
   accept_loss: "Chấp nhận mất dữ liệu", accept_loss_title: "Tiếp tục mà không có túc số?", accept_loss_text: "Những khối đã chốt có thể mất, cùng các giao dịch trong đó. Chuỗi ghi lại điều này vĩnh viễn. Trước hết hãy thử khởi động các validator còn thiếu với dữ liệu của chúng.",
   understood: "Tôi hiểu hậu quả", cancel: "Hủy", confirm: "Xác nhận", close: "Đóng", done: "Đã nhận: {text}",
-  refused: "Bị từ chối: {text}", wrong_token: "token quản trị bị thiếu hoặc sai. axolotl-registry admin-token in ra token đó.", no_answer: "registry không trả lời.",
+  refused: "Bị từ chối: {text}", wrong_token: "token quản trị bị thiếu hoặc sai. axolotl registry admin-token in ra token đó.", no_answer: "registry không trả lời.",
 };

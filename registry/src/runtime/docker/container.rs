@@ -17,6 +17,8 @@ pub(super) const STORE: &str = "org.axolotl.store";
 pub(super) const GENERATION: &str = "org.axolotl.generation";
 /// Label with the host ports that a container publishes, also while it does not run.
 pub(super) const PORTS: &str = "org.axolotl.ports";
+/// Label with the digest of the settings that a container was made with.
+pub(super) const SETTINGS: &str = "org.axolotl.settings";
 /// Label with the image that others chose for a container which now has that of an upgrade.
 pub(super) const ORIGINAL: &str = "org.axolotl.image";
 
@@ -45,6 +47,8 @@ pub(super) struct Container {
     pub(super) image_id: String,
     /// The image that others chose, if the container has that of an upgrade.
     pub(super) original: Option<String>,
+    /// Digest of its settings, if the registry of this release made it.
+    pub(super) settings: Option<String>,
     /// When the container was created, in seconds since 1970.
     pub(super) created: i64,
     /// The engine's status text, such as `Exited (137) 2 minutes ago`.
@@ -119,6 +123,7 @@ impl Container {
             },
             image_id: summary.image_id.unwrap_or_default(),
             original: labels.labels.get(ORIGINAL).cloned(),
+            settings: labels.labels.get(SETTINGS).cloned(),
             created: summary.created.unwrap_or(0),
             status: summary.status.unwrap_or_default(),
             ports,
@@ -222,6 +227,7 @@ mod tests {
             life,
             image_id: String::new(),
             original: None,
+            settings: None,
             created,
             status: "Exited (0)".to_owned(),
             ports: Vec::new(),

@@ -17,11 +17,11 @@ use bollard::{
 
 use super::{
     Inner, Life,
-    container::{Container, GENERATION, NETWORK, NODE, PORTS, STORE},
+    container::{Container, GENERATION, NETWORK, NODE, PORTS, SETTINGS, STORE},
     engine::EngineError,
     reach::{Ports, Reach},
 };
-use crate::runtime::{Instance, Origin, RuntimeFault, SpawnSpec};
+use crate::runtime::{Instance, Origin, RuntimeFault, SpawnSpec, node_settings};
 
 /// Most ports that are tried.
 const PORT_ATTEMPTS: usize = 64;
@@ -71,15 +71,20 @@ impl Inner {
             return self.started(&spec.node).await;
         }
         let wanted_image = match &spec.release {
-            Some(release) => self.image_id(release).await,
+            Some(release) => self.pinned.resolve(&self.engine, release).await,
             None => self.wanted_image().await,
         };
-        // At most one of our containers is kept: one with the wanted image that has run before.
+        // At most one of our containers is kept: one with the wanted image and settings that has run before.
+        let digest = self.options.digest();
         let best = newest(&containers, Origin::Registry).filter(|c| {
             c.life == Life::Ended
-                && wanted_image
-                    .as_ref()
-                    .map_or(true, |image| *image == c.image_id)
+                // Without its image it could not be made again.
+                && (c.settings.as_ref() == Some(&digest) || wanted_image.is_err())
+                && match &wanted_image {
+                    Ok(image) => *image == c.image_id,
+                    // A container starts without its image, but must not pass for another release.
+                    Err(_) => spec.release.as_ref().is_none_or(|id| *id == c.image_id),
+                }
         });
         let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
         for old in ours.filter(|c| best.is_none_or(|best| best.id != c.id)) {
@@ -87,6 +92,7 @@ impl Inner {
         }
         if let Some(best) = best {
             self.hand_token(&best.id, &spec.node).await?;
+            self.hand_files(&best.id).await?;
             match self.start(&best.id).await {
                 Ok(()) => return self.started(&spec.node).await,
                 Err(e) if e.is_open() => return Err(e.into()),
@@ -151,7 +157,7 @@ impl Inner {
 
     /// Returns the node's volume: the existing one, or a new one under a name that nobody else uses.
     async fn make_volume(&self, node: &NodeId) -> Result<String, EngineError> {
-        if let Some(volume) = self.own_volumes(node).await?.into_iter().next() {
+        if let Some(volume) = self.volume_of(node).await? {
             return Ok(volume);
         }
         let options = &self.options;
@@ -227,6 +233,7 @@ impl Inner {
             };
             let id = self.create(spec, image, volume, ports).await?;
             self.hand_token(&id, &spec.node).await?;
+            self.hand_files(&id).await?;
             let Err(error) = self.start(&id).await else {
                 return Ok(());
             };
@@ -238,7 +245,7 @@ impl Inner {
             if !error.is_port_taken() {
                 return Err(error.into());
             }
-            tracing::info!(node = %spec.node, %error, "a port is taken; the next ones are tried");
+            tracing::info!(node = %spec.node, %error, "a port is in use; trying the next ones");
             taken.extend(ports_in(&error.to_string(), ports));
         }
         Err(RuntimeFault::NoPort {
@@ -273,7 +280,7 @@ impl Inner {
                 Err(error) if error.is_conflict() && *name == own => {
                     tracing::warn!(
                         node = %spec.node,
-                        "a container named {own} exists that is none of network {}; {} becomes {long}",
+                        "a container named {own} exists outside network {}; {} becomes {long}",
                         self.options.network,
                         spec.node
                     );
@@ -312,11 +319,16 @@ impl Inner {
         .chain(reach.environment)
         .map(|(name, value)| (name.to_owned(), value))
         .collect();
-        environment.extend(options.environment.iter().cloned());
+        environment.extend(node_settings(spec, &options.environment));
+        let copies = options.files.iter();
+        environment.extend(
+            copies.map(|file| (file.setting.clone(), format!("{DATA_DIR}/{}", file.name()))),
+        );
         let environment = environment.iter().map(|(k, v)| format!("{k}={v}"));
         let published = reach.published.iter();
         let mut labels = self.labels(&spec.node);
         labels.insert(GENERATION.to_owned(), spec.generation.to_string());
+        labels.insert(SETTINGS.to_owned(), options.digest());
         let all = ports.all().iter().map(u16::to_string).collect::<Vec<_>>();
         labels.insert(PORTS.to_owned(), all.join(","));
         let nanos = |duration: Duration| i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
@@ -333,7 +345,11 @@ impl Inner {
                     .collect(),
             ),
             healthcheck: Some(HealthConfig {
-                test: Some(["CMD", "/bin/axolotl", "health"].map(str::to_owned).into()),
+                test: Some(
+                    ["CMD", "/bin/axolotl", "health", "--ready"]
+                        .map(str::to_owned)
+                        .into(),
+                ),
                 interval: Some(nanos(HEALTH_INTERVAL)),
                 timeout: Some(nanos(HEALTH_TIMEOUT)),
                 retries: Some(HEALTH_RETRIES),

@@ -1,11 +1,11 @@
 //! Volumes of nodes: kept when a container is removed, without the key in the end, and removed at last.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
 use bollard::{
     models::{ContainerCreateBody, HostConfig, Volume},
-    query_parameters::{CreateContainerOptions, ListVolumesOptions, RemoveVolumeOptions},
+    query_parameters::CreateContainerOptions,
 };
 
 use super::{
@@ -13,7 +13,6 @@ use super::{
     container::{Labels, NETWORK, NODE, STORE},
     create::data_mount,
     engine::EngineError,
-    ignore_missing,
     tokens::archive,
 };
 use crate::runtime::{Crash, Exit, Found, Instance, KEY_FILE, Origin, RuntimeFault};
@@ -22,15 +21,31 @@ impl Inner {
     /// Returns the names of the volumes that this registry made for a node.
     pub(super) async fn own_volumes(&self, node: &NodeId) -> Result<Vec<String>, EngineError> {
         let volumes = self.volumes(format!("{NODE}={node}")).await?;
-        Ok(volumes.into_iter().map(|volume| volume.name).collect())
+        let own = volumes.into_iter().filter(|volume| self.is_own(volume));
+        Ok(own.map(|volume| volume.name).collect())
     }
 
-    /// Returns the nodes for which this registry made a volume, as instances of which nothing else is left.
-    pub(super) async fn found_volumes(&self) -> Result<Vec<Found>, EngineError> {
+    /// Returns the volume on which a node starts. After `adopt` that is one of an earlier store, which is never removed.
+    pub(super) async fn volume_of(&self, node: &NodeId) -> Result<Option<String>, EngineError> {
+        let volumes = self.volumes(format!("{NODE}={node}")).await?.into_iter();
+        let best = volumes.max_by_key(|volume| (self.is_own(volume), volume.created_at.clone()));
+        Ok(best.map(|volume| volume.name))
+    }
+
+    fn is_own(&self, volume: &Volume) -> bool {
+        Labels::new(&volume.labels, &self.options.store_id).origin() == Origin::Registry
+    }
+
+    /// Returns the nodes for which any registry of this network made a volume.
+    pub(super) async fn nodes_with_volume(&self) -> Result<BTreeSet<NodeId>, EngineError> {
         let volumes = self.volumes(NODE.to_owned()).await?;
-        let nodes = volumes
-            .iter()
-            .filter_map(|volume| Labels::new(&volume.labels, &self.options.store_id).node());
+        let node = |volume: &Volume| Labels::new(&volume.labels, &self.options.store_id).node();
+        Ok(volumes.iter().filter_map(node).collect())
+    }
+
+    /// Returns the nodes that have a volume, as instances of which nothing else is left.
+    pub(super) async fn found_volumes(&self) -> Result<Vec<Found>, EngineError> {
+        let nodes = self.nodes_with_volume().await?.into_iter();
         let found = nodes.map(|node| Found {
             instance: Instance {
                 node,
@@ -48,21 +63,12 @@ impl Inner {
         Ok(found.collect())
     }
 
-    /// Returns the volumes that this registry made and that have this label.
+    /// Returns the volumes that any registry of this network made and that have this label.
     async fn volumes(&self, label: String) -> Result<Vec<Volume>, EngineError> {
-        let labels = vec![
-            format!("{NETWORK}={}", self.options.network),
-            format!("{STORE}={}", self.options.store_id),
-            label,
-        ];
-        let options = ListVolumesOptions {
-            filters: Some(HashMap::from([("label".to_owned(), labels)])),
-        };
-        let listed = self
-            .engine
-            .call(|docker| async move { docker.list_volumes(Some(options)).await })
-            .await?;
-        Ok(listed.volumes.unwrap_or_default())
+        let network = format!("{NETWORK}={}", self.options.network);
+        self.engine
+            .volumes(vec![network, STORE.to_owned(), label])
+            .await
     }
 
     /// Kills the containers that this registry made for a node.
@@ -94,7 +100,7 @@ impl Inner {
     pub(super) async fn empty_key(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         for volume in self.own_volumes(node).await? {
             let body = ContainerCreateBody {
-                image: Some(self.options.image.clone()),
+                image: Some(self.any_image().await?),
                 labels: Some(self.labels(node)),
                 host_config: Some(HostConfig {
                     mounts: Some(vec![data_mount(&volume)]),
@@ -118,15 +124,7 @@ impl Inner {
     pub(super) async fn remove_volumes(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         self.retire(node).await?;
         for volume in self.own_volumes(node).await? {
-            let removed = self
-                .engine
-                .call(|docker| async move {
-                    docker
-                        .remove_volume(&volume, None::<RemoveVolumeOptions>)
-                        .await
-                })
-                .await;
-            ignore_missing(removed)?;
+            self.engine.remove_volume(&volume).await?;
         }
         Ok(())
     }

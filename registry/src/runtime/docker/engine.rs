@@ -1,6 +1,7 @@
 //! The connection to the Docker engine: one client, a timeout on every call, errors that say what to do.
 
 use std::{
+    collections::HashMap,
     error::Error as _,
     future::Future,
     io,
@@ -10,7 +11,12 @@ use std::{
     time::Duration,
 };
 
-use bollard::{API_DEFAULT_VERSION, Docker, errors::Error};
+use bollard::{
+    API_DEFAULT_VERSION, Docker,
+    errors::Error,
+    models::{ImageInspect, Volume},
+    query_parameters::{ListVolumesOptions, RemoveVolumeOptions},
+};
 use strum::IntoStaticStr;
 use tokio::time::timeout;
 
@@ -47,7 +53,7 @@ pub(super) enum EngineError {
         group: Option<u32>,
     },
     /// Nothing answers at the address.
-    #[error("no Docker engine answers at {host} ({cause}); start it, or set DOCKER_HOST")]
+    #[error("no Docker engine is reachable at {host} ({cause}); start it, or set DOCKER_HOST")]
     NoAnswer {
         /// Address of the engine.
         host: String,
@@ -55,10 +61,10 @@ pub(super) enum EngineError {
         cause: String,
     },
     /// The engine ended the stream of events.
-    #[error("the Docker engine closed its events; they are asked for again")]
+    #[error("the Docker engine closed its event stream; reconnecting")]
     EventsClosed,
     /// The engine did not answer in time.
-    #[error("the Docker engine at {host} did not answer within {} s; is it overloaded?", limit.as_secs())]
+    #[error("the Docker engine at {host} did not respond within {} s; is it overloaded?", limit.as_secs())]
     Silent {
         /// Address of the engine.
         host: String,
@@ -75,15 +81,42 @@ pub(super) enum EngineError {
     },
     /// The image of the nodes does not exist.
     #[error(
-        "there is no image {image}; build it with ./scripts/build-images.sh, or name another in DOCKER_IMAGE"
+        "there is no image {image}; build it with `axolotl build-images` (in a checkout, \
+         ./scripts/build-images.sh), or set another in DOCKER_IMAGE"
     )]
     NoImage {
         /// Name of the image.
         image: String,
     },
+    /// The image that an upgrade pinned was deleted.
+    #[error(
+        "the image {image}, which an upgrade selected, is gone; build or load it again, or run `axolotl registry \
+         upgrade start` with another"
+    )]
+    ReleaseGone {
+        /// Tag or id of the image.
+        image: String,
+    },
+    /// The image that an upgrade pinned was deleted, and its tag names an older one.
+    #[error(
+        "{tag} is now an older build than the one that an upgrade selected, which is gone; load that again, or \
+         downgrade with `axolotl registry upgrade start {tag}`"
+    )]
+    OlderImage {
+        /// The tag.
+        tag: String,
+    },
+    /// The volume for the next lease exists already.
+    #[error(
+        "volume {volume} was created by another client; run only one registry for each network"
+    )]
+    LeaseTaken {
+        /// Name of the volume.
+        volume: String,
+    },
     /// Containers of others have both names that a node's container could have.
     #[error(
-        "containers named {own} and {long} exist that are none of network {network}; remove or rename one of \
+        "containers named {own} and {long} exist outside network {network}; remove or rename one of \
          them"
     )]
     NamesTaken {
@@ -95,7 +128,7 @@ pub(super) enum EngineError {
         network: String,
     },
     /// The answer of the engine could not be understood.
-    #[error("the Docker engine's answer was not understood: {0}")]
+    #[error("invalid response from the Docker engine: {0}")]
     Strange(Error),
 }
 
@@ -103,8 +136,7 @@ pub(super) enum EngineError {
 fn remedy(group: &Option<u32>) -> String {
     group.map_or_else(String::new, |gid| {
         format!(
-            ", which belongs to group {gid}. In containers: set DOCKER_GID={gid} (a line in the file .env \
-             beside docker-compose.registry.yml) and run docker-compose up again; otherwise join that group"
+            ", which belongs to group {gid}; join that group, or give the container `--group-add {gid}`"
         )
     })
 }
@@ -224,6 +256,38 @@ impl Engine {
             *self.kept() = None;
         }
         answer
+    }
+
+    /// Returns the image with this name or id, if there is one.
+    pub(super) async fn image(&self, name: &str) -> Result<Option<ImageInspect>, EngineError> {
+        match self
+            .call(|docker| async move { docker.inspect_image(name).await })
+            .await
+        {
+            Err(error) if error.is_missing() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns the volumes that have all of these labels, each given as `name` or `name=value`.
+    pub(super) async fn volumes(&self, labels: Vec<String>) -> Result<Vec<Volume>, EngineError> {
+        let options = ListVolumesOptions {
+            filters: Some(HashMap::from([("label".to_owned(), labels)])),
+        };
+        let listed = self.call(|docker| async move { docker.list_volumes(Some(options)).await });
+        Ok(listed.await?.volumes.unwrap_or_default())
+    }
+
+    /// Removes a volume, if it exists.
+    pub(super) async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+        let options = None::<RemoveVolumeOptions>;
+        match self
+            .call(|docker| async move { docker.remove_volume(name, options).await })
+            .await
+        {
+            Err(error) if error.is_missing() => Ok(()),
+            removed => removed,
+        }
     }
 
     async fn timed<T>(

@@ -62,8 +62,8 @@ impl DockerEngines {
             let machine = options.machine.clone()?;
             if options.host.starts_with("tcp://") && options.certificates.is_none() {
                 tracing::warn!(
-                    "the Docker engine at {} is reached without TLS: all who reach its port are root there; set \
-                     DOCKER_CERT_PATH, or use ssh://",
+                    "the Docker engine at {} is reached without TLS: anyone who can reach its port has \
+                     root access there; set DOCKER_CERT_PATH, or use ssh://",
                     options.host
                 );
             }
@@ -243,12 +243,35 @@ impl MachineEngine {
         self.runtime.spawn(spec).await
     }
 
+    /// Makes a call that is part of every listing, and so must not wait for a machine that is down.
+    async fn ask<T>(
+        &self,
+        attempt: Attempt,
+        call: BoxFuture<'_, Result<T, RuntimeError>>,
+    ) -> Result<T, RuntimeError> {
+        if self.answers()
+            && let Ok(answer) = timeout(LIST_TIMEOUT, call).await
+        {
+            return answer;
+        }
+        Err(attempt.failed(away(&self.machine)))
+    }
+
+    /// Returns the nodes with data here; those of the last listing if the engine does not answer.
+    async fn chain_data(&self) -> Vec<NodeId> {
+        let is_away = self.seen().is_away;
+        if !is_away && let Ok(nodes) = self.ask(Attempt::List, self.runtime.chain_data()).await {
+            return nodes;
+        }
+        let seen = self.seen();
+        seen.found
+            .iter()
+            .map(|found| found.instance.node.clone())
+            .collect()
+    }
+
     async fn list(&self) -> Result<Vec<Found>, RuntimeError> {
-        let listed = match self.answers() {
-            true => timeout(LIST_TIMEOUT, self.runtime.list()).await,
-            false => Ok(Err(Attempt::List.failed(away(&self.machine)))),
-        };
-        let listed = listed.unwrap_or_else(|_| Err(Attempt::List.failed(away(&self.machine))));
+        let listed = self.ask(Attempt::List, self.runtime.list()).await;
         let was_away = std::mem::replace(&mut self.seen().is_away, listed.is_err());
         let name = &self.machine.name;
         match &listed {
@@ -287,7 +310,7 @@ impl MachineEngine {
     /// Leaves a container alone whose engine does not answer.
     fn leave(&self, instance: &Instance) {
         let (name, node) = (&self.machine.name, &instance.node);
-        tracing::warn!(%node, machine = %name, "{name} does not answer: {node} is stopped there when it does");
+        tracing::warn!(%node, machine = %name, "{name} is unreachable: {node} will be stopped when it is back");
         let mut seen = self.seen();
         seen.found
             .retain(|found| found.instance.token != instance.token);
@@ -316,6 +339,37 @@ impl Runtime for DockerEngines {
 
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>> {
         self.find_image(name).boxed()
+    }
+
+    fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let present = self.engines.iter().filter(|engine| !engine.seen().is_away);
+            let checks: Vec<_> = present
+                .map(|engine| engine.ask(Attempt::Check, engine.runtime.check(release)))
+                .collect();
+            // A start tries every machine, so one is enough.
+            let any = join_all(checks).await.into_iter().reduce(Result::or);
+            any.unwrap_or_else(|| Err(Attempt::Check.failed(RuntimeFault::NoMachine)))
+        }
+        .boxed()
+    }
+
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
+        async move {
+            let all = join_all(self.engines.iter().map(MachineEngine::chain_data)).await;
+            let nodes: BTreeSet<NodeId> = all.into_iter().flatten().collect();
+            Ok(nodes.into_iter().collect())
+        }
+        .boxed()
+    }
+
+    fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
+        async move {
+            let answering = self.engines.iter().filter(|engine| engine.answers());
+            let all = join_all(answering.map(|engine| engine.runtime.stale())).await;
+            Ok(all.into_iter().flatten().flatten().collect())
+        }
+        .boxed()
     }
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Found>, RuntimeError>> {

@@ -39,11 +39,33 @@ impl Inner {
     /// Returns the id of an image that an operator names.
     pub(super) async fn find_image(&self, name: &str) -> Result<String, EngineError> {
         match is_image(name) {
-            true => self.image_id(name).await,
+            true => self.pinned.pin(&self.engine, name).await,
             false => Err(EngineError::NoImage {
                 image: name.to_owned(),
             }),
         }
+    }
+
+    /// Checks that there is an image for a release. Unlike [`Self::wanted_image`], it decides nothing.
+    pub(super) async fn check_image(&self, release: Option<&str>) -> Result<(), EngineError> {
+        if let Some(release) = release {
+            return self.pinned.resolve(&self.engine, release).await.map(drop);
+        }
+        let name = &self.options.image;
+        match recorded(&self.options.image_file, name) {
+            Some(id) if self.engine.image(&id).await?.is_some() => Ok(()),
+            _ => self.image_id(name).await.map(drop),
+        }
+    }
+
+    /// Returns an image for a container that never starts. After an upgrade the configured one may be gone.
+    pub(super) async fn any_image(&self) -> Result<String, EngineError> {
+        for container in self.containers(None).await? {
+            if self.engine.image(&container.image_id).await?.is_some() {
+                return Ok(container.image_id);
+            }
+        }
+        self.wanted_image().await
     }
 
     /// Returns the id of the image that nodes run. The first call decides it.
@@ -82,18 +104,10 @@ impl Inner {
     }
 
     /// Returns the id of an image, given by a name or an id.
-    pub(super) async fn image_id(&self, image: &str) -> Result<String, EngineError> {
-        let name = image.to_owned();
-        let inspected = self
-            .engine
-            .call(|docker| async move { docker.inspect_image(&name).await })
-            .await;
-        match inspected {
-            Ok(inspected) => Ok(inspected.id.unwrap_or_default()),
-            Err(error) if error.is_missing() => Err(EngineError::NoImage {
-                image: image.to_owned(),
-            }),
-            Err(error) => Err(error),
-        }
+    async fn image_id(&self, image: &str) -> Result<String, EngineError> {
+        let id = self.engine.image(image).await?.and_then(|found| found.id);
+        id.ok_or_else(|| EngineError::NoImage {
+            image: image.to_owned(),
+        })
     }
 }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use crate::runtime::{Crash, Exit};
+use crate::runtime::{Crash, Exit, crash_of};
 
 /// Most containers that are remembered; the first by id is forgotten for a new one.
 const MAX_REMEMBERED: usize = 4_096;
@@ -132,9 +132,7 @@ fn describe(code: Option<&str>) -> Crash {
         Some(code @ 129..=192) => Crash::Signal {
             signal: i32::from(code) - 128,
         },
-        Some(code) => Crash::ExitCode {
-            status: code.into(),
-        },
+        Some(code) => crash_of(code.into()),
         None => Crash::Unseen,
     }
 }

@@ -18,8 +18,10 @@ mod data;
 mod engine;
 mod engines;
 mod image;
+mod lease;
 mod lives;
 mod reach;
+mod releases;
 mod renew;
 mod tokens;
 mod watch;
@@ -48,9 +50,11 @@ use container::{Container, Life, NETWORK, NODE, one_each};
 use engine::{Engine, EngineError};
 pub use engines::DockerEngines;
 use lives::Lives;
+use releases::PinnedImages;
 
 use super::{
-    Attempt, Capabilities, Change, Found, Instance, Machine, Runtime, RuntimeError, SpawnSpec,
+    Attempt, Capabilities, Change, Found, Instance, Machine, NodeFile, Origin, Runtime,
+    RuntimeError, RuntimeFault, SpawnSpec, disk, settings_digest,
 };
 
 /// Seconds in which a node must end after SIGTERM.
@@ -73,7 +77,7 @@ pub struct DockerOptions {
     pub network: String,
     /// Image of nodes.
     pub image: String,
-    /// File with the id of the image that nodes run.
+    /// File with the id of the image that nodes run. Those of upgrades are recorded beside it, with the extension `pinned`.
     pub image_file: PathBuf,
     /// Derives the token of each node.
     pub tokens: TokenKey,
@@ -93,11 +97,20 @@ pub struct DockerOptions {
     pub cpus: Option<f64>,
     /// Further environment of nodes.
     pub environment: Vec<(String, String)>,
+    /// Files that their settings name. Each container gets copies in its volume.
+    pub files: Vec<NodeFile>,
+}
+
+impl DockerOptions {
+    fn digest(&self) -> String {
+        settings_digest(&self.environment, &self.files)
+    }
 }
 
 struct Inner {
     options: DockerOptions,
     engine: Engine,
+    pinned: PinnedImages,
     lives: Mutex<Lives>,
     /// Containers that got their tokens from this process.
     served: Mutex<BTreeSet<String>>,
@@ -120,6 +133,7 @@ impl DockerRuntime {
     pub fn new(options: DockerOptions, changes: mpsc::Sender<Change>) -> Self {
         let inner = Arc::new(Inner {
             engine: Engine::new(options.host.clone(), options.certificates.clone()),
+            pinned: PinnedImages::open(options.image_file.with_extension("pinned")),
             options,
             lives: Mutex::default(),
             served: Mutex::default(),
@@ -305,6 +319,69 @@ impl Runtime for DockerRuntime {
                 }
                 .failed(error)
             })
+        }
+        .boxed()
+    }
+
+    fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let found = self.inner.check_image(release).await;
+            found.map_err(|error| Attempt::Check.failed(error))?;
+            // The engine does not report free space. A single engine usually has the registry's volume on the same disk.
+            let options = &self.inner.options;
+            match options
+                .image_file
+                .parent()
+                .filter(|_| options.machine.is_none())
+            {
+                Some(dir) => {
+                    disk::ensure_room(dir, 0).map_err(|fault| Attempt::Check.failed(fault))
+                }
+                None => Ok(()),
+            }
+        }
+        .boxed()
+    }
+
+    fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
+        async move {
+            let nodes = self.inner.nodes_with_volume().await;
+            nodes
+                .map(Vec::from_iter)
+                .map_err(|error| Attempt::List.failed(error))
+        }
+        .boxed()
+    }
+
+    fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
+        async move {
+            let digest = self.inner.options.digest();
+            let mut containers = self.inner.containers(None).await?;
+            containers.retain(|c| c.origin == Origin::Registry && c.life == Life::Runs);
+            let stale = containers
+                .into_iter()
+                .filter(|c| c.settings.as_ref().is_some_and(|own| *own != digest));
+            Ok(stale.map(|c| c.node).collect())
+        }
+        .boxed()
+    }
+
+    fn keeps_lease(&self) -> bool {
+        true
+    }
+
+    fn load_lease(&self) -> BoxFuture<'_, Result<Option<String>, RuntimeError>> {
+        async move {
+            let loaded = lease::load(&self.inner.engine, &self.inner.options.network).await;
+            loaded.map_err(|error| Attempt::Lease.failed(error))
+        }
+        .boxed()
+    }
+
+    fn store_lease<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
+        async move {
+            let stored = lease::store(&self.inner.engine, &self.inner.options, text).await;
+            stored.map_err(|error| Attempt::Lease.failed(error))
         }
         .boxed()
     }

@@ -32,9 +32,17 @@ impl Inner {
         given: &Container,
         release: Option<&str>,
     ) -> Result<String, EngineError> {
-        let wanted = match release {
-            Some(release) => self.image_id(release).await?,
-            None => given.original.as_ref().unwrap_or(&given.image_id).clone(),
+        let wanted = match (release, &given.original) {
+            // A container starts without its image.
+            (Some(release), _) if release == given.image_id => given.image_id.clone(),
+            (Some(release), _) => self.pinned.resolve(&self.engine, release).await?,
+            (None, Some(original)) if *original != given.image_id => {
+                match self.engine.image(original).await? {
+                    Some(_) => original.clone(),
+                    None => self.wanted_image().await?,
+                }
+            }
+            (None, _) => given.image_id.clone(),
         };
         let name = given.name.strip_suffix(OLD).unwrap_or(&given.name);
         let is_left = |other: &&Container| {
@@ -59,11 +67,12 @@ impl Inner {
                     .await
             })
             .await?;
-        let image = given.image_id.clone();
+        // If the old image is gone, all settings count as the container's own.
         let image = self
             .engine
-            .call(|docker| async move { docker.inspect_image(&image).await })
-            .await?;
+            .image(&given.image_id)
+            .await?
+            .unwrap_or_default();
         let body = in_place_of(made, &image.config.unwrap_or_default(), given, &wanted);
         if given.name == name {
             self.rename(&given.id, format!("{name}{OLD}")).await?;

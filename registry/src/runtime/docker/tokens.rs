@@ -1,4 +1,4 @@
-//! Hands each container the token of its node: a file in its volume, which no other container can read.
+//! Hands each container the token of its node, and the files that its settings name: in its volume, which no other container can read.
 
 use std::io;
 
@@ -41,6 +41,15 @@ impl Inner {
             served.clear();
         }
         served.insert(id.to_owned());
+        Ok(())
+    }
+
+    /// Writes the files that the nodes' settings name into a container.
+    pub(super) async fn hand_files(&self, id: &str) -> Result<(), RuntimeFault> {
+        for file in &self.options.files {
+            self.upload(id, archive(&file.name(), &file.read()?)?)
+                .await?;
+        }
         Ok(())
     }
 

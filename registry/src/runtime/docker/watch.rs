@@ -53,7 +53,7 @@ pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<Change>) {
             let error = watcher.follow().await;
             watcher.inner.is_broken.store(true, Ordering::Relaxed);
             let pause = watcher.pause;
-            tracing::debug!(%error, "the Docker engine is asked again in {pause:?}");
+            tracing::debug!(%error, "retrying the Docker engine in {pause:?}");
             sleep(pause).await;
             watcher.pause = LAST_PAUSE.min(pause * 2);
         }

@@ -35,7 +35,7 @@ impl ProcessLimits {
         sched_setaffinity(None, &part(&all, cores, number))?;
         let started = command.spawn();
         if let Err(error) = sched_setaffinity(None, &all) {
-            tracing::warn!(%error, "a thread of the registry keeps the processors of a node");
+            tracing::warn!(%error, "a thread of the registry still has the CPU affinity of a node");
         }
         started
     }
@@ -76,10 +76,10 @@ pub(super) async fn watch_memory(runtime: Weak<Inner>) {
                 continue;
             };
             let node = &child.instance.node;
-            tracing::warn!(%node, used, limit, "{node} uses more memory than PROCESS_NODE_MEMORY allows: it is ended");
+            tracing::warn!(%node, used, limit, "{node} uses more memory than PROCESS_NODE_MEMORY allows: killing it");
             child.starved.cancel();
             if let Err(error) = ProcessRuntime::crash(&child.instance) {
-                tracing::warn!(%node, %error, "{node} could not be ended");
+                tracing::warn!(%node, %error, "{node} could not be killed");
             }
         }
     }

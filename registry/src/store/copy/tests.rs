@@ -2,8 +2,8 @@
 
 use axolotl_common::recovery::{Ballot, StartId};
 use axolotl_registry_core::{
-    recovery::Intent,
     stored::{StoredTarget, Write},
+    types::ledger::Intent,
 };
 
 use super::*;

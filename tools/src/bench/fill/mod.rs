@@ -23,6 +23,7 @@ use std::{
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
+use axolotl_chain::StorageOptions;
 use axolotl_common::{
     KeyPair, Member, NodeId, PublicKey, Round,
     genesis::{DEFAULT_LEADER_TERM_BLOCKS, DEV_CHAIN_ID},
@@ -47,10 +48,10 @@ use crate::{
 /// Arguments of `axolotl bench fill`.
 #[derive(Args, Clone, Debug)]
 pub struct FillArgs {
-    /// Blocks above the genesis, one for each second until now.
+    /// Number of blocks after the genesis, one per second up to now.
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     pub blocks: u64,
-    /// Accounts beside the ten of development.
+    /// Number of accounts in addition to the ten development accounts.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub accounts: usize,
     /// Storage slots, shared by ten contracts.
@@ -59,12 +60,15 @@ pub struct FillArgs {
     /// Transactions in each block: transfers to the accounts, and writes to the slots.
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub transactions: usize,
-    /// Data directories of the validators, with their keys; one that is not there is made with a new key.
+    /// Data directories of the validators, with their keys; a missing one is created with a new key.
     #[arg(long, required = true, num_args = 1.., value_name = "DIR")]
     pub keys: Vec<PathBuf>,
     /// Public key of the registry that may change the validators.
     #[arg(long, value_name = "KEY")]
     pub authority_key: Option<PublicKey>,
+    /// For tests: size of the block log's segments, so that a short chain has some to prune.
+    #[arg(long, hide = true, default_value_t = StorageOptions::default().segment_bytes)]
+    segment_bytes: u64,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -163,7 +167,7 @@ fn validator(path: &Path, number: u64) -> anyhow::Result<DataDir> {
     let mut data = DataDir::open(path)?;
     ensure!(
         !data.genesis_path().exists(),
-        "{} holds a chain already: name a directory that is not there, or one of `axolotl keys init`",
+        "{} already contains a chain: specify a new directory, or one from `axolotl keys init`",
         path.display()
     );
     if data.label().is_none() {
@@ -199,7 +203,9 @@ fn give_genesis(
         args.slots,
     )?;
     text.flush()?;
-    let directory = draft.parent().context("the draft lies in no directory")?;
+    let directory = draft
+        .parent()
+        .context("the draft has no parent directory")?;
     let genesis = read_genesis(draft, directory)?;
     for data in validators {
         data.take_genesis(draft, &genesis)?;
@@ -215,7 +221,11 @@ fn write_blocks(
     genesis: GenesisHead,
 ) -> anyhow::Result<()> {
     let keys: Vec<KeyPair> = validators.iter().map(|data| data.key().clone()).collect();
-    let writer = BlockWriter::open_data(&validators[0], genesis)?;
+    let options = StorageOptions {
+        segment_bytes: args.segment_bytes,
+        ..StorageOptions::default()
+    };
+    let writer = BlockWriter::open_data(&validators[0], genesis, options)?;
     let (signed, blocks) = sync_channel(SIGNED_AHEAD);
     thread::scope(|scope| {
         scope.spawn(move || {

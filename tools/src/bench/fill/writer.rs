@@ -24,20 +24,33 @@ impl BlockWriter {
     /// When the genesis is invalid, or the directory cannot be used.
     pub fn open(directory: &Path, genesis: GenesisDocument) -> anyhow::Result<Self> {
         let (spec, state) = ChainSpec::from_document(genesis)?;
-        Self::with(directory, spec, state.into())
+        Self::with(directory, spec, state.into(), StorageOptions::default())
     }
 
     /// Opens or creates the chain of the genesis in a data directory, whose accounts may be more than fit into memory.
     ///
     /// # Errors
     /// As [`Self::open`].
-    pub fn open_data(data: &DataDir, genesis: GenesisHead) -> anyhow::Result<Self> {
+    pub fn open_data(
+        data: &DataDir,
+        genesis: GenesisHead,
+        options: StorageOptions,
+    ) -> anyhow::Result<Self> {
         let spec = ChainSpec::with_state_root(genesis.document, genesis.state_root)?;
-        Self::with(data.path(), spec, GenesisState::File(data.genesis_path()))
+        Self::with(
+            data.path(),
+            spec,
+            GenesisState::File(data.genesis_path()),
+            options,
+        )
     }
 
-    fn with(directory: &Path, spec: Arc<ChainSpec>, state: GenesisState) -> anyhow::Result<Self> {
-        let options = StorageOptions::default();
+    fn with(
+        directory: &Path,
+        spec: Arc<ChainSpec>,
+        state: GenesisState,
+        options: StorageOptions,
+    ) -> anyhow::Result<Self> {
         let chain = Chain::open(directory, spec, state, options, &mut |_| {})?;
         Ok(Self { chain })
     }

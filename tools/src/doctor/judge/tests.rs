@@ -150,6 +150,14 @@ fn the_registry() {
     expect(&finding, Fail, "--without-registry");
     assert!(!finding.found.contains("second line"));
     let finding = after("registry", |facts| {
+        registry(facts).status = Err(Unseen::new(crate::registry::Refusal {
+            url: "X".into(),
+            code: reqwest::StatusCode::UNAUTHORIZED,
+            detail: "no token".into(),
+        }));
+    });
+    expect(&finding, Fail, "--read-token-file");
+    let finding = after("registry", |facts| {
         set_status(facts, "/consensus_possible", json!(false));
     });
     expect(&finding, Fail, "too few");
@@ -290,7 +298,7 @@ fn vote() {
         node(facts).voting = false;
         node(facts).is_validator = false;
     });
-    expect(&finding, Verdict::Ok, "no validator of epoch 0");
+    expect(&finding, Verdict::Ok, "not a validator in epoch 0");
 }
 
 #[test]

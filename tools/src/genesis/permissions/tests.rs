@@ -11,7 +11,10 @@ fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, Role)> {
         senders: text(senders),
         deployers: text(deployers),
     };
-    args.roles().unwrap().into_iter().collect()
+    args.roles(&WalletArgs { wallet: None })
+        .unwrap()
+        .into_iter()
+        .collect()
 }
 
 #[test]

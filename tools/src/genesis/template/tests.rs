@@ -37,8 +37,8 @@ fn what_no_flag_says_is_asked_for() {
     assert_eq!(paid["alloc"], free["alloc"]);
 
     for (answers, why) in [
-        (&["four"][..], "\"four\" is no chain id"),
-        (&["4242", "nobody"], "standard input ended"),
+        (&["four"][..], "\"four\" is not a valid chain id"),
+        (&["4242", "nobody"], "unexpected end of standard input"),
         (&["4242", "nobody", "", "n"], "expected ADDRESS=AMOUNT"),
     ] {
         let error = asked(&[], answers).unwrap_err().to_string();

@@ -61,14 +61,15 @@ impl Turn<'_> {
             pending.offer(standing, record, now, is_useful)
         });
         if kept == Ok(Kept::New) {
-            tracing::info!(epoch = %record.record.number, "a planned record waits for a block");
+            tracing::info!(epoch = %record.record.number, "a planned record is waiting for a block");
             self.send_planned();
         }
         kept
     }
 
     /// Returns a record with this node's approval, if it gives the node a seat, or its vote back after a seal: nobody
-    /// votes for the record before. `None` for other records, and those that have the approval.
+    /// votes for the record before. A node whose data has vanished approves its own replacement instead, which then needs no
+    /// change delay. `None` for other records, and those that have the approval.
     fn accepted(&self, record: &SignedRecord) -> Option<SignedRecord> {
         let (identity, volume) = (&self.config.identity, self.driver.volume());
         let me = identity.public();
@@ -87,7 +88,11 @@ impl Turn<'_> {
         let is_new = !record.approvals.iter().any(|approval| approval.key == me);
         let knows_forks = self.situation.forks.newest() <= self.config.seats.newest_fork;
         let is_fit = self.situation.unfit.is_none() && !self.driver.is_unfit() && knows_forks;
-        (gains && is_new && is_fit && self.is_authentic(record)).then(|| {
+        let approves = match self.situation.data_lost {
+            true => names_me(in_force.members()) && !names_me(&record.record.members),
+            false => gains && is_fit,
+        };
+        (approves && is_new && self.is_authentic(record)).then(|| {
             let hash = record.record.hash(self.chain);
             let mut accepted = record.clone();
             let decision = Decision::Record { hash };
@@ -104,7 +109,7 @@ impl Turn<'_> {
         let approved =
             self.planned(|pending, standing, _| pending.approve(standing, is_meant, approvals));
         if approved.is_some() {
-            tracing::info!(%record, "a planned record has more approvals");
+            tracing::info!(%record, "a planned record gained approvals");
             self.send_planned();
         }
     }
@@ -120,7 +125,7 @@ impl Turn<'_> {
             // Peers to which the record was new have forwarded it, and this node sends its own copies.
             Ok(Kept::Known | Kept::InForce) => Judgement::Ignore,
             Err(why) if why.is_peer_fault() => {
-                tracing::warn!(%from, %why, "a gossiped record is false");
+                tracing::warn!(%from, %why, "a gossiped record is invalid");
                 Judgement::Reject
             }
             Err(why) => {
@@ -133,7 +138,7 @@ impl Turn<'_> {
 
     pub(super) fn review_pending(&mut self) {
         for (epoch, why) in self.planned(|pending, standing, _| pending.on_head(standing)) {
-            tracing::info!(%epoch, reason = %why, "a record waits for a block no more");
+            tracing::info!(%epoch, reason = %why, "a record is no longer waiting for a block");
         }
     }
 }

@@ -91,6 +91,7 @@ impl World {
             }),
             staged_block: staged.and_then(|staged| staged.block.clone()),
             unfit: None,
+            data_lost: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
             peers: self.peers(node),
             running: since(running.since),

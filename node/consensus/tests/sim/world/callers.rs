@@ -13,9 +13,8 @@ use axolotl_common::{
 };
 use axolotl_consensus::{LastVote, agent::Unfitness};
 use axolotl_registry_core::{
-    Signed,
+    Sent, Signed,
     instance::{Crash, Exit, Found, Instance, Origin},
-    streams::Sent,
 };
 
 use super::World;
@@ -255,7 +254,7 @@ impl World {
             return Ok(());
         }
         process.visited = Some(now);
-        let token = process.core.state().join_token.clone();
+        let token = process.core.state().tokens.join_token().cloned();
         let node_id: NodeId = "stranger".parse().unwrap();
         let request = RegisterRequest {
             node_id: Some(node_id.clone()),
@@ -288,6 +287,9 @@ impl World {
             record: None,
             leader: None,
             tx_pool_size: 0,
+            tx_pool_queued: 0,
+            data_lost: false,
+            archive: false,
             peers: 0,
             reachable: Vec::new(),
             syncing: false,
@@ -331,6 +333,9 @@ impl World {
             record: Some(set.record_hash()),
             leader: None,
             tx_pool_size: 0,
+            tx_pool_queued: 0,
+            data_lost: self.machine.vanished.get(&node) == Some(&true),
+            archive: false,
             peers: 0,
             reachable: others.map(|other| other.key.public()).collect(),
             syncing: running.syncing,

@@ -27,7 +27,9 @@ impl World {
     /// Whether the runtime carries out a command of a registry.
     pub(super) fn takes(&self, slot: usize, command: &Command) -> bool {
         let is_blocked = match command {
-            Command::Spawn(spec) => self.machine.mistaken.contains(&number(&spec.node)),
+            Command::Spawn(spec) => {
+                self.machine.is_refusing || self.machine.mistaken.contains(&number(&spec.node))
+            }
             _ => false,
         };
         !self.is_away(slot) && !is_blocked

@@ -46,19 +46,22 @@ impl World {
             return Ok(());
         };
         let state = process.core.state();
-        let turn = state.upgrade.as_ref().and_then(|u| u.turn.as_ref());
+        let turn = state.upgrades.last().and_then(|u| u.turn.as_ref());
         let Some(chain) = state
-            .chain
-            .as_ref()
+            .membership
+            .chain()
             .filter(|_| turn == Some(&instance.node))
         else {
             return Ok(());
         };
         let is_changing = chain.pending.is_some();
         let label = &instance.node;
-        let has_voted = state.nodes.get(label).is_some_and(|node| {
+        let has_voted = state.nodes.all().get(label).is_some_and(|node| {
             let beat = node.live.beat.as_ref();
-            let is_missed = state.silences.contains_key(&node.record.public_key);
+            let is_missed = state
+                .conduct
+                .silences()
+                .contains_key(&node.record.public_key);
             beat.is_some_and(|(_, beat)| beat.voting) && !is_missed
         });
         let newest = self
@@ -88,11 +91,11 @@ impl World {
     pub(super) fn check_calm(&self, which: Reply, record: &EpochRecord) -> Result<(), Violation> {
         let process = self.registries[which.slot].as_ref();
         let state = process.map(|process| process.core.state());
-        let Some((state, chain)) = state.and_then(|state| Some((state, state.chain.as_ref()?)))
+        let Some((state, chain)) = state.and_then(|state| Some((state, state.membership.chain()?)))
         else {
             return Ok(());
         };
-        let turn = state.upgrade.as_ref().and_then(|u| u.turn.as_ref());
+        let turn = state.upgrades.last().and_then(|u| u.turn.as_ref());
         match turn.filter(|_| record.members.len() > chain.validators.len()) {
             Some(node) => {
                 let what = format!("epoch {} grows during the turn of {node}", record.number);

@@ -13,9 +13,9 @@ use axolotl_registry_core::{
     instance::{
         Capabilities, Change, Command, Exit, Found, Instance, ManagedRecord, Origin, SpawnSpec,
     },
+    plan::Action,
     reason::Stop,
-    state::Leaving,
-    upgrade::Upgrade,
+    types::{node::Leaving, upgrade::Upgrade},
 };
 use rand::Rng;
 
@@ -39,7 +39,7 @@ const FORGOTTEN: u32 = 6;
 /// Time within which a registry must know of a node that was started by hand, if changes are reported at once.
 const KNOWN: Micros = 6_000_000;
 
-fn label(node: usize) -> NodeId {
+pub(super) fn label(node: usize) -> NodeId {
     NodeId::numbered(node as u64 + 1)
 }
 
@@ -131,14 +131,19 @@ impl World {
         if missed {
             let runtime = Capabilities {
                 starts_nodes: true,
-                makes_genesis_nodes: false,
+                makes_genesis_nodes: self.machine.is_unattended,
             };
             self.input(which, false, |core, at| core.meet_runtime(at, runtime))?;
         }
         let nodes = self.machine.hosted.keys();
         let found: Vec<Found> = nodes.filter_map(|node| self.found(*node)).collect();
-        let doubles = self.input(which, false, |core, at| core.observe(at, found, missed))?;
-        for double in doubles.unwrap_or_default() {
+        let data = self.chain_data();
+        let doubles = self.input(which, false, |core, at| {
+            core.note_data(data);
+            core.observe(at, found, missed)
+        })?;
+        self.check_runtime(which)?;
+        for double in doubles.map(Result::unwrap).unwrap_or_default() {
             self.stop_instance(&double);
         }
         let now = self.now;
@@ -154,6 +159,10 @@ impl World {
             && let Some(action) = process.actions.pop_front()
         {
             self.log(format_args!("registry {}: {action:?}", which.slot));
+            self.check_action(&action)?;
+            if let Action::Spawn { .. } = action {
+                self.check_runtime(which)?;
+            }
             let command = self.input(which, false, |core, at| core.begin(at, action))?;
             if let Some(Some(Command::DestroyKey(node) | Command::Erase(node))) = &command {
                 self.check_closed(which, node)?;
@@ -178,6 +187,10 @@ impl World {
         let waits = self.process(which).is_some();
         let arrived = waits || self.rng.random_bool(0.5);
         let is_done = arrived && self.takes(which.slot, &command);
+        // To the next registry, a stop that outlives a shutdown looks like a person's.
+        if self.machine.is_unattended && !waits && is_done && matches!(command, Command::Stop(_)) {
+            self.machine.reasons += 1;
+        }
         match (command, is_done) {
             (Command::Spawn(spec), true) => {
                 let instance = self.spawn(&spec)?;
@@ -198,10 +211,12 @@ impl World {
             }
             (Command::DestroyKey(node), true) => {
                 self.count("key destroyed");
+                self.machine.keyless.insert(number(&node));
                 self.input(which, false, |core, at| core.key_destroyed(at, &node))?;
             }
             (Command::Erase(node), true) => {
                 self.erase(&node)?;
+                self.machine.retained.remove(&number(&node));
                 self.input(which, false, |core, at| core.erased(at, &node))?;
             }
             (Command::DestroyKey(node) | Command::Erase(node), false) => {
@@ -220,6 +235,9 @@ impl World {
     fn spawn(&mut self, spec: &SpawnSpec) -> Result<Instance, Violation> {
         let node = number(&spec.node);
         self.note_observer(spec);
+        if self.stores[0].copied && self.machine.retained.remove(&node) {
+            self.machine.removed.remove(&node);
+        }
         if !self.machine.hosted.contains_key(&node) {
             if !self.machine.made.contains(&node) || self.machine.removed.contains(&node) {
                 self.make(node)?;
@@ -235,6 +253,9 @@ impl World {
             hosted.exit = power_is_lost();
             hosted.stopped_by_hand = false;
             self.boot(node)?;
+            if self.machine.keyless.contains(&node) {
+                self.end(node, power_is_lost());
+            }
             if spec.release.as_deref() == Some(BROKEN) {
                 self.count("broken release started");
                 self.machine.reasons += 1;
@@ -296,7 +317,7 @@ impl World {
         }
     }
 
-    fn end(&mut self, node: usize, exit: Exit) {
+    pub(super) fn end(&mut self, node: usize, exit: Exit) {
         if let Some(hosted) = self.machine.hosted.get_mut(&node)
             && self.nodes[node].running.is_some()
         {
@@ -314,7 +335,9 @@ impl World {
         }
         self.count("node removed");
         self.crash(node);
-        self.machine.hosted.remove(&node);
+        if self.machine.hosted.remove(&node).is_some() {
+            self.machine.retained.insert(node);
+        }
         self.machine.removed.insert(node);
         Ok(())
     }
@@ -469,6 +492,7 @@ impl World {
                     });
                 }
             }
+            FleetFault::Outage(outage) => self.outage(outage)?,
             FleetFault::Mistake(place) => self.mistake(at(place)),
             FleetFault::Unplug { late } => self.unplug(late),
             _ => {}
@@ -490,7 +514,7 @@ impl World {
         };
         let before = self
             .process(which)
-            .map_or(0, |process| process.core.state().target);
+            .map_or(0, |process| process.core.state().membership.target());
         // The write may be durable although the registry dies at it.
         self.machine.reasons += target.saturating_sub(before);
         let scaled = self.input(which, false, |core, at| core.scale(at, target))?;
@@ -528,10 +552,13 @@ impl World {
     /// Ends the faults: stopped nodes are started again one by one.
     pub(super) fn mend_fleet(&mut self) -> Result<(), Violation> {
         self.machine.mend();
+        if self.machine.is_unattended {
+            return Ok(());
+        }
         for node in 0..self.nodes.len() {
             // An instance that exited right after a person had started it still counts as stopped.
             let managed = self.registries[0].as_ref().and_then(|process| {
-                let managed = process.core.state().managed.get(&label(node))?;
+                let managed = process.core.state().fleet.managed().get(&label(node))?;
                 managed.record.stopped
             });
             if let Some(hosted) = self.machine.hosted.get_mut(&node) {
@@ -549,13 +576,17 @@ impl World {
             return false;
         };
         let state = process.core.state();
-        let Some(chain) = state.chain.as_ref().filter(|chain| chain.pending.is_none()) else {
+        let Some(chain) = state
+            .membership
+            .chain()
+            .filter(|chain| chain.pending.is_none())
+        else {
             return false;
         };
         // Where every validator is needed, an upgrade waits for the operator.
         let set = &chain.validators;
         let goes_on = |upgrade: &Upgrade| upgrade.phase.is_active() && set.len() > set.quorum();
-        if state.upgrade.as_ref().is_some_and(goes_on) {
+        if state.upgrades.last().is_some_and(goes_on) {
             return false;
         }
         let members: Vec<usize> = chain.validators.members().iter().map(number_of).collect();
@@ -567,7 +598,11 @@ impl World {
             let is_observer = self.machine.observers.contains(node);
             hosted.origin == Origin::Registry && runs && !is_observer
         });
-        members.len() == state.target
+        !self.machine.awaits_take_over
+            && members
+                .iter()
+                .all(|node| self.machine.vanished.get(node) != Some(&true))
+            && members.len() == state.membership.target()
             && members.iter().all(votes)
             && self.has_observers(state)
             && made.all(|(node, _)| members.contains(node))

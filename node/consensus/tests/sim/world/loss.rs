@@ -203,6 +203,12 @@ impl World {
         }
         self.log(format_args!("{node} has sealed epoch {epoch}"));
         self.count("seal");
+        if self.machine.vanished.contains_key(&node) {
+            self.broken(
+                "vanished",
+                format!("node {node} seals without a data directory"),
+            )?;
+        }
         self.invariants.sealed(node, epoch)?;
         let now = self.now;
         let set = &self.nodes[node].disk.chain.set;

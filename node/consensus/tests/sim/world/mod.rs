@@ -16,6 +16,7 @@ mod forks;
 mod lives;
 mod loss;
 mod offers;
+mod outages;
 mod phases;
 mod reads;
 mod registries;

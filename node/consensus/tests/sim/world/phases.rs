@@ -178,7 +178,7 @@ impl World {
         let Some(process) = self.registries[0].as_ref() else {
             return fail("the registry is dead".into());
         };
-        let chain = process.core.state().chain.as_ref();
+        let chain = process.core.state().membership.chain();
         if chain.is_some_and(|chain| chain.records.len() > 1) {
             return fail("a record is signed".into());
         }
@@ -203,7 +203,9 @@ impl World {
         self.deluded = false;
         self.net_changed = self.now;
         // What a registry is to bring about with its nodes is checked in the first slot.
-        if self.setup.fleet.is_some() && self.registries[1].is_some() {
+        if self.machine.is_unattended
+            || (self.setup.fleet.is_some() && self.registries[1].is_some())
+        {
             self.kill_registry(1);
             self.start_registry(0, 0)?;
         }
@@ -249,6 +251,9 @@ impl World {
         self.after(OPERATOR, Event::Operator);
         if self.setup.fleet.is_some() {
             self.mend_fleet()?;
+        }
+        if self.machine.is_unattended && !self.machine.awaits_take_over {
+            return Ok(());
         }
         for slot in 0..self.registries.len() {
             let process = self.registries[slot].as_ref();

@@ -168,6 +168,7 @@ impl World {
     }
 
     fn write(&mut self, which: Reply, write: &Write) -> Result<(), Violation> {
+        self.check_write(write)?;
         let Some(process) = self.process(which) else {
             return Ok(());
         };
@@ -195,6 +196,9 @@ impl World {
                 }
                 self.check_lease(which, signed.record.number)?;
                 self.check_record(which.slot, &signed.record)
+            }
+            Write::Record { signed, .. } if self.machine.awaits_take_over => {
+                self.check_learned(&signed.record)
             }
             Write::Record { signed, .. } => {
                 self.check_lease(which, signed.record.number)?;
@@ -228,6 +232,7 @@ impl World {
         for node in 0..self.nodes.len() {
             self.call(which, node)?;
         }
+        self.keep_local_lease(which);
         self.input(which, true, Core::recover)?;
         self.check_statements(which)?;
         self.send_directives(which)?;
@@ -339,7 +344,7 @@ impl World {
             return Ok(());
         };
         let start = process.core.recovery().memory().starts.last();
-        let Some(chain) = &process.core.state().chain else {
+        let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
         let set = &chain.validators;
@@ -347,7 +352,8 @@ impl World {
         let members = set.members().iter().map(number_of);
         let met = members.filter(|node| met.is_some_and(|met| met.contains(node)));
         let is_copy = self.stores[process.store].copied && !process.took_over;
-        if is_copy && met.count() < set.quorum() {
+        // After a restore `check_write` is stricter: a quorum does not suffice.
+        if !self.machine.is_unattended && is_copy && met.count() < set.quorum() {
             return Err(Violation {
                 invariant: "copies",
                 what: format!("registry {slot} on a copy of the store acts by itself"),
@@ -392,7 +398,7 @@ impl World {
             return Ok(());
         };
         // Only intact volumes count.
-        let chain = process.core.state().chain.as_ref();
+        let chain = process.core.state().membership.chain();
         let set = chain.and_then(|chain| chain.epochs().governing().cloned());
         let spoke = |set: &axolotl_common::ValidatorSet| {
             let statements = handover.iter().flat_map(|handover| &handover.statements);
@@ -434,7 +440,7 @@ impl World {
         };
         let recovery = process.core.recovery();
         let recovers = recovery.is_open() || recovery.shown().is_some();
-        let Some(chain) = &process.core.state().chain else {
+        let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
         let mut members = chain.validators.members().to_vec();
@@ -474,7 +480,7 @@ impl World {
         let Some(process) = &self.registries[slot] else {
             return Ok(());
         };
-        let Some(chain) = &process.core.state().chain else {
+        let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
         let which = Reply {

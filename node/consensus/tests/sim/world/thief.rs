@@ -294,7 +294,8 @@ impl World {
             let node = self.nodes.get(number_of(member));
             let running = node.and_then(|node| node.running.as_ref());
             let runs = running.is_some_and(|running| self.now - running.since > SETTLED);
-            runs && !signed.record.members.contains(member)
+            let approves = self.machine.vanished.contains_key(&number_of(member));
+            runs && !approves && !signed.record.members.contains(member)
         });
         let loses: Vec<_> = loses.map(|member| member.node_id).collect();
         let members = signed.record.members.iter();

@@ -141,6 +141,7 @@ impl Runner {
             }),
             staged_block: staged.and_then(|staged| Some(staged.block.clone()?.into())),
             unfit: self.unfit.clone(),
+            data_lost: self.data.has_vanished(),
             // A store that fails ends the process elsewhere.
             forks: self.chain.forks().unwrap_or_default(),
             peers: peers.collect(),
@@ -203,7 +204,7 @@ impl Runner {
                 let copy = u64::from_le_bytes(random_bytes());
                 let sent = self.network.publish_record(encode_message(copy, &record));
                 if let Err(error) = sent {
-                    tracing::warn!(%error, "a record was not sent; it is sent again");
+                    tracing::warn!(%error, "cannot send a record; will retry");
                 }
             }
             AgentEffect::AuthorityAtFault { authority, .. } => self.note_misbehaviour(authority),
@@ -222,7 +223,7 @@ impl Runner {
         });
         self.note_round();
         if let Err(error) = self.data.write_record(CONFLICT_RECORD, why.as_bytes()) {
-            tracing::error!(%error, "the conflict could not be noted in the data directory");
+            tracing::error!(%error, "cannot record the conflict in the data directory");
         }
         conflict
     }

@@ -119,7 +119,8 @@ impl Runner {
                 Effect::Misbehaviour(evidence) => {
                     let validator = *evidence.validator();
                     self.note_misbehaviour(validator);
-                    tracing::error!(%validator, ?evidence, "a validator equivocates: {evidence}; the registry replaces it, without a registry remove it from the validators");
+                    tracing::error!(%validator, ?evidence, "a validator equivocates: {evidence}; the registry replaces it; without a registry, remove it from the \
+                         validator set");
                     self.status.send_modify(|status| {
                         if status.misbehaving.contains(&validator) {
                             status.evidence.entry(validator).or_insert(evidence);
@@ -135,7 +136,8 @@ impl Runner {
                 Effect::Unfit { vote } => {
                     tracing::error!(
                         ?vote,
-                        "this node signed a vote that its log does not know: the log was rolled back, or its key is used twice. It votes no more; wipe its data directory and let it join again"
+                        "this node signed a vote that is missing from its log: the log was rolled back, or its key is used \
+                         twice. It no longer votes; wipe its data directory and let it rejoin"
                     );
                 }
                 Effect::Sealed { epoch } => {
@@ -146,7 +148,8 @@ impl Runner {
                 Effect::SealLost { epoch } => {
                     tracing::error!(
                         %epoch,
-                        "this node has sealed an epoch and its log does not know: the log was rolled back. It votes no more up to that epoch, and is no survivor of it"
+                        "this node sealed an epoch, but the seal is missing from its log: the log was rolled back. It no \
+                         longer votes up to that epoch, and does not count as a survivor of it"
                     );
                 }
                 Effect::Agent(effect) => self.perform_agent(*effect)?,
@@ -169,7 +172,7 @@ impl Runner {
             _ => self.network.publish_consensus(bytes),
         };
         if let Err(error) = sent {
-            tracing::warn!(%error, height = %message.height(), "a message of consensus was not sent");
+            tracing::warn!(%error, height = %message.height(), "cannot send a consensus message");
         }
     }
 

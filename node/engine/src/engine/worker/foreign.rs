@@ -235,7 +235,7 @@ impl Worker {
             Ok(()) => Ok(()),
         };
         if let Err(Misplaced::Block(why)) = &outcome {
-            tracing::error!(epoch = %draft.number, %why, "a block that is to be adopted does not do");
+            tracing::error!(epoch = %draft.number, %why, "the block to be adopted is invalid");
         }
         if reply.send(outcome).is_err() {
             tracing::debug!("nobody waits for what was staged");

@@ -8,7 +8,7 @@ use super::{
     TARGET, TOPIC, Varied,
     shapes::{access_list, account_range, block, log, pending, transaction, unplaced, with},
 };
-use crate::subscriptions::Caller;
+use crate::call::Caller;
 
 /// Calls of one method whose answers have one form, and calls that are refused with these codes.
 pub(crate) struct Row {

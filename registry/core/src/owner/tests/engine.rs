@@ -1,6 +1,16 @@
 //! The lease and the budget for disruptions.
 
+use axolotl_common::NodeId;
+
 use super::*;
+use crate::{
+    Now,
+    owner::Core,
+    types::{
+        plan::{Action, SeatChange},
+        stored::Stored,
+    },
+};
 
 fn disk() -> Disk {
     Disk {
@@ -35,7 +45,7 @@ fn without_the_lease_nothing_is_started_or_signed() {
     };
     assert_eq!(codes(&life), ["no_lease"]);
     hold(&mut life, long);
-    assert!(life.core.state().chain.is_some());
+    assert!(life.core.state().membership.chain().is_some());
     assert!(codes(&life).is_empty());
 }
 
@@ -47,7 +57,7 @@ fn a_record_that_needs_more_validators_waits_for_the_budget() {
     for i in 1..=NODES {
         life.register(i).unwrap();
     }
-    let chain = life.core.state().chain.as_ref().unwrap();
+    let chain = life.core.state().membership.chain().unwrap();
     let mut members = chain.validators.members().to_vec();
     let mut fifth = members[0].clone();
     fifth.public_key = key(5).public();
@@ -64,7 +74,7 @@ fn a_record_that_needs_more_validators_waits_for_the_budget() {
         let (members, why) = (members.clone(), SeatChange::Added { node });
         let action = Action::Propose { members, why };
         life.input(|core, at| core.begin(at, action)).unwrap();
-        let chain = life.core.state().chain.as_ref().unwrap();
+        let chain = life.core.state().membership.chain().unwrap();
         chain.pending.is_some()
     };
     assert_eq!(apply(&mut life), 3);
@@ -95,14 +105,14 @@ fn what_was_planned_with_the_lease_is_not_signed_without_it() {
     let budget = life.core.budget();
     life.input(|core, at| core.budget_applied(at, budget))
         .unwrap();
-    let chain = life.core.state().chain.as_ref().unwrap();
+    let chain = life.core.state().membership.chain().unwrap();
     let mut members = chain.validators.members().to_vec();
     members.rotate_left(1);
     let propose = |life: &mut Life<'_>| {
         let (members, why) = (members.clone(), SeatChange::Renumbered);
         let action = Action::Propose { members, why };
         life.input(|core, at| core.begin(at, action)).unwrap();
-        let chain = life.core.state().chain.as_ref().unwrap();
+        let chain = life.core.state().membership.chain().unwrap();
         chain.pending.is_some()
     };
     hold(&mut life, Now::ZERO);

@@ -1,8 +1,20 @@
 //! An authority key that lies outside.
 
-use axolotl_common::{Epoch, registry_api::Directive};
+use axolotl_common::{
+    Epoch,
+    registry_api::{Directive, SignedDirective},
+};
 
 use super::*;
+use crate::{
+    handlers::streams::Sent,
+    types::{
+        call::Signed,
+        plan::SeatChange,
+        settings::{AuthoritySigner, Settings},
+        stored::Stored,
+    },
+};
 
 /// Opens the control stream of node 1, and returns what is sent on it first.
 fn sent_first(life: &mut Life<'_>) -> Vec<SignedDirective> {
@@ -40,7 +52,7 @@ fn propose(life: &mut Life<'_>) -> (Epoch, Vec<u8>) {
         life.register(i).unwrap();
     }
     assert_eq!(life.core.unsigned(life.at.now), None);
-    let chain = life.core.state().chain.as_ref().unwrap();
+    let chain = life.core.state().membership.chain().unwrap();
     let mut members = chain.validators.members().to_vec();
     members.rotate_left(1);
     life.input(|core, at| core.propose(at, members, SeatChange::Renumbered))

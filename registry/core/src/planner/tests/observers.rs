@@ -1,7 +1,20 @@
 //! Observers in the plan.
 
+use axolotl_common::NodeId;
+
 use super::*;
-use crate::{observers::Observer, plan::Need};
+use crate::{
+    Now,
+    planner::{
+        observed::{Condition, Observed, Observer},
+        plan,
+    },
+    types::{
+        instance::Origin,
+        plan::{Action, Need},
+        reason::Removal,
+    },
+};
 
 /// Four validators, and observers that answer this many reads a second; the first one has not caught up.
 fn observed(world: &World, reads: &[u32], wanted: usize) -> Observed {

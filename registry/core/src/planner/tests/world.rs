@@ -3,20 +3,24 @@
 
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
-use axolotl_common::{Epoch, KeyPair, Member, NodeId, PublicKey, QuorumRule, VolumeId, Zone};
-use proptest::prelude::*;
+use axolotl_common::{Epoch, KeyPair, Member, NodeId, PublicKey, VolumeId, Zone};
 
+use super::*;
 use crate::{
-    Now, Rules,
-    desired::{Desired, Wish},
-    instance::Origin,
-    observed::PendingChange,
-    observed::{Candidate, Condition, Observed, Place, STOP_GRACE, Seat, Stage},
-    observers::ObserverFleet,
-    placement,
-    plan::{Action, Plan},
-    planner::{plan, surplus},
-    reason::{Reason, Removal, Stop},
+    Now,
+    planner::{
+        desired::{Desired, Wish},
+        observed::{
+            Candidate, Condition, Observed, ObserverFleet, PendingChange, Place, Seat, Stage,
+        },
+        placement, plan, surplus,
+    },
+    types::{
+        instance::Origin,
+        plan::{Action, Plan},
+        reason::{Removal, Stop},
+        rules::Rules,
+    },
 };
 
 pub(super) const STEP: Duration = Duration::from_millis(250);
@@ -198,7 +202,9 @@ impl World {
                 until: None,
             },
             Life::Stopped { at } => failed(Reason::Stopped { how: Stop::ByHand }, at),
-            Life::Silent { at } if self.now.saturating_sub(at) >= self.rules.unhealthy_after => {
+            Life::Silent { at }
+                if self.now.saturating_sub(at) >= self.rules.timings.unhealthy_after =>
+            {
                 failed(Reason::Unheard, Now::ZERO)
             }
             Life::Silent { .. } => Condition::Live,
@@ -311,6 +317,8 @@ impl World {
                 .filter(|node| !matches!(node.life, Life::Stopped { .. }))
                 .count(),
             keeps_volumes: false,
+            is_refused: false,
+            only_starts: false,
             kept: Vec::new(),
             no_contact: None,
             silent: None,

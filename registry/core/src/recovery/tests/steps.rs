@@ -8,7 +8,10 @@ use axolotl_common::{
 };
 
 use super::world::{World, public};
-use crate::recovery::{Recovery, Refused, Trust};
+use crate::{
+    recovery::machine::Recovery,
+    types::{refusal::Refused, rules::Trust},
+};
 
 /// A world that has been whole for a while, and lost all but `s` validators; learners come up.
 pub(super) fn lost(n: u8, s: u8) -> World {
@@ -143,7 +146,7 @@ fn a_quorum_that_comes_back_is_left_alone_or_healed() {
 #[test]
 fn a_lost_answer_is_asked_for_again() {
     let mut world = World::new(4);
-    world.registry = Recovery::new(world.memory.clone());
+    world.registry = Recovery::new(world.memory.clone(), crate::Timings::PRODUCTION);
     for _ in 0..30 {
         world.tick();
     }

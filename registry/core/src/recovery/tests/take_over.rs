@@ -5,7 +5,7 @@ use axolotl_common::{
 };
 
 use super::world::World;
-use crate::recovery::Refused;
+use crate::types::refusal::Refused;
 
 const TAKE_OVER: RecoverRequest = RecoverRequest {
     epoch: Epoch(0),
@@ -13,6 +13,7 @@ const TAKE_OVER: RecoverRequest = RecoverRequest {
     take_over: true,
     approvals: Vec::new(),
 };
+
 pub(super) const ACCEPT: RecoverRequest = RecoverRequest {
     epoch: Epoch(0),
     accept_data_loss: true,

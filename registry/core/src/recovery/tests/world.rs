@@ -20,14 +20,17 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    recovery::{Change, Epochs, Facts, Memory, Recovery, Refused, Seen, Step, Trust},
+    recovery::{Change, Epochs, Facts, Seen, Step, machine::Recovery},
+    types::{ledger::Memory, refusal::Refused, rules::Trust},
 };
 
 pub(super) const CHAIN: ChainRef = ChainRef {
     id: ChainId(7),
     genesis: Hash([7; 32]),
 };
+
 pub(super) const TICK: Now = Now::from_millis(500);
+
 const HEAD: Hash = Hash([0x99; 32]);
 
 pub(super) fn key(seed: u8) -> KeyPair {
@@ -129,7 +132,7 @@ impl World {
             sets: [(Epoch(0), set)].into(),
             bases: BTreeSet::new(),
             trust: Trust::Crash,
-            registry: Recovery::new(Memory::default()),
+            registry: Recovery::new(Memory::default(), crate::Timings::PRODUCTION),
             writes: 0,
             crash: None,
             crashes: 0,
@@ -146,7 +149,7 @@ impl World {
         let counter = last.map_or(0, |start| start.counter) + 1;
         let id = StartId([id; 16]);
         self.memory.starts.push(RegistryStart { counter, id });
-        self.registry = Recovery::new(self.memory.clone());
+        self.registry = Recovery::new(self.memory.clone(), crate::Timings::PRODUCTION);
         self.meet_all();
     }
 
@@ -555,7 +558,7 @@ impl World {
     /// meet it.
     pub(super) fn swap(&mut self, memory: &Memory) {
         self.memory = memory.clone();
-        self.registry = Recovery::new(memory.clone());
+        self.registry = Recovery::new(memory.clone(), crate::Timings::PRODUCTION);
         self.meet_all();
     }
 

@@ -19,10 +19,19 @@ use axolotl_common::{
 };
 
 use crate::{
-    CallError, Core, Effect, Moment, Now, Outcome, Rules, Settings, Signed,
-    instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance, Origin, SpawnSpec},
-    stored::Stored,
-    upgrade::UpgradeChange,
+    Now,
+    owner::Core,
+    types::{
+        call::{CallError, Signed},
+        effect::{Effect, Moment, Outcome},
+        instance::{
+            Capabilities, Change, Command, Crash, Exit, Found, Instance, Origin, SpawnSpec,
+        },
+        rules::Rules,
+        settings::Settings,
+        stored::Stored,
+        upgrade::UpgradeChange,
+    },
 };
 
 /// Time between two passes of the registry.
@@ -31,7 +40,6 @@ const STEP: Duration = Duration::from_millis(250);
 const JOIN: Duration = Duration::from_secs(1);
 /// Time in which an upgraded node must vote.
 const TIMEOUT_S: u64 = 10;
-
 /// A fork that the release "good" knows, and no other one. The genesis names the one before.
 pub(super) const NEXT_FORK: Fork = Fork(Fork::OSAKA.0 + 1);
 
@@ -152,7 +160,7 @@ impl Network {
         });
         let found: Vec<Found> = found.collect();
         let doubles = self.input(|core, at| core.observe(at, found, true));
-        assert!(doubles.is_empty(), "{doubles:?}");
+        assert_eq!(doubles.unwrap(), []);
     }
 
     /// Starts the registry again on its store.
@@ -182,7 +190,7 @@ impl Network {
     }
 
     pub(super) fn phase(&self) -> Option<UpgradePhase> {
-        let upgrade = self.core.state().upgrade.as_ref();
+        let upgrade = self.core.state().upgrades.last();
         upgrade.map(|upgrade| upgrade.phase)
     }
 
@@ -221,23 +229,23 @@ impl Network {
     pub(super) fn cancel(&mut self) -> Option<Height> {
         let cancelled = self.input(|core, at| core.change_forks(at, ForkChange::Cancel));
         assert_eq!(cancelled.unwrap().code, "epoch_signed");
-        let chain = self.core.state().chain.as_ref().unwrap();
+        let chain = self.core.state().membership.chain().unwrap();
         chain.pending.as_ref().unwrap().record.expiry_height
     }
 
     /// Whether the releases of all nodes know the next fork.
     pub(super) fn knows_next_fork(&self) -> bool {
-        let mut nodes = self.core.state().nodes.values();
+        let mut nodes = self.core.state().nodes.all().values();
         nodes.all(|node| node.record.versions.fork == NEXT_FORK)
     }
 
     /// Puts the newest signed record into force.
     pub(super) fn carry(&mut self) {
-        let chain = self.core.state().chain.as_ref().unwrap();
+        let chain = self.core.state().membership.chain().unwrap();
         self.epoch = *chain.records.keys().next_back().unwrap();
         let epoch = self.epoch;
         self.run(20, |network| {
-            let chain = network.core.state().chain.as_ref().unwrap();
+            let chain = network.core.state().membership.chain().unwrap();
             chain.validators.epoch() == epoch
         });
     }
@@ -251,7 +259,7 @@ impl Network {
             self.pass();
         }
         let plan = self.input(Core::plan);
-        let upgrade = &self.core.state().upgrade;
+        let upgrade = self.core.state().upgrades.last();
         panic!(
             "after {steps} steps: {upgrade:?}, {plan:?}, {:?}",
             self.processes
@@ -353,6 +361,9 @@ impl Network {
             record: None,
             leader: Some(key(1)),
             tx_pool_size: 0,
+            tx_pool_queued: 0,
+            data_lost: false,
+            archive: false,
             peers: 3,
             reachable: Vec::new(),
             syncing: false,
@@ -382,7 +393,7 @@ impl Network {
                 // The core goes by reports; this is what is so. A node that does not vote can be stopped at any time.
                 let nodes = self.processes.keys().copied();
                 let left = nodes.filter(|other| *other != node && self.votes(*other));
-                let chain = self.core.state().chain.as_ref().unwrap();
+                let chain = self.core.state().membership.chain().unwrap();
                 let bears = left.count() >= chain.validators.quorum();
                 let may_stop = self.n < 4 || !self.votes(node);
                 assert!(may_stop || bears, "node{node} is stopped");

@@ -1,0 +1,182 @@
+//! `axolotl config`, and what a service says about settings that it cannot use.
+
+use serde_json::{Value, json};
+
+use crate::tool::Home;
+
+fn row(shown: &Value, role: &str, name: &str) -> (Value, String) {
+    let mut rows = shown["settings"].as_array().unwrap().iter();
+    let row = rows.find(|row| row["role"] == role && row["name"] == name);
+    let row = row.unwrap_or_else(|| panic!("no {name} of the {role} in {shown:#}"));
+    (
+        row["value"].clone(),
+        row["source"].as_str().unwrap().to_owned(),
+    )
+}
+
+#[tokio::test]
+async fn a_flag_outranks_a_variable_which_outranks_the_file() {
+    let mut home = Home::new();
+    home.write("a.toml", "rpc_timeout = 'top'\nsync = 'top'\nrpc_max_logs = 'top'\n[node]\nsync = 'table'\nrpc_timeout = 'table'\nrole = 'table'");
+    home.set("RPC_TIMEOUT", "variable");
+    home.set("ROLE", "variable");
+    let expected = [
+        "RPC_MAX_LOGS=top",
+        "SYNC=table",
+        "RPC_TIMEOUT=variable",
+        "ROLE=flag",
+    ];
+    home.fail("node --config a.toml --role flag", 2, &expected)
+        .await;
+}
+
+#[tokio::test]
+async fn show_names_sources_and_hides_secrets() {
+    let mut home = Home::new();
+    let file = home.write(
+        "a.toml",
+        "alert_webhook_url = 'https://hooks.example/secret'\nrpc_token_file = 'token'",
+    );
+    home.set("STATE_HISTORY", "all");
+    home.set("https_proxy", "http://user:secret@proxy.example");
+    let shown = home.json("config show --all --config a.toml").await;
+    assert!(!shown.to_string().contains("secret"), "{shown:#}");
+    assert_eq!(
+        row(&shown, "node", "STATE_HISTORY"),
+        (json!("all"), "variable".to_owned())
+    );
+    assert_eq!(
+        row(&shown, "node", "SYNC"),
+        (json!("auto"), "default".to_owned())
+    );
+    assert_eq!(
+        row(&shown, "registry", "ALERT_WEBHOOK_URL"),
+        (json!("(hidden)"), file.display().to_string())
+    );
+    assert_eq!(
+        row(&shown, "gateway", "GATEWAY_TOKEN_FILE"),
+        (json!(home.path("token")), "RPC_TOKEN_FILE".to_owned())
+    );
+}
+
+#[tokio::test]
+async fn what_cannot_take_effect_is_named_and_security_stops_the_start() {
+    let mut home = Home::new();
+    home.write("token", &"5e".repeat(32));
+    for (text, command, expected) in [
+        (
+            "recovery_trast = 'byzantine'",
+            "config check",
+            "did you mean RECOVERY_TRUST?",
+        ),
+        (
+            "recovery_trast = 'byzantine'",
+            "gateway",
+            "did you mean RECOVERY_TRUST?",
+        ),
+        (
+            "[node]\nrecovery_trust = 'byzantine'",
+            "registry serve",
+            "a setting of the registry",
+        ),
+        (
+            "rpc_jwt_secret_file = 'token'",
+            "up",
+            "the gateway cannot call such nodes",
+        ),
+        (
+            "authority_command = 'sign'",
+            "config check",
+            "must be set together",
+        ),
+        (
+            "[node]\nkey_password_file = 'token'",
+            "config check --docker",
+            "KEY_PASSWORD_FILE",
+        ),
+        (
+            "state_history = 'nonsense'",
+            "registry serve --runtime process",
+            "STATE_HISTORY=nonsense",
+        ),
+    ] {
+        home.write("a.toml", text);
+        home.fail(&format!("{command} --config a.toml"), 2, &[expected])
+            .await;
+    }
+    home.set("KUBERNETES_IMAGE", "a");
+    home.set("STATE_HISTROY", "all");
+    let checked = home.json("config check").await;
+    let expected = [
+        "STATE_HISTROY is not a setting; did you mean STATE_HISTORY?",
+        "KUBERNETES_IMAGE has no effect: it applies on Kubernetes only",
+    ];
+    assert_eq!(
+        checked,
+        json!({ "valid": true, "errors": [], "warnings": expected })
+    );
+}
+
+#[tokio::test]
+async fn variables_keep_nothing_of_the_file_that_they_came_from() {
+    let mut home = Home::new();
+    home.set("\u{feff}RPC_TOKEN_FILE", "\"missing\"\r");
+    home.set("ADVERTISE_ADDR", "127.0.0.1:50051");
+    home.fail("node", 2, &["RPC_TOKEN_FILE=missing: ", "without a port"])
+        .await;
+    home.set(
+        "DOCKER_HOSTS",
+        "a=tcp://127.0.0.1:2376 b=tcp://127.0.0.2:2376",
+    );
+    home.fail(
+        "registry serve --port x",
+        2,
+        &["PORT=", "separate engines with commas"],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn the_allocator_is_configured() {
+    let mut home = Home::new();
+    home.set("_RJEM_MALLOC_CONF", "stats_print:true");
+    let statistics = home.succeed("--version").await.stderr;
+    assert!(
+        statistics.contains("opt.narenas: 4") && statistics.contains("opt.dirty_decay_ms: 1000 "),
+        "{statistics}"
+    );
+}
+
+#[tokio::test]
+async fn protection_of_one_role_is_completed_or_named() {
+    let home = Home::new();
+    let token = home.write("token", "0123456789abcdef");
+    let check = "config check --config a.toml";
+    home.write("a.toml", "[node]\nrpc_token_file = 'token'");
+    let said = home.succeed(check).await.stderr;
+    assert!(
+        said.contains("the gateway lets everybody through"),
+        "{said}"
+    );
+    home.write("a.toml", "[gateway]\nrpc_token_file = 'token'");
+    home.fail(check, 2, &["RPC_TOKEN_FILE", "has no effect"])
+        .await;
+    home.write("a.toml", "\nrpc_methods = []");
+    home.fail(check, 2, &["line 2: an empty value"]).await;
+
+    home.write("a.toml", "[registry]\nread_token_file = 'token'");
+    let shown = home.json("config show --config a.toml").await;
+    assert_eq!(row(&shown, "gateway", "READ_TOKEN_FILE").0, json!(token));
+}
+
+#[tokio::test]
+async fn a_refused_url_is_shown_without_its_password() {
+    let mut home = Home::new();
+    home.set("GATEWAY_URL", "https://user:swordfish@localhost");
+    let ended = home.run("config check").await;
+    assert_eq!(ended.code, 2, "{ended:#?}");
+    assert!(
+        ended.stderr.contains("GATEWAY_URL") && !ended.stderr.contains("swordfish"),
+        "{ended:#?}"
+    );
+}

@@ -1,0 +1,3 @@
+//! Tests that mount file systems, which needs root.
+
+mod disk;

@@ -1,0 +1,149 @@
+//! Filters that clients install and poll with `eth_getFilterChanges`.
+
+mod table;
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use alloy_primitives::U128;
+use axolotl_common::crypto::random_bytes;
+
+use self::table::Table;
+use crate::{
+    error::RpcError,
+    lock,
+    log_query::LogQuery,
+    methods::FilterCall,
+    params::{Params, Price},
+    source::BlockSource,
+};
+
+/// Most blocks or transactions in one answer; the rest comes with the next poll.
+pub const MAX_CHANGES: usize = 1_000;
+/// Installed filters of all clients.
+const MAX_FILTERS: usize = 1_000;
+/// Their memory: some dozens of the largest. A usual one takes some hundred bytes.
+const MAX_FILTERS_BYTES: usize = 16 << 20;
+/// A filter that was not polled for this long is removed, as in geth.
+const FILTER_TTL: Duration = Duration::from_secs(300);
+
+/// A filter; `next` is the first block that it has not reported.
+enum Filter<P> {
+    Logs { query: Arc<LogQuery>, next: u64 },
+    Blocks { next: u64 },
+    Transactions { cursor: P, full: bool },
+}
+
+impl<P> Filter<P> {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Logs { query, .. } => size_of::<Self>() + query.bytes(),
+            _ => size_of::<Self>(),
+        }
+    }
+
+    /// Returns what is new. After an error the next poll starts at the same block.
+    async fn poll<S: BlockSource<PoolCursor = P>>(
+        &mut self,
+        source: &S,
+    ) -> Result<S::Output, S::Error> {
+        match self {
+            Self::Logs { query, next } => {
+                let last = query.last_to_report(source.latest().await?);
+                if *next > last {
+                    return source.encode(&[(); 0]);
+                }
+                let (logs, end) = source.logs_page(Arc::clone(query), *next..=last).await?;
+                *next = end;
+                Ok(logs)
+            }
+            Self::Blocks { next } => {
+                let last = source.latest().await?.min(*next + MAX_CHANGES as u64 - 1);
+                let hashes = source.block_hashes(*next..=last).await?;
+                let output = source.encode(&hashes)?;
+                *next += hashes.len() as u64;
+                Ok(output)
+            }
+            Self::Transactions { cursor, full } => source.poll_pool(cursor, *full).await,
+        }
+    }
+}
+
+/// Locked during a poll, so that concurrent polls do not report the same events.
+type Installed<P> = Arc<tokio::sync::Mutex<Filter<P>>>;
+
+/// The filters of a server whose [`BlockSource::PoolCursor`] is `P`.
+pub struct Filters<P>(Mutex<Table<Installed<P>>>);
+
+impl<P> Default for Filters<P> {
+    fn default() -> Self {
+        Self(Mutex::new(Table::new(
+            MAX_FILTERS,
+            MAX_FILTERS_BYTES,
+            FILTER_TTL,
+        )))
+    }
+}
+
+impl<P> Filters<P> {
+    /// Answers a call about a filter.
+    ///
+    /// # Errors
+    /// When the parameters are invalid, the filter is unknown, or the source fails.
+    pub async fn answer<S: BlockSource<PoolCursor = P>>(
+        &self,
+        source: &S,
+        client: Option<IpAddr>,
+        call: FilterCall,
+        params: &Params<'_>,
+    ) -> Result<S::Output, S::Error> {
+        params.at_most(usize::from(call != FilterCall::NewBlocks))?;
+        let install = |filter| source.encode(&U128::from(self.install(client, filter)));
+        match call {
+            FilterCall::NewLogs => {
+                let query = Arc::new(LogQuery::read(params)?);
+                let next = query.first_to_report(source.latest().await?);
+                install(Filter::Logs { query, next })
+            }
+            FilterCall::NewBlocks => {
+                let next = source.latest().await? + 1;
+                install(Filter::Blocks { next })
+            }
+            FilterCall::NewTransactions => {
+                let full = params.optional(0)?.unwrap_or(false);
+                let cursor = source.open_pool(full).await?;
+                install(Filter::Transactions { cursor, full })
+            }
+            FilterCall::Changes => self.get(params)?.lock().await.poll(source).await,
+            FilterCall::AllLogs => {
+                let query = match &*self.get(params)?.lock().await {
+                    Filter::Logs { query, .. } => Arc::clone(query),
+                    _ => return Err(not_found().into()),
+                };
+                source.logs(query).await
+            }
+            FilterCall::Uninstall => {
+                let Price(id) = params.required(0)?;
+                source.encode(&lock(&self.0).remove(Instant::now(), id))
+            }
+        }
+    }
+
+    fn install(&self, client: Option<IpAddr>, filter: Filter<P>) -> u128 {
+        let (id, bytes) = (u128::from_be_bytes(random_bytes()), filter.bytes());
+        lock(&self.0).install(Instant::now(), id, client, Arc::new(filter.into()), bytes);
+        id
+    }
+
+    fn get(&self, params: &Params<'_>) -> Result<Installed<P>, RpcError> {
+        let Price(id) = params.required(0)?;
+        lock(&self.0).get(Instant::now(), id).ok_or_else(not_found)
+    }
+}
+
+fn not_found() -> RpcError {
+    RpcError::server("filter not found".into())
+}

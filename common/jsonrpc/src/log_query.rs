@@ -1,0 +1,197 @@
+//! The parameter of `eth_getLogs`, log filters and log subscriptions.
+
+use alloy_primitives::{Address, B256, Bloom, BloomInput, Log, U64, keccak256};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::{
+    error::RpcError,
+    params::{AddressParam, BlockParam, BoundedVec, HashParam, NumberOrTag, OneOrMany, Params},
+};
+
+/// Most addresses in a query (geth's bound).
+const MAX_ADDRESSES: usize = 1_000;
+/// Most positions of topics: a log has no more (EVM, `LOG4`).
+const MAX_TOPICS: usize = 4;
+/// Most alternatives at one position (geth's bound).
+const MAX_ALTERNATIVES: usize = 1_000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Description {
+    #[serde(default)]
+    from_block: Option<NumberOrTag>,
+    #[serde(default)]
+    to_block: Option<NumberOrTag>,
+    #[serde(default)]
+    block_hash: Option<HashParam>,
+    #[serde(default)]
+    address: Option<OneOrMany<AddressParam, MAX_ADDRESSES>>,
+    #[serde(default)]
+    topics: Option<BoundedVec<Option<Alternatives>, MAX_TOPICS>>,
+}
+
+/// One topic, or several of which any will do; `null` stands for every topic.
+type Alternatives = OneOrMany<Option<HashParam>, MAX_ALTERNATIVES>;
+
+/// The blocks of a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blocks {
+    /// The block with this hash.
+    One(B256),
+    /// From one to another, both inclusive.
+    Range(BlockParam, BlockParam),
+}
+
+/// A query for logs. Its lists are sorted, and an empty one is a wildcard.
+#[derive(Debug, PartialEq, Eq)]
+pub struct LogQuery {
+    blocks: Blocks,
+    addresses: Vec<Address>,
+    topics: Vec<Vec<B256>>,
+    /// The hashes of each list, computed once for all bloom filters.
+    hashes: Vec<Vec<B256>>,
+}
+
+impl LogQuery {
+    /// Returns the approximate memory of the query.
+    pub(crate) fn bytes(&self) -> usize {
+        let lists = self
+            .hashes
+            .iter()
+            .map(|list| size_of_val(list) + size_of_val(&list[..]));
+        size_of::<Self>() + 2 * lists.sum::<usize>()
+    }
+
+    /// Reads the parameter of `eth_getLogs` and `eth_newFilter`.
+    pub fn read(params: &Params<'_>) -> Result<Self, RpcError> {
+        params.at_most(1)?;
+        Self::read_at(params, 0)
+    }
+
+    /// As [`Self::read`], for the parameter at `index`.
+    pub fn read_at(params: &Params<'_>, index: usize) -> Result<Self, RpcError> {
+        let described: Description = params.object(index)?;
+        let blocks = match (
+            described.block_hash,
+            described.from_block,
+            described.to_block,
+        ) {
+            (Some(HashParam(hash)), None, None) => Blocks::One(hash),
+            (Some(_), _, _) => {
+                return Err(RpcError::invalid_params(format!(
+                    "invalid argument {index}: cannot specify both BlockHash and FromBlock/ToBlock, choose one or the \
+                     other"
+                )));
+            }
+            (None, from, to) => {
+                let or_latest =
+                    |block: Option<NumberOrTag>| block.map_or_else(Default::default, |b| b.0);
+                Blocks::Range(or_latest(from), or_latest(to))
+            }
+        };
+        let addresses = described.address.into_iter().flat_map(OneOrMany::into_vec);
+        let addresses = sorted(addresses.map(|address| address.0).collect());
+        let alternatives = |position: Option<Alternatives>| {
+            let topics = position.into_iter().flat_map(OneOrMany::into_vec);
+            let topics: Option<Vec<B256>> = topics.map(|topic| Some(topic?.0)).collect();
+            sorted(topics.unwrap_or_default())
+        };
+        let positions = described.topics.into_iter().flat_map(|list| list.0);
+        let topics: Vec<Vec<B256>> = positions.map(alternatives).collect();
+        let mut hashes: Vec<Vec<B256>> = vec![addresses.iter().map(keccak256).collect()];
+        hashes.extend(
+            topics
+                .iter()
+                .map(|list| list.iter().map(keccak256).collect()),
+        );
+        Ok(Self {
+            blocks,
+            addresses,
+            topics,
+            hashes,
+        })
+    }
+
+    /// Returns the blocks to search.
+    pub fn blocks(&self) -> Blocks {
+        self.blocks
+    }
+
+    /// Returns the emitters, of which any matches.
+    pub fn addresses(&self) -> &[Address] {
+        &self.addresses
+    }
+
+    /// Returns the alternatives for each topic position.
+    pub fn topics(&self) -> &[Vec<B256>] {
+        &self.topics
+    }
+
+    /// Returns the parameter of `eth_getLogs` that runs this query on `blocks`.
+    pub fn to_json(&self, blocks: Blocks) -> Value {
+        let bound = |block| match block {
+            BlockParam::Number(height) => json!(U64::from(height)),
+            _ => json!("latest"),
+        };
+        let mut query = match blocks {
+            Blocks::One(hash) => json!({ "blockHash": hash }),
+            Blocks::Range(from, to) => json!({ "fromBlock": bound(from), "toBlock": bound(to) }),
+        };
+        query["address"] = json!(self.addresses);
+        query["topics"] = json!(self.topics);
+        query
+    }
+
+    /// Returns equal bytes for queries that match the same logs.
+    pub(crate) fn canonical(&self) -> Vec<u8> {
+        json!([self.addresses, self.topics]).to_string().into()
+    }
+
+    /// Whether a block with this bloom filter may hold a match.
+    pub fn may_match(&self, bloom: &Bloom) -> bool {
+        let is_set = |hash: &B256| bloom.contains_input(BloomInput::Hash(*hash));
+        self.hashes
+            .iter()
+            .all(|list| list.is_empty() || list.iter().any(is_set))
+    }
+
+    /// Whether a log matches. As in geth, even a wildcard needs a topic at its position.
+    pub fn matches(&self, log: &Log) -> bool {
+        let mut positions = self.topics.iter().zip(log.topics());
+        admits(&self.addresses, &log.address)
+            && log.topics().len() >= self.topics.len()
+            && positions.all(|(list, topic)| admits(list, topic))
+    }
+
+    /// First block that an installed filter reports when `head` is known to its client.
+    pub fn first_to_report(&self, head: u64) -> u64 {
+        match self.blocks {
+            Blocks::One(_) => u64::MAX,
+            Blocks::Range(BlockParam::Number(from), _) => from.max(head.saturating_add(1)),
+            Blocks::Range(..) => head.saturating_add(1),
+        }
+    }
+
+    /// Last block that an installed filter reports.
+    pub fn last_to_report(&self, head: u64) -> u64 {
+        match self.blocks {
+            Blocks::Range(_, BlockParam::Number(to)) => to.min(head),
+            _ => head,
+        }
+    }
+}
+
+fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
+    items.sort_unstable();
+    items.dedup();
+    items.shrink_to_fit();
+    items
+}
+
+fn admits<T: Ord>(alternatives: &[T], item: &T) -> bool {
+    alternatives.is_empty() || alternatives.binary_search(item).is_ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,155 @@
+//! The table of methods, by what a node needs to answer them.
+//!
+//! A node serves no method that is missing here, so none can be added without deciding how the gateway routes it.
+
+/// What the answer to a method depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Routing {
+    /// Blocks at most.
+    Any,
+    /// The state of one block.
+    State {
+        /// Index of the parameter that names the block.
+        block: usize,
+    },
+    /// The state before a past block, which is executed again.
+    Replay,
+    /// The optional index of transactions by address.
+    AddressIndex,
+    /// Adds a transaction to the pool.
+    Send,
+    /// The same, and waits for its receipt.
+    SendAndWait,
+    /// An account's pooled transactions if the block is `pending`; otherwise the state of that block.
+    Nonce,
+    /// The pooled transactions of the account `from`.
+    Fill,
+    /// The pooled transactions of the account in the first parameter.
+    PoolOfAccount,
+    /// The whole pool.
+    Pool,
+    /// A transaction by hash, which may be in one pool only.
+    Transaction,
+    /// A receipt by hash.
+    Receipt,
+    /// A client's filters.
+    Filter(FilterCall),
+    /// Starts a subscription of the connection.
+    Subscribe,
+    /// Ends one.
+    Unsubscribe,
+    /// The keys of the development accounts.
+    Signer,
+}
+
+/// A call about a filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FilterCall {
+    /// Installs a filter for logs.
+    NewLogs,
+    /// Installs a filter for blocks.
+    NewBlocks,
+    /// Installs a filter for pending transactions.
+    NewTransactions,
+    /// Returns what is new since the last poll.
+    Changes,
+    /// Returns all logs that match.
+    AllLogs,
+    /// Removes a filter.
+    Uninstall,
+}
+
+/// Returns the routing of a method; `None` if there is no such method.
+pub fn routing(method: &str) -> Option<Routing> {
+    Some(match method {
+        "debug_accountRange" => Routing::State { block: 0 },
+        "eth_getBalance"
+        | "eth_getCode"
+        | "eth_getStorageValues"
+        | "eth_call"
+        | "eth_estimateGas"
+        | "eth_createAccessList"
+        | "eth_simulateV1"
+        | "debug_traceCall" => Routing::State { block: 1 },
+        "eth_getStorageAt" | "eth_getProof" => Routing::State { block: 2 },
+        "debug_storageRangeAt"
+        | "debug_traceTransaction"
+        | "debug_traceBlockByNumber"
+        | "debug_traceBlockByHash"
+        | "trace_transaction"
+        | "trace_block"
+        | "trace_filter" => Routing::Replay,
+        "axolotl_getTransactionsByAddress" => Routing::AddressIndex,
+        "eth_sendRawTransaction" => Routing::Send,
+        "eth_sendRawTransactionSync" => Routing::SendAndWait,
+        "eth_getTransactionCount" => Routing::Nonce,
+        "eth_fillTransaction" => Routing::Fill,
+        "txpool_contentFrom" => Routing::PoolOfAccount,
+        "txpool_status" | "txpool_content" | "txpool_inspect" => Routing::Pool,
+        "eth_getTransactionByHash"
+        | "eth_getRawTransactionByHash"
+        | "debug_getRawTransaction"
+        | "txpool_dropped" => Routing::Transaction,
+        "eth_getTransactionReceipt" => Routing::Receipt,
+        "eth_newFilter" => Routing::Filter(FilterCall::NewLogs),
+        "eth_newBlockFilter" => Routing::Filter(FilterCall::NewBlocks),
+        "eth_newPendingTransactionFilter" => Routing::Filter(FilterCall::NewTransactions),
+        "eth_getFilterChanges" => Routing::Filter(FilterCall::Changes),
+        "eth_getFilterLogs" => Routing::Filter(FilterCall::AllLogs),
+        "eth_uninstallFilter" => Routing::Filter(FilterCall::Uninstall),
+        "eth_subscribe" => Routing::Subscribe,
+        "eth_unsubscribe" => Routing::Unsubscribe,
+        "eth_accounts"
+        | "eth_requestAccounts"
+        | "eth_sendTransaction"
+        | "eth_signTransaction"
+        | "eth_sign"
+        | "personal_sign"
+        | "eth_signTypedData"
+        | "eth_signTypedData_v4" => Routing::Signer,
+        "axolotl_approveChange"
+        | "axolotl_getCommitCertificate"
+        | "axolotl_getMembership"
+        | "axolotl_status"
+        | "debug_getBadBlocks"
+        | "debug_getRawBlock"
+        | "debug_getRawHeader"
+        | "debug_getRawReceipts"
+        | "eth_baseFee"
+        | "eth_blobBaseFee"
+        | "eth_blockNumber"
+        | "eth_capabilities"
+        | "eth_chainId"
+        | "eth_coinbase"
+        | "eth_config"
+        | "eth_feeHistory"
+        | "eth_gasPrice"
+        | "eth_getBlockByHash"
+        | "eth_getBlockByNumber"
+        | "eth_getBlockReceipts"
+        | "eth_getBlockTransactionCountByHash"
+        | "eth_getBlockTransactionCountByNumber"
+        | "eth_getHeaderByHash"
+        | "eth_getHeaderByNumber"
+        | "eth_getLogs"
+        | "eth_getRawTransactionByBlockHashAndIndex"
+        | "eth_getRawTransactionByBlockNumberAndIndex"
+        | "eth_getTransactionByBlockHashAndIndex"
+        | "eth_getTransactionByBlockNumberAndIndex"
+        | "eth_getUncleByBlockHashAndIndex"
+        | "eth_getUncleByBlockNumberAndIndex"
+        | "eth_getUncleCountByBlockHash"
+        | "eth_getUncleCountByBlockNumber"
+        | "eth_hashrate"
+        | "eth_maxPriorityFeePerGas"
+        | "eth_mining"
+        | "eth_syncing"
+        | "net_listening"
+        | "net_peerCount"
+        | "net_version"
+        | "rpc_modules"
+        | "web3_clientVersion"
+        | "web3_sha3" => Routing::Any,
+        _ => return None,
+    })
+}

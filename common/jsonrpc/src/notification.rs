@@ -1,0 +1,56 @@
+//! Encodes notifications as WebSocket frames.
+
+use std::io;
+
+use axolotl_service::http_server::websocket::text_head;
+use bytes::Bytes;
+use serde::Serialize;
+
+use crate::{answers::AnswerBuffer, error::RpcError};
+
+/// Collects notifications of one subscription.
+pub struct Notifier {
+    prefix: String,
+    frames: AnswerBuffer,
+}
+
+impl Notifier {
+    pub(crate) fn new(id: u128, frames: AnswerBuffer) -> Self {
+        let prefix = format!(
+            r#"{{"jsonrpc":"2.0","method":"eth_subscription","params":{{"subscription":"{id:#x}","result":"#
+        );
+        Self { prefix, frames }
+    }
+
+    /// Appends a notification. The value is serialized twice, since a frame begins with its length.
+    ///
+    /// # Errors
+    /// When the memory budget is exhausted.
+    pub fn push<T: Serialize + ?Sized>(&mut self, result: &T) -> Result<(), RpcError> {
+        let suffix = b"}}";
+        let mut length = Length(self.prefix.len() + suffix.len());
+        serde_json::to_writer(&mut length, result).map_err(RpcError::internal)?;
+        self.frames.push(&text_head(length.0))?;
+        self.frames.push(self.prefix.as_bytes())?;
+        self.frames.push_json(result)?;
+        self.frames.push(suffix)
+    }
+
+    pub(crate) fn into_parts(self) -> Vec<Bytes> {
+        self.frames.into_parts()
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Length(usize);
+
+impl io::Write for Length {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

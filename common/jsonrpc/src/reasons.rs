@@ -1,0 +1,14 @@
+//! Values of `error.data.reason` that the gateway acts on.
+
+/// The node lacks a block or its receipts, or may lack the block of an unknown hash: it pruned them, or still backfills.
+pub const BLOCK_NOT_HELD: &str = "block_not_held";
+/// The node lacks the state of an old block: it pruned it, or joined later by state sync.
+pub const STATE_NOT_HELD: &str = "state_not_held";
+/// The node does not index transactions by address.
+pub const NO_ADDRESS_INDEX: &str = "no_address_index";
+/// The transaction is in the node's pool.
+pub const ALREADY_KNOWN: &str = "already_known";
+/// The node cannot write its journal. It may have gossiped the transaction nonetheless.
+pub const JOURNAL: &str = "journal";
+/// The transaction does not execute in time on this node.
+pub const SET_ASIDE: &str = "set_aside";

@@ -1,0 +1,118 @@
+//! What the shared layer needs from a node or a gateway.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use alloy_primitives::B256;
+use axolotl_common::head_mark::HeadMark;
+use futures::stream::BoxStream;
+use serde::Serialize;
+use serde_json::Value;
+use tokio::sync::broadcast;
+
+use crate::{error::RpcError, log_query::LogQuery, notification::Notifier};
+
+/// The chain as one call sees it.
+pub trait BlockSource: Sync {
+    /// An encoded result. It is opaque, so that the gateway can stream a node's.
+    type Output: Send;
+    /// Why a call failed.
+    type Error: From<RpcError> + Send;
+    /// A position in the stream of transactions that enter the pool.
+    type PoolCursor: Send;
+
+    /// Encodes a result.
+    fn encode(&self, value: &impl Serialize) -> Result<Self::Output, Self::Error>;
+
+    /// Returns the height of the head, which is at least that of any block the client has seen.
+    fn latest(&self) -> impl Future<Output = Result<u64, Self::Error>> + Send;
+
+    /// Returns the height of a block, if it is known.
+    fn find_block(
+        &self,
+        hash: B256,
+    ) -> impl Future<Output = Result<Option<u64>, Self::Error>> + Send;
+
+    /// Returns the hashes of all these blocks.
+    fn block_hashes(
+        &self,
+        blocks: RangeInclusive<u64>,
+    ) -> impl Future<Output = Result<Vec<B256>, Self::Error>> + Send;
+
+    /// Answers `eth_getLogs`.
+    fn logs(
+        &self,
+        query: Arc<LogQuery>,
+    ) -> impl Future<Output = Result<Self::Output, Self::Error>> + Send;
+
+    /// Searches a non-empty prefix of `blocks`. Returns its logs and the first block after it.
+    fn logs_page(
+        &self,
+        query: Arc<LogQuery>,
+        blocks: RangeInclusive<u64>,
+    ) -> impl Future<Output = Result<(Self::Output, u64), Self::Error>> + Send;
+
+    /// Starts following the pool, for full transactions or their hashes.
+    fn open_pool(
+        &self,
+        full: bool,
+    ) -> impl Future<Output = Result<Self::PoolCursor, Self::Error>> + Send;
+
+    /// Returns the transactions after a cursor, and advances it.
+    fn poll_pool(
+        &self,
+        cursor: &mut Self::PoolCursor,
+        full: bool,
+    ) -> impl Future<Output = Result<Self::Output, Self::Error>> + Send;
+}
+
+/// Why the events of a block could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum EventError {
+    /// Subscriptions wait for as long as this lasts.
+    #[error("no node of the chain answers")]
+    Unavailable,
+    /// Subscriptions retry for a few seconds, then close the connection.
+    #[error(transparent)]
+    Refused(#[from] RpcError),
+}
+
+/// The chain as the subscriptions of one connection see it.
+pub trait EventSource: Sync {
+    /// A transaction that entered the pool.
+    type Transaction: Clone + Send + Sync;
+
+    /// Returns the head up to which blocks are reported.
+    fn head(&self) -> HeadMark;
+
+    /// Returns a stream that yields whenever the head changes.
+    fn head_changes(&self) -> BoxStream<'static, ()>;
+
+    /// Appends the header of a block.
+    fn notify_header(
+        &self,
+        height: u64,
+        out: Notifier,
+    ) -> impl Future<Output = Result<Notifier, EventError>> + Send;
+
+    /// Appends the matching logs of a block whose index is above `after`.
+    fn notify_logs(
+        &self,
+        query: Arc<LogQuery>,
+        height: u64,
+        after: Option<u64>,
+        out: Notifier,
+    ) -> impl Future<Output = Result<Notifier, EventError>> + Send;
+
+    /// Returns the transactions that enter the pool from now on.
+    fn transactions(&self) -> impl Future<Output = broadcast::Receiver<Self::Transaction>> + Send;
+
+    /// Appends a full transaction, or its hash.
+    fn notify_transaction(
+        tx: &Self::Transaction,
+        full: bool,
+        out: &mut Notifier,
+    ) -> Result<(), RpcError>;
+
+    /// Returns the progress of a running sync, in the form of `eth_syncing`.
+    fn sync_progress(&self) -> Option<Value>;
+}

@@ -1,0 +1,63 @@
+use super::*;
+
+fn parse(name: &str, text: &str) -> Result<SettingsFile, FileFault> {
+    SettingsFile::parse(Path::new("/etc/chain").join(name), text.to_owned())
+}
+
+#[test]
+fn toml_values_read_as_variables_do() {
+    let text = "port = 0x2382\nRPC-Methods = ['eth_', 'net_']\nrpc_token_file = 'token'\n[node]\naddress_index = true\nshare = 0.5\n";
+    let file = parse("a.toml", text).unwrap();
+    for (table, name, value) in [
+        (None, "PORT", "9090"),
+        (None, "RPC_METHODS", "eth_,net_"),
+        (None, "RPC_TOKEN_FILE", "/etc/chain/token"),
+        (Some(Role::Node), "ADDRESS_INDEX", "true"),
+        (Some(Role::Node), "SHARE", "0.5"),
+    ] {
+        assert_eq!(file.get(table, name), Some(value), "{name}");
+    }
+    assert_eq!(file.get(None, "ADDRESS_INDEX"), None);
+}
+
+#[test]
+fn env_files_may_have_comments_quotes_and_export() {
+    for line in [
+        "A=b c",
+        "export A=b c",
+        " A = b c ",
+        "A=\"b c\"",
+        "A='b c' # why",
+        "A=b c # why",
+        "A=x\n# note\n\nA=b c",
+    ] {
+        assert_eq!(
+            parse("a.env", line).unwrap().get(None, "A"),
+            Some("b c"),
+            "{line}"
+        );
+    }
+    assert_eq!(parse(".env", "A=b#c").unwrap().get(None, "A"), Some("b#c"));
+    assert_eq!(parse(".env", "A= # none").unwrap().get(None, "A"), None);
+}
+
+#[test]
+fn faults_name_their_place_and_no_value() {
+    for (name, text, expected) in [
+        ("a.toml", "a = 1\nurl = https://secret", "line 2: "),
+        ("a.toml", "[nodes]\na = 1", "unknown table [nodes]"),
+        (
+            "a.toml",
+            "[node]\n[node.a]\nb = 1",
+            "line 2: expected a string",
+        ),
+        ("a.toml", "a_b = 1\nA-B = 2", "A_B is set twice"),
+        ("a.conf", "a = 1\n[secret]", "line 2: expected KEY=VALUE"),
+    ] {
+        let fault = parse(name, text).unwrap_err().to_string();
+        assert!(
+            fault.starts_with(expected) && !fault.contains("secret"),
+            "{fault}"
+        );
+    }
+}

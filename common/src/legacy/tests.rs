@@ -1,0 +1,58 @@
+use super::*;
+use crate::{
+    Approval, Epoch, EpochRecord, Hash, Height, PublicKey, Signature,
+    membership::RecordKind,
+    recovery::{Ballot, RegistryStart, StartId},
+};
+
+fn signed() -> SignedRecord {
+    let record = EpochRecord {
+        number: Epoch(3),
+        kind: RecordKind::Recovery,
+        succeeds: Hash([1; 32]),
+        members: Vec::new(),
+        base_height: Height(9),
+        expiry_height: None,
+        handover: None,
+    };
+    record.with_signature(Signature([2; 64]))
+}
+
+#[test]
+fn records_and_proofs_decode_in_both_encodings() {
+    let signed = signed();
+    let legacy = borsh::to_vec(&(&signed.record, signed.signature, &signed.acknowledgements));
+    for bytes in [legacy.unwrap(), borsh::to_vec(&signed).unwrap()] {
+        assert_eq!(decode_record(&bytes).unwrap(), signed);
+        let proof = decode_proof(&[&[1], &bytes[..]].concat()).unwrap();
+        assert_eq!(proof.record(), Some(&signed));
+        assert!(decode_record(&bytes[..bytes.len() - 1]).is_err());
+    }
+}
+
+#[test]
+fn a_truncated_approval_is_not_completed() {
+    let mut signed = signed();
+    signed.approvals.push(Approval {
+        key: PublicKey([3; 32]),
+        signature: Signature([4; 64]),
+    });
+    let bytes = borsh::to_vec(&signed).unwrap();
+    assert!(decode_record(&bytes[..bytes.len() - MISSING_FIELDS.len()]).is_err());
+}
+
+#[test]
+fn no_promise_is_lost_in_either_encoding() {
+    let start = RegistryStart {
+        counter: 1,
+        id: StartId([0; 16]),
+    };
+    let met = Promises::default().meet(&[start], false).unwrap();
+    let promised = met.promise(&Ballot { start, attempt: 4 }).unwrap();
+    for promises in [Promises::default(), met, promised] {
+        let legacy = borsh::to_vec(&(promises.met, promises.promised));
+        for bytes in [legacy.unwrap(), borsh::to_vec(&promises).unwrap()] {
+            assert_eq!(decode_promises(&bytes).unwrap(), promises);
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The one reader for files that people save, and for values that they type.
+//!
+//! Editors and shells add what their user does not see: Notepad a byte order mark, PowerShell's `>` UTF-16, Windows CRLF. A
+//! file with any of these reads as a clean one does.
+
+pub mod value;
+
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::Path,
+};
+
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+/// Limit of [`read`], bytes: above any bundle of certificates, and a file that was named by mistake is refused quickly.
+const MAX_BYTES: u64 = 16 << 20;
+
+/// Returns a reader of UTF-8 without a byte order mark. Line endings are left alone.
+pub fn decoded<R: Read>(source: R) -> impl Read {
+    let mut builder = DecodeReaderBytesBuilder::new();
+    // Invalid UTF-8 must be an error later, and not a replacement character in a password.
+    builder.utf8_passthru(true).strip_bom(true).build(source)
+}
+
+/// Returns the text of a file, with LF line endings.
+///
+/// # Errors
+/// When the file cannot be read, is larger than 16 MiB or is not text.
+pub fn read(path: &Path) -> io::Result<String> {
+    read_up_to(path, MAX_BYTES)
+}
+
+/// As [`read`], with another limit. Exceeding it is [`io::ErrorKind::FileTooLarge`].
+///
+/// # Errors
+/// As [`read`].
+pub fn read_up_to(path: &Path, max_bytes: u64) -> io::Result<String> {
+    let file = File::open(path)?;
+    // UTF-16 takes twice the room.
+    if file.metadata()?.len() / 2 > max_bytes {
+        return Err(too_large(max_bytes));
+    }
+    read_from(file, max_bytes)
+}
+
+/// As [`read_up_to`], from a pipe or another source.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_from(source: impl Read, max_bytes: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    let mut source = decoded(source).take(max_bytes.saturating_add(1));
+    if source.read_to_end(&mut bytes)? as u64 > max_bytes {
+        return Err(too_large(max_bytes));
+    }
+    let text = String::from_utf8(bytes).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = valid.split(|byte| *byte == b'\n').count();
+        let why = format!("line {line} is not UTF-8; save the file as UTF-8");
+        io::Error::new(io::ErrorKind::InvalidData, why)
+    })?;
+    Ok(match text.contains('\r') {
+        true => text.replace("\r\n", "\n").replace('\r', "\n"),
+        false => text,
+    })
+}
+
+fn too_large(max_bytes: u64) -> io::Error {
+    let why = format!("the file is larger than {max_bytes} bytes");
+    io::Error::new(io::ErrorKind::FileTooLarge, why)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,51 @@
+use std::time::Duration;
+
+use super::*;
+
+#[test]
+fn every_saved_form_reads_as_the_clean_one() {
+    let clean = "tên = 1\nb = 2\n";
+    let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+    let units = || windows.encode_utf16();
+    for bytes in [
+        clean.as_bytes().to_vec(),
+        clean.replace('\n', "\r").into_bytes(),
+        windows.as_bytes().to_vec(),
+        units().flat_map(u16::to_le_bytes).collect(),
+        units().flat_map(u16::to_be_bytes).collect(),
+    ] {
+        assert_eq!(read_from(&bytes[..], 100).unwrap(), clean, "{bytes:x?}");
+    }
+    for short in ["", "a", "ab"] {
+        assert_eq!(read_from(short.as_bytes(), 100).unwrap(), short);
+    }
+}
+
+#[test]
+fn other_encodings_and_large_files_are_refused() {
+    for bytes in [&b"a\nt\xean"[..], b"\xef\xbb\xbfa\nt\xean"] {
+        let error = read_from(bytes, 100).unwrap_err().to_string();
+        assert!(error.starts_with("line 2 is not UTF-8"), "{error}");
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_len(1 << 40).unwrap();
+    for path in [file.path(), Path::new("/dev/zero")] {
+        let error = read_up_to(path, 100).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
+    }
+    assert!(read_from(&[b'a'; 100][..], 100).is_ok());
+}
+
+#[test]
+fn values_may_be_typed_in_any_case() {
+    assert_eq!(value::duration("250MS"), Ok(Duration::from_millis(250)));
+    assert_eq!(value::duration(" 2H\r"), Ok(Duration::from_secs(7_200)));
+    assert!(value::duration("1M").unwrap() > Duration::from_secs(86_400));
+    assert!(value::duration("5").is_err());
+    for text in ["4242", "0x1092", "0X1092"] {
+        assert_eq!(value::number(text), Ok(4242));
+    }
+    for text in ["", "0x", "0x+1", "1e3", "-1", "0x10000000000000000"] {
+        assert!(value::number(text).is_err(), "{text}");
+    }
+}

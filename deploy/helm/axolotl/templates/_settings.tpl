@@ -1,0 +1,86 @@
+{{/*
+Settings that the Deployments or the images set as variables, each with the value that controls it. Variables override the
+settings file, so these keys would have no effect there.
+*/}}
+{{- define "axolotl.ownSettings" -}}
+axolotl_config: ""
+bind_addr: ""
+data_dir: ""
+gateway_data_dir: ""
+gateway_port: ""
+insecure_http: ""
+join_token_file: ""
+kubernetes_access_mode: nodes.storage.accessMode
+kubernetes_image: images.node
+kubernetes_namespace: --namespace
+kubernetes_node_memory: nodes.memory
+kubernetes_pod_template_file: nodes.podTemplate
+kubernetes_storage_class: nodes.storage.className
+kubernetes_storage_size: nodes.storage.size
+node_registry_url: registry.service.clusterIP
+port: ""
+registry_url: registry.service.clusterIP
+runtime: ""
+tls_port: ""
+{{- if .Values.genesis }}
+genesis_template_file: genesis
+{{- end }}
+{{- end }}
+
+{{/* A TOML value. Helm reads numbers as floats: whole ones become integers, others strings. Takes (list PATH VALUE). */}}
+{{- define "axolotl.tomlValue" -}}
+{{- $path := first . -}}
+{{- $value := last . -}}
+{{- $json := toJson $value -}}
+{{- if kindIs "slice" $value -}}
+{{- $items := list -}}
+{{- range $value }}{{ $items = append $items (include "axolotl.tomlValue" (list $path .)) }}{{ end -}}
+[{{ join ", " $items }}]
+{{- else if and (kindIs "float64" $value) (regexMatch "^-?[0-9]{16}|e\\+" $json) -}}
+{{- fail (printf "%s: Helm rounds numbers of this size; put the value in quotes" $path) -}}
+{{- else if regexMatch "^-?[0-9]+[.e]" $json -}}
+{{ quote $json }}
+{{- else -}}
+{{ $json }}
+{{- end -}}
+{{- end }}
+
+{{/* The keys of one TOML table. Takes (list $ PATH TABLE). */}}
+{{- define "axolotl.tomlTable" -}}
+{{- $root := first . -}}
+{{- $own := include "axolotl.ownSettings" $root | fromYaml -}}
+{{- range $key, $value := last . -}}
+{{- if not (kindIs "invalid" $value) -}}
+{{- $path := printf "%s.%s" (index $ 1) $key -}}
+{{- if get $own $key -}}
+{{- fail (printf "%s is set by the chart; remove it and use %s" $path (get $own $key)) -}}
+{{- else if hasKey $own $key -}}
+{{- fail (printf "%s is set by the chart; remove it" $path) -}}
+{{- else if and (hasPrefix "/etc/axolotl/files/" (toString $value)) (not $root.Values.filesSecret) -}}
+{{- fail (printf "%s names a file in /etc/axolotl/files; set filesSecret to the Secret that holds it" $path) -}}
+{{- end -}}
+{{- printf "%s = %s\n" $key (include "axolotl.tomlValue" (list $path $value)) -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* The settings file. */}}
+{{- define "axolotl.settings" -}}
+{{- $settings := .Values.settings | default dict -}}
+{{- include "axolotl.tomlTable" (list $ "settings" (omit $settings "registry" "gateway" "node")) -}}
+{{- range $role, $table := pick $settings "registry" "gateway" "node" -}}
+{{- printf "\n[%s]\n" $role -}}
+{{- include "axolotl.tomlTable" (list $ (printf "settings.%s" $role) $table) -}}
+{{- end -}}
+{{- end }}
+
+{{/* The data of the Secret with the registry's templates. */}}
+{{- define "axolotl.templates" -}}
+pod.json: {{ include "axolotl.podTemplate" (list $ .Values.nodes.podTemplate) | b64enc }}
+{{- if kindIs "string" .Values.genesis }}
+{{- if not (trim .Values.genesis) }}
+{{- fail "genesis is empty; pass a genesis template, or omit the value for the development chain" }}
+{{- end }}
+genesis.json: {{ b64enc .Values.genesis }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,17 @@
+{{- if not .Values.registry.storage.existingClaim }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: registry-data
+  {{- include "axolotl.metadata" (list $ "registry") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  accessModes: [ReadWriteOnce]
+  {{- with .Values.registry.storage.className }}
+  storageClassName: {{ quote . }}
+  {{- end }}
+  resources:
+    requests:
+      storage: {{ .Values.registry.storage.size | quote }}
+{{- end }}

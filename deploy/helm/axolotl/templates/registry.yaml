@@ -1,0 +1,69 @@
+{{- $checksum := print (include "axolotl.settings" .) (include "axolotl.templates" .) | sha256sum -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: registry
+  {{- include "axolotl.metadata" (list $ "registry") | nindent 2 }}
+spec:
+  replicas: 1
+  strategy:
+    type: Recreate
+  selector:
+    matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
+  template:
+    {{- include "axolotl.pod" (list $ "registry" $checksum) | nindent 4 }}
+      serviceAccountName: registry
+      automountServiceAccountToken: true
+      containers:
+        - name: registry
+          image: {{ include "axolotl.image" (list $ .Values.images.registry) | quote }}
+          imagePullPolicy: IfNotPresent
+          {{- /* Each variable needs an entry in axolotl.ownSettings. */}}
+          env:
+            - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
+            - {name: RUNTIME, value: kubernetes}
+            - name: KUBERNETES_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - {name: KUBERNETES_IMAGE, value: {{ include "axolotl.image" (list $ .Values.images.node) | quote }}}
+            - {name: KUBERNETES_NODE_MEMORY, value: {{ quote .Values.nodes.memory }}}
+            - {name: KUBERNETES_STORAGE_SIZE, value: {{ quote .Values.nodes.storage.size }}}
+            - {name: KUBERNETES_ACCESS_MODE, value: {{ .Values.nodes.storage.accessMode }}}
+            {{- with .Values.nodes.storage.className }}
+            - {name: KUBERNETES_STORAGE_CLASS, value: {{ quote . }}}
+            {{- end }}
+            - {name: KUBERNETES_POD_TEMPLATE_FILE, value: /etc/axolotl/templates/pod.json}
+            {{- if .Values.genesis }}
+            - {name: GENESIS_TEMPLATE_FILE, value: /etc/axolotl/templates/genesis.json}
+            {{- end }}
+            - {name: TLS_PORT, value: "9443"}
+            - {name: NODE_REGISTRY_URL, value: "https://{{ include "axolotl.registryHost" . }}:9443"}
+            {{- /* For probes, metrics and the gateway. */}}
+            - {name: INSECURE_HTTP, value: "true"}
+          ports:
+            - {name: http, containerPort: 9090}
+            - {name: https, containerPort: 9443}
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources:
+            {{- toYaml .Values.registry.resources | nindent 12 }}
+          {{- include "axolotl.containerSecurity" . | nindent 10 }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: templates, mountPath: /etc/axolotl/templates, readOnly: true}
+            {{- include "axolotl.settingsMounts" . | nindent 12 }}
+      volumes:
+        - name: data
+          persistentVolumeClaim:
+            claimName: {{ .Values.registry.storage.existingClaim | default "registry-data" | quote }}
+        - name: templates
+          secret: {secretName: registry-templates, defaultMode: 288}
+        {{- include "axolotl.settingsVolumes" . | nindent 8 }}

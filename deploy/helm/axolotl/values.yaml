@@ -1,0 +1,68 @@
+# Object names are fixed: install one release per namespace.
+
+# `tag` defaults to the chart's appVersion; `digest` (sha256:…) overrides it.
+images:
+  # Nodes and gateway.
+  node: {repository: axolotl-node, tag: "", digest: ""}
+  registry: {repository: axolotl-registry, tag: "", digest: ""}
+
+# For registry, gateway and nodes, such as [{name: pull}].
+imagePullSecrets: []
+
+# Any setting of docs/configuration.md, in lower case. A top-level key applies to every role that has the setting; the
+# tables `registry`, `gateway` and `node` apply to one role.
+#
+#   recovery_trust: byzantine
+#   rpc_token_file: /etc/axolotl/files/token
+#   node: {state_history: all}
+settings:
+  log_format: json
+
+# An existing Secret with the files that settings name. Registry and gateway mount all of it at /etc/axolotl/files.
+filesSecret: ""
+
+# The genesis template: --set-file genesis=genesis.json. Without one, the chain is the development chain, whose keys are public.
+genesis: null
+
+# Each `podTemplate` takes metadata.labels, metadata.annotations, spec.imagePullSecrets, spec.nodeSelector, spec.tolerations,
+# spec.affinity, spec.priorityClassName and spec.runtimeClassName. Nodes and gateway also take spec.serviceAccountName.
+
+nodes:
+  # Request and limit.
+  memory: 512Mi
+  storage:
+    size: 10Gi
+    # Empty: the cluster's default class.
+    className: ""
+    accessMode: ReadWriteOnce
+  podTemplate: {}
+
+registry:
+  # The claim survives `helm uninstall`.
+  storage:
+    size: 1Gi
+    className: ""
+    # Use this claim instead of creating one.
+    existingClaim: ""
+  service:
+    # A fixed address, which nodes and gateway then use instead of the cluster's DNS.
+    clusterIP: ""
+  # Creates a ClusterRole with which the registry reads the zone of each host, and spreads the gateways over zones.
+  readZones: false
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 256Mi}
+  podTemplate: {}
+
+gateway:
+  replicas: 2
+  service:
+    type: ClusterIP
+    annotations: {}
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 256Mi}
+  podTemplate: {}
+
+networkPolicies:
+  enabled: true

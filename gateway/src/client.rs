@@ -1,0 +1,245 @@
+//! Single HTTP calls to nodes and the registry. Only nodes of the pinned chain count as answering.
+
+use std::{
+    ffi::OsStr,
+    io,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use axolotl_common::{
+    Epoch, Hash, Height,
+    head_mark::{HEAD_HEADER, HeadMark},
+    json,
+    registry_api::StatusResponse,
+};
+use axolotl_service::{
+    bearer::BearerToken,
+    http_client::{self, Trust, read_body},
+    request_id::{REQUEST_ID_HEADER, RequestId},
+    user_file,
+};
+use bytes::Bytes;
+use reqwest::{RequestBuilder, StatusCode, header::CONTENT_TYPE};
+use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::{call::request, nodes::Node, reply::Reply};
+
+/// Connections to one node that are kept open while nobody uses them.
+const MAX_IDLE_CONNECTIONS: usize = 64;
+/// Such a connection is closed before the node does it, which is after 30 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Longest time for one answer: a little more than a node gives a request.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
+/// A node that does not answer within this is not called: together with the polling interval, a node that hangs is noticed after
+/// 1.5 s.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Largest status, bytes: that of a registry has some 2 KB for each of 1,024 nodes.
+const MAX_STATUS_BYTES: usize = 4 << 20;
+
+/// The parts of a node's status that count here.
+#[derive(Deserialize)]
+struct NodeStatus {
+    peer_id: String,
+    chain_id: Option<u64>,
+    genesis_hash: Option<Hash>,
+    height: Height,
+    epoch: Epoch,
+    syncing: bool,
+    #[serde(default)]
+    oldest_block: Height,
+    /// Earlier releases do not say it.
+    #[serde(default = "yes")]
+    ready: bool,
+}
+
+fn yes() -> bool {
+    true
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    result: NodeStatus,
+}
+
+/// Why a node gave no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Silence {
+    /// The watch found that the node cannot be called.
+    #[error("it is no longer reachable")]
+    Lost,
+    /// A node of another chain has taken its address since the last probe.
+    #[error("it runs another chain")]
+    OtherChain,
+    /// The connection failed.
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+}
+
+/// Why there is no status.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StatusError {
+    #[error("READ_TOKEN_FILE cannot be read: {0}")]
+    TokenFile(#[from] io::Error),
+    #[error("it requires a token; set READ_TOKEN_FILE to a file with its read token")]
+    Unauthorized,
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+    #[error("its response exceeds {MAX_STATUS_BYTES} bytes")]
+    TooLarge,
+    #[error("its response is not a valid status: {0}")]
+    Json(#[from] serde_json::Error),
+}
+
+/// Asks the registry or a node for its status.
+async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, StatusError> {
+    let response = request.timeout(STATUS_TIMEOUT).send().await?;
+    if response.status() == StatusCode::UNAUTHORIZED {
+        return Err(StatusError::Unauthorized);
+    }
+    let body = read_body(response, MAX_STATUS_BYTES).await?;
+    Ok(json::from_slice(&body.ok_or(StatusError::TooLarge)?)?)
+}
+
+/// What a node says of itself.
+pub(crate) enum Probe {
+    /// It can be called at this address.
+    Synced {
+        address: String,
+        head: HeadMark,
+        is_ready: bool,
+    },
+    /// It has this genesis, not the pinned one.
+    OtherChain(Hash),
+    /// It is silent, syncing, or not the node that the registry means.
+    Unavailable,
+}
+
+/// The HTTP client, and the chain that it is bound to.
+#[derive(Debug)]
+pub(crate) struct Client {
+    http: reqwest::Client,
+    node_token: Option<BearerToken>,
+    /// Set from disk, or by the first node that answers.
+    genesis: OnceLock<Hash>,
+    chain_id: OnceLock<u64>,
+}
+
+impl Client {
+    pub(crate) fn new(
+        trust: Trust,
+        node_token: Option<BearerToken>,
+        genesis: Option<Hash>,
+    ) -> reqwest::Result<Self> {
+        let http = http_client::trusting(trust)
+            .no_proxy()
+            .tcp_nodelay(true)
+            .timeout(ANSWER_TIMEOUT)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
+            .build()?;
+
+        Ok(Self {
+            http,
+            node_token,
+            genesis: genesis.map(OnceLock::from).unwrap_or_default(),
+            chain_id: OnceLock::new(),
+        })
+    }
+
+    /// Returns the pinned genesis hash.
+    pub(crate) fn genesis(&self) -> Option<Hash> {
+        self.genesis.get().copied()
+    }
+
+    /// Returns the id of the chain; 0 until a node has answered.
+    pub(crate) fn chain_id(&self) -> u64 {
+        self.chain_id.get().copied().unwrap_or(0)
+    }
+
+    fn post(&self, address: &str, body: Bytes) -> RequestBuilder {
+        let request = self
+            .http
+            .post(address)
+            .header(CONTENT_TYPE, "application/json")
+            .body(body);
+        match &self.node_token {
+            Some(token) => request.bearer_auth(token.reveal()),
+            None => request,
+        }
+    }
+
+    /// Calls one node, which answers once it has reached `seen`.
+    pub(crate) async fn call(
+        &self,
+        node: &Arc<Node>,
+        body: &Bytes,
+        seen: &HeadMark,
+        id: Option<&RequestId>,
+    ) -> Result<Reply, Silence> {
+        let address = node.address().ok_or(Silence::Lost)?;
+        let _calling = node.begin_call();
+        let mut request = self
+            .post(&address, body.clone())
+            .header(HEAD_HEADER, seen.to_string());
+        if let Some(id) = id {
+            request = request.header(REQUEST_ID_HEADER, id.as_str());
+        }
+        let answer = async { Reply::read(request.send().await?).await };
+        let reply = tokio::select! {
+            biased;
+            reply = answer => reply?,
+            // A node that hangs is noticed by the watch, and its calls go to others.
+            () = node.lost() => return Err(Silence::Lost),
+        };
+        match reply.head.zip(self.genesis()) {
+            Some((head, genesis)) if !head.is_of(&genesis) => Err(Silence::OtherChain),
+            _ => Ok(reply),
+        }
+    }
+
+    /// Asks a node for its status.
+    pub(crate) async fn probe(&self, node: &Node) -> Probe {
+        for address in &node.place.urls {
+            let body = request("1", "axolotl_status", &serde_json::json!([]));
+            let Ok(Answer { result: status }) = status(self.post(address, body)).await else {
+                continue;
+            };
+            // Its port belongs to another node now, or to this gateway.
+            let expected = node.place.peer_id.as_ref();
+            if expected.is_some_and(|peer_id| *peer_id != status.peer_id) {
+                continue;
+            }
+            let (Some(genesis), false) = (status.genesis_hash, status.syncing) else {
+                break;
+            };
+            if *self.genesis.get_or_init(|| genesis) != genesis {
+                return Probe::OtherChain(genesis);
+            }
+            if let Some(id) = status.chain_id {
+                self.chain_id.get_or_init(|| id);
+            }
+            node.set_oldest(status.oldest_block);
+            return Probe::Synced {
+                address: address.clone(),
+                head: HeadMark::new(&genesis, status.epoch, status.height),
+                is_ready: status.ready,
+            };
+        }
+        Probe::Unavailable
+    }
+
+    /// Asks a registry for its status.
+    pub(crate) async fn registry_status(
+        &self,
+        url: &str,
+        token_file: Option<&OsStr>,
+    ) -> Result<StatusResponse, StatusError> {
+        let mut request = self.http.get(format!("{url}/status"));
+        // Read each time: a registry that starts beside the gateway may not have made the file yet.
+        if let Some(file) = token_file {
+            request = request.bearer_auth(user_file::read(file.as_ref())?.trim());
+        }
+        status(request).await
+    }
+}

@@ -1,0 +1,56 @@
+//! The file that binds a gateway to its chain across restarts.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use axolotl_common::{Hash, json};
+use serde::{Deserialize, Serialize};
+
+use crate::nodes::Place;
+
+const FILE_NAME: &str = "gateway.json";
+
+/// A chain, and where its nodes were last listed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pin {
+    pub(crate) genesis_hash: Hash,
+    pub(crate) nodes: Vec<Place>,
+}
+
+/// A pin that exists but cannot be read. Starting without it could move clients to another chain.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}; restore the file, or delete it to pin the chain that is found next", path.display())]
+pub(crate) struct UnreadablePin {
+    path: PathBuf,
+    cause: io::Error,
+}
+
+impl Pin {
+    /// Reads the pin in a data directory, if there is one.
+    pub(crate) fn load(directory: &Path) -> Result<Option<Self>, UnreadablePin> {
+        let path = directory.join(FILE_NAME);
+        match fs::read(&path).and_then(|text| Ok(json::from_slice(&text)?)) {
+            Ok(pin) => Ok(Some(pin)),
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(cause) => Err(UnreadablePin { path, cause }),
+        }
+    }
+
+    /// Replaces the file atomically and durably.
+    pub(crate) fn save(&self, directory: &Path) -> io::Result<()> {
+        fs::create_dir_all(directory)?;
+        let path = directory.join(FILE_NAME);
+        let temporary = path.with_extension("tmp");
+        let mut file = File::create(&temporary)?;
+        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.sync_all()?;
+        fs::rename(temporary, path)?;
+        File::open(directory)?.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,22 @@
+use super::*;
+
+const FIRST_FORMAT: &str = include_str!("gateway.json");
+
+#[test]
+fn the_first_format_opens_and_a_damaged_file_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join(FILE_NAME);
+    assert_eq!(Pin::load(home.path()).unwrap(), None);
+    fs::write(&file, FIRST_FORMAT).unwrap();
+    let pin = Pin::load(home.path()).unwrap().unwrap();
+    assert_eq!(pin.genesis_hash, Hash([7; 32]));
+    assert_eq!(pin.nodes[0].urls, ["http://127.0.0.1:8546"]);
+
+    let other = home.path().join("new");
+    pin.save(&other).unwrap();
+    assert_eq!(Pin::load(&other).unwrap(), Some(pin));
+    for length in 0..FIRST_FORMAT.trim_end().len() {
+        fs::write(&file, &FIRST_FORMAT[..length]).unwrap();
+        assert_eq!(Pin::load(home.path()).unwrap_err().path, file);
+    }
+}

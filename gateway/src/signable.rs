@@ -1,0 +1,78 @@
+//! Whether a transaction can be signed exactly as it was requested.
+
+use alloy_consensus::TxType;
+use alloy_rpc_types_eth::TransactionRequest;
+
+/// Why signing would drop or change a field.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unsignable {
+    #[error("chainId does not match node's (have={have}, want={want})")]
+    Chain { have: u64, want: u64 },
+    #[error("transaction type not supported")]
+    Type,
+    #[error("a transaction of type {kind} cannot have {field}")]
+    Field { kind: u8, field: &'static str },
+    #[error("both \"data\" and \"input\" are set and not equal")]
+    Input,
+}
+
+/// Returns the type that a request names, or else the one that its fields imply.
+pub(crate) fn type_of(request: &TransactionRequest) -> Result<TxType, Unsignable> {
+    match request.transaction_type {
+        Some(kind) => kind.try_into().map_err(|_| Unsignable::Type),
+        None if has_authorizations(request) => Ok(TxType::Eip7702),
+        None if request.gas_price.is_none() => Ok(TxType::Eip1559),
+        None if request.access_list.is_some() => Ok(TxType::Eip2930),
+        None => Ok(TxType::Legacy),
+    }
+}
+
+fn has_authorizations(request: &TransactionRequest) -> bool {
+    request
+        .authorization_list
+        .as_ref()
+        .is_some_and(|list| !list.is_empty())
+}
+
+/// Returns the type of a request, if that has a place for each of its fields.
+pub(crate) fn check(request: &TransactionRequest, want: u64) -> Result<TxType, Unsignable> {
+    if let Some(have) = request.chain_id.filter(|have| *have != want) {
+        return Err(Unsignable::Chain { have, want });
+    }
+    request
+        .input
+        .unique_input()
+        .map_err(|_| Unsignable::Input)?;
+    let kind = type_of(request)?;
+    if kind == TxType::Eip4844 || request.has_eip4844_fields() {
+        return Err(Unsignable::Type);
+    }
+    let has_caps = matches!(kind, TxType::Eip1559 | TxType::Eip7702);
+    let has_accesses = request
+        .access_list
+        .as_ref()
+        .is_some_and(|list| !list.is_empty());
+    let dropped = [
+        ("gasPrice", request.gas_price.is_some() && has_caps),
+        (
+            "maxFeePerGas",
+            request.max_fee_per_gas.is_some() && !has_caps,
+        ),
+        (
+            "maxPriorityFeePerGas",
+            request.max_priority_fee_per_gas.is_some() && !has_caps,
+        ),
+        ("accessList", has_accesses && kind == TxType::Legacy),
+        (
+            "authorizationList",
+            has_authorizations(request) && kind != TxType::Eip7702,
+        ),
+    ];
+    match dropped.into_iter().find(|(_, is_dropped)| *is_dropped) {
+        Some((field, _)) => Err(Unsignable::Field {
+            kind: kind.into(),
+            field,
+        }),
+        None => Ok(kind),
+    }
+}

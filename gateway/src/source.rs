@@ -1,0 +1,120 @@
+//! The nodes as the source of filters. Each read may go to another node.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use alloy_primitives::{B256, U64};
+use axolotl_common::head_mark::{HeadMark, MAX_HEIGHT};
+use axolotl_jsonrpc::{
+    log_query::{Blocks, LogQuery},
+    params::BlockParam,
+    reasons::BLOCK_NOT_HELD,
+    source::BlockSource,
+};
+use futures::{StreamExt, TryStreamExt};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::{
+    call::request,
+    pending::PoolFilter,
+    relay::{Relay, Route},
+    reply::{Refused, Reply, quantity},
+};
+
+/// Most blocks whose logs one poll reports.
+const MAX_LOG_BLOCKS: u64 = 10_000;
+/// Headers that are requested concurrently.
+const HEADERS_AT_ONCE: usize = 16;
+
+/// The chain as one call sees it.
+pub(crate) struct RemoteChain<'a> {
+    pub(crate) relay: &'a Relay,
+    /// The call's id. Nodes get it too, so that their answers pass through unchanged.
+    pub(crate) id: &'a str,
+    pub(crate) seen: HeadMark,
+}
+
+impl RemoteChain<'_> {
+    async fn search(&self, query: &LogQuery, blocks: Blocks, seen: &HeadMark) -> Reply {
+        let search = request(self.id, "eth_getLogs", &json!([query.to_json(blocks)]));
+        self.relay.relay(&search, &Route::Read, seen).await
+    }
+}
+
+/// Reads a height. An overflow would end the gateway, and any node may answer anything.
+fn height(value: &Value) -> Option<u64> {
+    quantity(value).filter(|height| *height <= MAX_HEIGHT)
+}
+
+impl BlockSource for RemoteChain<'_> {
+    type Output = Reply;
+    type Error = Refused;
+    type PoolCursor = PoolFilter;
+
+    fn encode(&self, value: &impl Serialize) -> Result<Reply, Refused> {
+        Ok(Reply::result(Some(self.id), &json!(value)))
+    }
+
+    async fn latest(&self) -> Result<u64, Refused> {
+        let head = self
+            .relay
+            .ask_at("eth_blockNumber", &json!([]), &Route::Read, &self.seen)
+            .await?;
+        height(&head).ok_or_else(|| Refused::failed("the node's height is not a number"))
+    }
+
+    async fn find_block(&self, hash: B256) -> Result<Option<u64>, Refused> {
+        let header = self
+            .relay
+            .ask("eth_getHeaderByHash", &json!([hash]))
+            .await?;
+        Ok(height(&header["number"]))
+    }
+
+    async fn block_hashes(&self, blocks: RangeInclusive<u64>) -> Result<Vec<B256>, Refused> {
+        let hashes = futures::stream::iter(blocks).map(|height| async move {
+            let params = json!([U64::from(height)]);
+            let header = self.relay.ask("eth_getHeaderByNumber", &params).await?;
+            let hash = header["hash"]
+                .as_str()
+                .and_then(|hash| hash.parse::<B256>().ok());
+            hash.ok_or_else(|| Refused::failed("header not found"))
+        });
+        hashes.buffered(HEADERS_AT_ONCE).try_collect().await
+    }
+
+    async fn logs(&self, query: Arc<LogQuery>) -> Result<Reply, Refused> {
+        Ok(self.search(&query, query.blocks(), &self.seen).await)
+    }
+
+    async fn logs_page(
+        &self,
+        query: Arc<LogQuery>,
+        blocks: RangeInclusive<u64>,
+    ) -> Result<(Reply, u64), Refused> {
+        let (from, to) = blocks.into_inner();
+        let mut to = to.min(from + MAX_LOG_BLOCKS - 1);
+        loop {
+            let blocks = Blocks::Range(BlockParam::Number(from), BlockParam::Number(to));
+            let reply = self.search(&query, blocks, &self.relay.nodes.shown()).await;
+            let can_narrow = reply.status.is_success() && to > from;
+            match reply.successful() {
+                // Too many logs, or too slow: the rest comes with the next poll.
+                Err(why) if can_narrow && why.reason() != BLOCK_NOT_HELD => to = from.midpoint(to),
+                reply => return Ok((reply?, to + 1)),
+            }
+        }
+    }
+
+    async fn open_pool(&self, full: bool) -> Result<PoolFilter, Refused> {
+        PoolFilter::install(self.relay, full).await
+    }
+
+    async fn poll_pool(&self, cursor: &mut PoolFilter, full: bool) -> Result<Reply, Refused> {
+        if let Some(reply) = cursor.poll(self.relay, self.id).await {
+            return Ok(reply);
+        }
+        *cursor = self.open_pool(full).await?;
+        self.encode(&[(); 0])
+    }
+}

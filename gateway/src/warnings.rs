@@ -1,0 +1,64 @@
+//! Conditions that need an operator, although the gateway may still serve.
+
+use std::{
+    io,
+    time::{Duration, SystemTime},
+};
+
+use axolotl_common::Hash;
+use humantime::format_rfc3339_seconds;
+
+/// How long before its expiry a certificate is reported, as in the Prometheus alert.
+const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
+const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it";
+
+/// A condition that is logged and shown at `/status`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Warning {
+    #[error(
+        "the registry lists no nodes of this gateway's chain; using the last known nodes. If the registry lost its data, restore it from a backup"
+    )]
+    RegistryEmpty,
+    #[error(
+        "the registry runs another chain (genesis {0}); using the last known nodes. Restore the registry from a backup; {REPIN}"
+    )]
+    RegistryOfOtherChain(Hash),
+    #[error(
+        "none of the registry's nodes responds; using nodes that it listed earlier. Check whether it was restored from an old backup"
+    )]
+    RegistryStale,
+    #[error(
+        "{node} runs another chain (genesis {genesis}) and gets no calls. Correct its address; {REPIN}"
+    )]
+    NodeOfOtherChain { node: String, genesis: Hash },
+    #[error(
+        "GATEWAY_DATA_DIR cannot be written: {0}; a restart would lose the genesis hash or node list. Make the directory writable"
+    )]
+    PinNotSaved(io::ErrorKind),
+    #[error("the TLS certificate expires at {}; renew TLS_CERT_FILE (no restart needed)", format_rfc3339_seconds(*.0))]
+    CertificateExpiring(SystemTime),
+    #[error("the TLS certificate expired at {}, so clients refuse it; renew TLS_CERT_FILE (no restart needed)", format_rfc3339_seconds(*.0))]
+    CertificateExpired(SystemTime),
+}
+
+impl Warning {
+    /// Returns the warning about a certificate that is valid until `end`, if one is due.
+    pub(crate) fn of_certificate(end: SystemTime, now: SystemTime) -> Option<Self> {
+        match end.duration_since(now) {
+            Ok(left) => (left < CERTIFICATE_NOTICE).then_some(Self::CertificateExpiring(end)),
+            Err(_) => Some(Self::CertificateExpired(end)),
+        }
+    }
+
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::RegistryEmpty => "registry_empty",
+            Self::RegistryOfOtherChain(_) => "registry_of_other_chain",
+            Self::RegistryStale => "registry_stale",
+            Self::NodeOfOtherChain { .. } => "node_of_other_chain",
+            Self::PinNotSaved(_) => "pin_not_saved",
+            Self::CertificateExpiring(_) => "certificate_expiring",
+            Self::CertificateExpired(_) => "certificate_expired",
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Model checks of the recovery protocol.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod lockout;
+mod rebuild;
+mod recovery;
+mod restart;
+mod signers;
+mod theft;

@@ -1,0 +1,320 @@
+//! Goes through the fields of a genesis that was written for another client. A genesis never changes, so each field is
+//! honoured or reported.
+
+use std::{fmt, mem};
+
+use axolotl_common::{genesis::chain_config, limits::SlowBlocks};
+use serde_json::{Map, Value};
+
+use crate::{
+    genesis::{read_address, u64_of},
+    permissions::PERMISSIONS_ADDRESS,
+    rules::{OLDER_BLOCKS, OLDER_TIMES, OSAKA_TIME, is_unknown_fork},
+};
+
+/// Top-level fields that the ledger reads.
+const FIELDS: [&str; 14] = [
+    "alloc",
+    "axolotl",
+    "baseFeePerGas",
+    "blobGasUsed",
+    "coinbase",
+    "config",
+    "excessBlobGas",
+    "gasLimit",
+    "gasUsed",
+    "mixHash",
+    "nonce",
+    "number",
+    "parentHash",
+    "timestamp",
+];
+const ACCOUNT_FIELDS: [&str; 4] = ["balance", "code", "nonce", "storage"];
+/// Fields of `config` that geth needs and our own templates have. They are reported only if they differ from those.
+const CONVENTIONAL: [&str; 2] = ["blobSchedule", "terminalTotalDifficulty"];
+/// Forks of Besu and GoQuorum, in lower case, that change none of Prague's rules.
+const FOREIGN_FORKS: [&str; 8] = [
+    "constantinoplefixblock",
+    "eip160block",
+    "maxcodesizechangeblock",
+    "mergeforkblock",
+    "mpsblock",
+    "parisblock",
+    "privacyenhancementsblock",
+    "privacyprecompileblock",
+];
+/// Parts of the names, in lower case, of fields that restrict who may transact. `qip714` is GoQuorum's permissioning.
+const RESTRICTIONS: [&str; 6] = [
+    "allowlist",
+    "blacklist",
+    "blocklist",
+    "permission",
+    "qip714",
+    "whitelist",
+];
+/// What takes the place of a field, by a part of its name in lower case.
+const HINTS: [(&str, &str); 8] = [
+    ("period", "axolotl.timing.minBlockIntervalMs paces blocks"),
+    ("reward", "there is no block reward"),
+    ("beneficiary", "fees are burned"),
+    (
+        "sizelimit",
+        "the limits are Ethereum's: 24,576 bytes of code",
+    ),
+    ("codesize", "the limit is Ethereum's: 24,576 bytes of code"),
+    ("extradata", "the validators are Axolotl's nodes"),
+    ("blobschedule", "there are no blob transactions"),
+    ("feeconfig", "set gasLimit and axolotl.baseFeeFloor"),
+];
+
+/// What is the matter with a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Issue {
+    /// It has no effect. With what takes its place, if anything does.
+    Ignored(Option<&'static str>),
+    /// It is read as this field.
+    ReadAs(&'static str),
+    /// It holds a private key.
+    PrivateKey,
+    /// It restricts who may transact, and would not be enforced.
+    Restriction,
+    /// It gives roles, and `axolotl.permissions` is off.
+    RolesOff,
+    /// `axolotl` is inside `config`.
+    Misplaced,
+    /// It occurs twice.
+    Repeated,
+    /// Block 0 lies in the future.
+    Future {
+        /// Its time, seconds since 1970.
+        time: u64,
+        /// The present time.
+        now: u64,
+    },
+    /// A full block may not fit into a round.
+    Slow(SlowBlocks),
+}
+
+impl Issue {
+    pub(super) fn at(self, field: impl Into<String>) -> Finding {
+        Finding {
+            field: field.into(),
+            issue: self,
+            is_formed: false,
+        }
+    }
+}
+
+/// A field that does not do what it says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// Path of the field; `*` stands for any account.
+    pub field: String,
+    /// What is the matter with it.
+    pub issue: Issue,
+    /// Whether the document is a complete genesis, which is used unchanged.
+    is_formed: bool,
+}
+
+impl Finding {
+    /// Whether no new chain may be formed.
+    pub fn is_refusal(&self) -> bool {
+        !matches!(
+            self.issue,
+            Issue::Ignored(_) | Issue::ReadAs(_) | Issue::PrivateKey | Issue::Slow(_)
+        )
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Issue::Slow(slow) = &self.issue {
+            return slow.fmt(f);
+        }
+        write!(f, "genesis field `{}` ", self.field.escape_debug())?;
+        match (&self.issue, self.is_formed) {
+            (Issue::Ignored(Some(hint)), _) => write!(f, "has no effect: {hint}"),
+            (Issue::Ignored(None) | Issue::Slow(_), _) => f.write_str("has no effect"),
+            (Issue::ReadAs(name), false) => write!(f, "is read as `{name}`"),
+            (Issue::ReadAs(name), true) => write!(f, "has no effect: only `{name}` has"),
+            (Issue::PrivateKey, false) => f.write_str("is removed, because the genesis is public"),
+            (Issue::PrivateKey, true) => {
+                f.write_str("is served to every reader of the genesis; move that account's funds")
+            }
+            (Issue::Restriction, false) => f.write_str(
+                "restricts access and would not be enforced; remove it, and grant roles with `axolotl genesis template \
+                 --administrator ADDRESS --sender ADDRESS`",
+            ),
+            (Issue::Restriction, true) => f.write_str("is NOT enforced"),
+            (Issue::RolesOff, _) => f.write_str(
+                "is not true, so the roles in the permissions contract of `alloc` are not enforced",
+            ),
+            (Issue::Misplaced, _) => f.write_str("has no effect there; `axolotl` belongs at the top level"),
+            (Issue::Repeated, _) => f.write_str("appears twice; keep one"),
+            (Issue::Future { time, now }, _) => write!(
+                f,
+                "is in the future ({time}; now it is {now}), so no block could follow; it counts seconds, not milliseconds"
+            ),
+        }
+    }
+}
+
+/// Returns the fields of a complete genesis that do not do what they say. Its hash and rules must not move, so nothing is
+/// corrected.
+pub fn findings_in(genesis: &Value) -> Vec<Finding> {
+    let mut findings = review(&mut genesis.clone());
+    // Beside a misspelt name stands the default that was filled in.
+    findings.retain(|finding| finding.issue != Issue::Repeated);
+    for finding in &mut findings {
+        finding.is_formed = true;
+    }
+    findings
+}
+
+/// Gives names geth's spelling, translates what has a counterpart, and removes the rest.
+pub(super) fn review(document: &mut Value) -> Vec<Finding> {
+    let mut review = Review::default();
+    let Some(fields) = document.as_object_mut() else {
+        return Vec::new();
+    };
+    review.respell("", fields, &FIELDS);
+    fields.retain(|name, value| FIELDS.contains(&name.as_str()) || review.reject(name, value));
+    let mut is_gas_free = false;
+    if let Some(Value::Object(config)) = fields.get_mut("config") {
+        is_gas_free = review.config(config);
+    }
+    if is_gas_free {
+        let axolotl = fields.entry("axolotl").or_insert(Value::Null);
+        let issue = match axolotl.get("baseFeeFloor").is_none()
+            && (axolotl.is_null() || axolotl.is_object())
+        {
+            true => {
+                axolotl["baseFeeFloor"] = 0.into();
+                Issue::ReadAs("axolotl.baseFeeFloor: 0")
+            }
+            false => Issue::Ignored(Some("axolotl.baseFeeFloor is set")),
+        };
+        review.add(issue.at("config.zeroBaseFee"));
+    }
+    let enforces = fields
+        .get("axolotl")
+        .is_some_and(|axolotl| axolotl["permissions"] == true);
+    if let Some(Value::Object(alloc)) = fields.get_mut("alloc") {
+        review.0.extend(review_accounts(alloc));
+        if !enforces
+            && alloc
+                .keys()
+                .any(|name| read_address(name) == Ok(PERMISSIONS_ADDRESS))
+        {
+            review.add(Issue::RolesOff.at("axolotl.permissions"));
+        }
+    }
+    review.0
+}
+
+/// Leaves each account with the fields that the ledger reads.
+pub fn review_accounts(alloc: &mut Map<String, Value>) -> Vec<Finding> {
+    let mut review = Review::default();
+    for account in alloc.values_mut().filter_map(Value::as_object_mut) {
+        review.respell("alloc.*.", account, &ACCOUNT_FIELDS);
+        account.retain(|name, value| {
+            ACCOUNT_FIELDS.contains(&name.as_str())
+                || review.reject(&format!("alloc.*.{name}"), value)
+        });
+    }
+    review.0
+}
+
+/// Most warnings that are kept: a file whose every account has other fields must not fill the terminal.
+const MAX_WARNINGS: usize = 64;
+
+#[derive(Default)]
+struct Review(Vec<Finding>);
+
+impl Review {
+    fn add(&mut self, finding: Finding) {
+        let has_room = self.0.len() < MAX_WARNINGS
+            || (finding.is_refusal() && !self.0.iter().any(Finding::is_refusal));
+        if has_room && !self.0.contains(&finding) {
+            self.0.push(finding);
+        }
+    }
+
+    /// Renames fields that differ from a known one in letter case only, which geth and Besu ignore.
+    fn respell(&mut self, path: &str, fields: &mut Map<String, Value>, known: &[&'static str]) {
+        for (name, value) in mem::take(fields) {
+            let proper = known.iter().find(|known| known.eq_ignore_ascii_case(&name));
+            let proper = proper.filter(|proper| **proper != name);
+            if let Some(proper) = proper {
+                self.add(Issue::ReadAs(proper).at(format!("{path}{name}")));
+            }
+            let name = proper.map_or(name, |proper| (*proper).to_owned());
+            if fields.contains_key(&name) {
+                self.add(Issue::Repeated.at(format!("{path}{name}")));
+            }
+            fields.insert(name, value);
+        }
+    }
+
+    /// Reports a field that nothing reads, or each of its own fields. Returns `false`, for `retain`.
+    fn reject(&mut self, path: &str, value: &Value) -> bool {
+        let lower = path.to_lowercase();
+        let has = |part: &&str| lower.contains(*part);
+        let issue = match value {
+            Value::Null => return false,
+            _ if lower == "config.axolotl" => Issue::Misplaced,
+            _ if *value != false && RESTRICTIONS.iter().any(has) => Issue::Restriction,
+            _ if ["privatekey", "secretkey", "mnemonic"].iter().any(has) => Issue::PrivateKey,
+            Value::Object(fields) if !fields.is_empty() && !has(&"blobschedule") => {
+                for (name, value) in fields {
+                    self.reject(&format!("{path}.{name}"), value);
+                }
+                return false;
+            }
+            // GoQuorum's transitions and Subnet-EVM's upgrades are lists of settings.
+            Value::Array(items) if items.iter().any(Value::is_object) => {
+                for item in items {
+                    self.reject(path, item);
+                }
+                return false;
+            }
+            _ => Issue::Ignored(
+                HINTS
+                    .iter()
+                    .find(|(part, _)| has(part))
+                    .map(|(_, hint)| *hint),
+            ),
+        };
+        self.add(issue.at(path));
+        false
+    }
+
+    /// Reviews `config`. Returns whether it has Besu's `zeroBaseFee`.
+    fn config(&mut self, config: &mut Map<String, Value>) -> bool {
+        let numbers = [&["chainId", OSAKA_TIME][..], &OLDER_BLOCKS, &OLDER_TIMES].concat();
+        self.respell("config.", config, &[&numbers[..], &CONVENTIONAL].concat());
+        let (usual, mut is_gas_free) = (chain_config(0), false);
+        config.retain(|name, value| {
+            let (path, lower) = (format!("config.{name}"), name.to_lowercase());
+            if numbers.contains(&name.as_str()) {
+                if let Ok(number) = u64_of(value) {
+                    *value = number.into();
+                }
+                true
+            } else if CONVENTIONAL.contains(&name.as_str()) {
+                *value == usual[name] || self.reject(&path, value)
+            } else if lower == "zerobasefee" && value.is_boolean() {
+                is_gas_free = *value == true;
+                false
+            } else if FOREIGN_FORKS.contains(&lower.as_str())
+                || RESTRICTIONS.iter().any(|part| lower.contains(part))
+            {
+                self.reject(&path, value)
+            } else {
+                // The ledger refuses a fork that it does not know.
+                is_unknown_fork(name, value) || self.reject(&path, value)
+            }
+        });
+        is_gas_free
+    }
+}

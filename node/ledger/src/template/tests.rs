@@ -1,0 +1,202 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::permissions::{PERMISSIONS_ADDRESS, permissions_code};
+
+const NOW: u64 = 1_790_000_000;
+const A: &str = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266";
+
+/// A small template, with a value at this path.
+fn with(path: &str, value: Value) -> Value {
+    let mut document = json!({ "config": { "chainId": 4242 }, "alloc": { A: { "balance": "9" } } });
+    *path
+        .split('.')
+        .fold(&mut document, |at, name| &mut at[name]) = value;
+    document
+}
+
+fn read(document: &Value) -> TemplateFile {
+    TemplateFile::read(&document.to_string(), NOW).unwrap()
+}
+
+fn issues(file: &TemplateFile) -> Vec<(&str, Issue)> {
+    let findings = file.findings.iter();
+    findings
+        .map(|one| (one.field.as_str(), one.issue.clone()))
+        .collect()
+}
+
+#[test]
+fn our_own_template_has_no_findings() {
+    let own = with("config", axolotl_common::genesis::chain_config(4242));
+    assert_eq!(read(&own).for_new_chain(), Ok(Vec::new()));
+}
+
+#[test]
+fn what_has_a_counterpart_is_honoured() {
+    assert_eq!(
+        read(&with("gaslimit", json!("9000000"))).spec.gas_limit,
+        9_000_000
+    );
+    assert_eq!(
+        read(&with("config.zeroBaseFee", json!(true)))
+            .spec
+            .base_fee_floor,
+        0
+    );
+    assert_ne!(
+        read(&with("config.zeroBaseFee", json!(false)))
+            .spec
+            .base_fee_floor,
+        0
+    );
+    assert_eq!(
+        read(&with("config.osakatime", json!(0))).spec.osaka_time,
+        Some(0)
+    );
+    for id in ["4242", "0x1092"] {
+        assert_eq!(
+            read(&with("config.chainId", json!(id))).spec.chain_id(),
+            4242
+        );
+    }
+}
+
+#[test]
+fn what_has_no_effect_is_named_and_left_out() {
+    for (path, value, field) in [
+        (
+            "config.contractSizeLimit",
+            json!(65_536),
+            "config.contractSizeLimit",
+        ),
+        (
+            "config.qbft",
+            json!({ "blockperiodseconds": 3 }),
+            "config.qbft.blockperiodseconds",
+        ),
+        (
+            "config.ibft2",
+            json!({ "blockreward": "1000" }),
+            "config.ibft2.blockreward",
+        ),
+        ("config.ethash", json!({}), "config.ethash"),
+        (
+            "config.constantinoplefixblock",
+            json!(0),
+            "config.constantinoplefixblock",
+        ),
+        (
+            "config.terminalTotalDifficulty",
+            json!(5),
+            "config.terminalTotalDifficulty",
+        ),
+        ("extraData", json!("0xf87a"), "extraData"),
+    ] {
+        let file = read(&with(path, value));
+        assert!(
+            matches!(issues(&file)[..], [(found, Issue::Ignored(_))] if found == field),
+            "{:?}",
+            file.findings
+        );
+        assert!(file.for_new_chain().is_ok());
+        let pointer = format!("/{}", path.replace('.', "/"));
+        assert_eq!(file.spec.genesis.value().pointer(&pointer), None);
+    }
+}
+
+#[test]
+fn private_keys_are_removed() {
+    for name in ["privateKey", "secretKey"] {
+        let file = read(&with(&format!("alloc.{A}.{name}"), json!("11".repeat(32))));
+        assert_eq!(
+            issues(&file),
+            [(&*format!("alloc.*.{name}"), Issue::PrivateKey)]
+        );
+        assert_eq!(
+            file.spec.genesis.value()["alloc"][A],
+            json!({ "balance": "9" })
+        );
+    }
+}
+
+#[test]
+fn a_chain_that_would_be_less_protected_or_could_not_run_is_refused() {
+    let roles = json!({ "balance": "0", "code": permissions_code() });
+    let upgrades = json!([{ "contractDeployerAllowListConfig": {} }]);
+    let future = Issue::Future {
+        time: NOW * 1_000,
+        now: NOW,
+    };
+    for (path, value, issue) in [
+        (
+            "config.txAllowListConfig",
+            json!({ "adminAddresses": [A] }),
+            Issue::Restriction,
+        ),
+        ("config.precompileUpgrades", upgrades, Issue::Restriction),
+        ("config.qip714Block", json!(0), Issue::Restriction),
+        (
+            "config.axolotl",
+            json!({ "baseFeeFloor": 0 }),
+            Issue::Misplaced,
+        ),
+        (
+            &format!("alloc.{PERMISSIONS_ADDRESS}"),
+            roles,
+            Issue::RolesOff,
+        ),
+        (&format!("alloc.{A}.Balance"), json!("1"), Issue::Repeated),
+        ("timestamp", json!((NOW * 1_000).to_string()), future),
+    ] {
+        let Err(TemplateError::Refused(refusals)) = read(&with(path, value)).for_new_chain() else {
+            panic!("{path} is accepted");
+        };
+        assert_eq!(refusals[0].issue, issue, "{path}");
+    }
+    let twice = format!(
+        r#"{{"config":{{"chainId":1}},"alloc":{{"{A}":{{"balance":"9"}},"{A}":{{"balance":"7"}}}}}}"#
+    );
+    let file = TemplateFile::read(&twice, NOW).unwrap();
+    assert_eq!(issues(&file), [(&*format!("alloc.{A}"), Issue::Repeated)]);
+}
+
+#[test]
+fn errors_name_the_cause() {
+    let error = |document: Value| TemplateFile::read(&document.to_string(), NOW).unwrap_err();
+    let wrapped = json!({ "genesis": { "alloc": {} }, "params": { "chainID": 1 } });
+    assert_eq!(error(wrapped), TemplateError::Wrapped);
+    let later = error(with("config.amsterdamTime", json!(0))).to_string();
+    assert!(later.contains("config.amsterdamTime"), "{later}");
+    let huge = error(with("gasLimit", json!("0x1fffffffffffff"))).to_string();
+    assert!(huge.contains("lower gasLimit to 20400000"), "{huge}");
+    let large = read(&with("gasLimit", json!("3000000000")));
+    assert!(matches!(issues(&large)[..], [("gasLimit", Issue::Slow(_))]));
+}
+
+#[test]
+fn a_chain_of_an_earlier_release_keeps_its_genesis_and_its_template() {
+    let mut document = with("config.txAllowListConfig", json!({ "adminAddresses": [A] }));
+    document["gaslimit"] = "9000000".into();
+    let file = read(&document);
+    let old = check_template(&file.verbatim, NOW).unwrap();
+    assert_eq!(old.gas_limit, 20_400_000);
+    for chain in [&old, &file.spec] {
+        assert_eq!(file.differences(&chain.genesis), []);
+    }
+    assert_eq!(
+        read(&with("config.chainId", json!(1))).differences(&old.genesis)[0].field,
+        "config.chainId"
+    );
+    let warnings: Vec<String> = findings_in(old.genesis.value())
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    assert_eq!(
+        warnings,
+        [
+            "genesis field `gaslimit` has no effect: only `gasLimit` has",
+            "genesis field `config.txAllowListConfig` is NOT enforced",
+        ]
+    );
+}

@@ -1,0 +1,19 @@
+//! Integration tests of the ledger.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod blocks;
+mod calls;
+mod forks;
+mod garbage;
+mod genesis;
+mod interruption;
+mod limits;
+mod osaka;
+mod permissions;
+mod records;
+mod replay;
+mod roots;
+mod snapshot;
+mod support;
+mod transactions;

@@ -1,0 +1,18 @@
+//! One handler for each kind of input. Handlers coordinate the parts of the state, through their methods.
+
+pub(crate) mod announce;
+pub(crate) mod healing;
+pub(crate) mod heartbeats;
+pub(crate) mod instances;
+pub(crate) mod inventory;
+pub(crate) mod misconduct;
+pub(crate) mod notices;
+pub(crate) mod operator;
+pub(crate) mod planning;
+pub(crate) mod records;
+pub(crate) mod registrar;
+pub(crate) mod registration;
+mod revival;
+pub(crate) mod scaling;
+pub(crate) mod streams;
+pub(crate) mod upgrading;

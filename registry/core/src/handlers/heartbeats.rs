@@ -1,0 +1,86 @@
+//! Heartbeats: nodes' reports about themselves and about one another.
+
+use axolotl_common::{PublicKey, membership::MAX_MEMBERS, registry_api::Heartbeat};
+
+use super::notices;
+use crate::{
+    MAX_REPORTED_PEERS, Now,
+    planner::observed::CAUGHT_UP_BLOCKS,
+    state::State,
+    types::{
+        effect::Moment,
+        refusal::{FieldFault, Refusal},
+    },
+};
+
+/// Handles a heartbeat whose signature is valid.
+///
+/// # Errors
+/// When the heartbeat is of another node or another incarnation, or is not the newest.
+pub(crate) fn heartbeat(
+    state: &mut State,
+    now: Now,
+    wall_ms: u64,
+    key: &PublicKey,
+    beat: Heartbeat,
+) -> Result<(), Refusal> {
+    let node = state.nodes.speaks_for(key, &beat.node_id)?;
+    let invalid = |field, fault| Err(Refusal::Invalid { field, fault });
+    for (field, length, max) in [
+        ("reachable", beat.reachable.len(), MAX_REPORTED_PEERS),
+        ("votes", beat.votes.len(), MAX_MEMBERS),
+        ("proposal_faults", beat.proposal_faults.len(), MAX_MEMBERS),
+    ] {
+        if length > max {
+            return invalid(field, FieldFault::TooMany { max });
+        }
+    }
+    notices::check("unfit", beat.unfit.as_ref())?;
+    let known = node.record.incarnation;
+    if beat.incarnation != known {
+        return Err(Refusal::Incarnation {
+            got: beat.incarnation,
+            known,
+        });
+    }
+    let last = node.live.beat.as_ref().map(|(_, beat)| beat.seq);
+    if let Some(last) = last.filter(|last| beat.seq <= *last) {
+        return Err(Refusal::Replay {
+            what: "seq",
+            got: beat.seq,
+            last,
+        });
+    }
+    let disk_limit = state.disk_limit(&node.record);
+    let level = !beat.syncing && beat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
+    let joins = state
+        .membership
+        .chain()
+        .is_some_and(|chain| !chain.validators.contains(key));
+    // After a pause of the whole machine, or a partition, the others get their time to report too.
+    if !joins && ends_silence(state, key, now) {
+        state
+            .fleet
+            .hands_off(now, state.rules.timings.unhealthy_after);
+    }
+    if level && joins {
+        state.fleet.note_join(true, now);
+    }
+    state
+        .nodes
+        .report(Moment { now, wall_ms }, beat, level, disk_limit);
+    Ok(())
+}
+
+/// Whether a validator that was given up as silent is the first to report again.
+fn ends_silence(state: &State, key: &PublicKey, now: Now) -> bool {
+    let heard = |key| state.nodes.by_key(key)?.live.heard;
+    let is_overdue = |at: Now| now.saturating_sub(at) >= state.rules.timings.unhealthy_after;
+    let mut members = state
+        .membership
+        .chain()
+        .into_iter()
+        .flat_map(|chain| chain.validators.members());
+    heard(key).is_some_and(is_overdue)
+        && members.all(|member| heard(&member.public_key).is_none_or(is_overdue))
+}

@@ -1,0 +1,285 @@
+//! Calls of operators: the number of validators, the removal of nodes, and the shutdown.
+
+use axolotl_common::{
+    NodeId,
+    genesis::DEV_CHAIN_ID,
+    registry_api::{Coded, Notice, PlanResponse, UpgradeRequest},
+};
+
+use super::{planning, scaling, upgrading::Upgrader};
+use crate::{
+    fleet::{
+        START_GRACE,
+        lifecycle::{Managed, Starter},
+    },
+    observe::{expiry, fences, snapshot},
+    planner,
+    planner::observed::Seat,
+    recovery::Recovery,
+    state::State,
+    types::{
+        call::CallError,
+        effect::{Effect, Output},
+        instance::Instance,
+        kept::DataStep,
+        node::{Leaving, NodeRecord},
+        occurrence::Occurrence,
+        plan::{Action, Plan},
+        reason::Fence,
+        refusal::Refusal,
+        rights::Standing,
+        stored::StoredTarget,
+        upgrade::UpgradeChange,
+    },
+};
+
+/// Handles calls of operators.
+pub(crate) struct Operator<'a> {
+    pub(crate) state: &'a mut State,
+    pub(crate) recovery: &'a Recovery,
+    pub(crate) out: &'a mut Output,
+}
+
+impl Operator<'_> {
+    fn plan(&mut self) -> Plan {
+        let now = self.out.at.now;
+        let fence = fences::fence(self.state, self.recovery, now);
+        planning::plan(self.state, now, fence)
+    }
+
+    /// Returns the answer to an operator's call: the decision, and the work in progress.
+    pub(crate) fn plan_response(&mut self, decided: &Occurrence) -> PlanResponse {
+        self.out.event(decided);
+        self.out.push(Effect::Replan);
+        let plan = self.plan();
+        let chain = self.state.membership.chain();
+        PlanResponse {
+            code: decided.code().to_owned(),
+            data: decided.data(),
+            message: decided.to_string(),
+            target_nodes: self.state.membership.target(),
+            voting_nodes: chain.map_or(0, |chain| chain.validators.len()),
+            plan: plan.shown(),
+        }
+    }
+
+    /// Sets the desired number of validators.
+    pub(crate) fn scale(&mut self, target: usize) -> Result<PlanResponse, CallError> {
+        let Some(chain) = self.state.membership.chain() else {
+            return Err(Refusal::StillForming.into());
+        };
+        let rules = &self.state.rules;
+        let (min, max, setting) = (rules.min_nodes, rules.max_nodes, rules.target_nodes);
+        if !(min..=max).contains(&target) {
+            return Err(Refusal::Limits { target, min, max }.into());
+        }
+        let n = chain.validators.len();
+        let delay_s = chain.document.axolotl().change_delay().as_secs();
+        self.state
+            .membership
+            .set_target(StoredTarget { target, setting }, self.out);
+        let observed = snapshot::observe(self.state, self.out.at.now, None);
+        let down = |seat: &&Seat| !seat.condition.votes();
+        let failed = observed.seats.iter().filter(down);
+        Ok(self.plan_response(&Occurrence::Scaled {
+            have: n,
+            wanted: target,
+            delay_s,
+            failed: failed.map(|seat| seat.member.node_id.clone()).collect(),
+        }))
+    }
+
+    fn upgrader(&mut self) -> Upgrader<'_> {
+        Upgrader {
+            state: self.state,
+            out: self.out,
+        }
+    }
+
+    /// Gives every node another release, one after the other.
+    pub(crate) fn upgrade(
+        &mut self,
+        request: &UpgradeRequest,
+        release: String,
+    ) -> Result<PlanResponse, CallError> {
+        let event = self.upgrader().begin(request, release)?;
+        Ok(self.plan_response(&Occurrence::Upgrade(event)))
+    }
+
+    /// Pauses, resumes or aborts the upgrade.
+    pub(crate) fn change_upgrade(
+        &mut self,
+        change: UpgradeChange,
+    ) -> Result<PlanResponse, CallError> {
+        let event = self.upgrader().change(change)?;
+        Ok(self.plan_response(&Occurrence::Upgrade(event)))
+    }
+
+    /// Sets the number of observers that run at least.
+    pub(crate) fn scale_observers(&mut self, requested: usize) -> Result<PlanResponse, CallError> {
+        let decided = scaling::request_observers(self.state, requested, self.out)?;
+        Ok(self.plan_response(&Occurrence::Observers(decided)))
+    }
+
+    /// Removes a node from the validators, and then stops it.
+    pub(crate) fn leave(
+        &mut self,
+        label: &NodeId,
+        how: Leaving,
+    ) -> Result<PlanResponse, CallError> {
+        let observed = snapshot::observe(self.state, self.out.at.now, None);
+        let Some(node) = self.state.nodes.all().get(label) else {
+            let node = label.clone();
+            return Err(Refusal::NoSuchNode { node }.into());
+        };
+        if self.state.membership.chain().is_none() {
+            return Err(Refusal::StillForming.into());
+        }
+        if let Err(lack) = planner::may_leave(&observed, label) {
+            let label = label.clone();
+            return Err(Refusal::Quorum { label, lack }.into());
+        }
+        let is_member = self
+            .state
+            .membership
+            .has_or_gets_seat(&node.record.public_key);
+        let record = NodeRecord {
+            leaving: Some(how),
+            ..node.record.clone()
+        };
+        self.state.nodes.put(record, self.out);
+        Ok(self.plan_response(&Occurrence::Leaving {
+            node: label.clone(),
+            how,
+            votes: is_member,
+        }))
+    }
+
+    /// Returns the managed node of a label; `None` for a node that others run.
+    fn managed(&self, label: &NodeId) -> Result<Option<&Managed>, Refusal> {
+        let fleet = &self.state.fleet;
+        match (
+            self.state.nodes.all().get(label),
+            fleet.managed().get(label),
+        ) {
+            (Some(node), _) => Ok(fleet.managed_of(&node.record)),
+            (None, Some(unregistered)) => Ok(Some(unregistered)),
+            (None, None) => Err(Refusal::NoSuchNode {
+                node: label.clone(),
+            }),
+        }
+    }
+
+    /// Starts a node that was stopped or drained, or that waits out its back-off.
+    pub(crate) fn start(&mut self, label: &NodeId) -> Result<PlanResponse, CallError> {
+        let (node, now) = (label.clone(), self.out.at.now);
+        let is_startable =
+            |managed: &&Managed| matches!(managed.starter(), Starter::Registry | Starter::Operator);
+        let Some(managed) = self.managed(label)?.filter(is_startable) else {
+            return Err(Refusal::NotStartable { node }.into());
+        };
+        if managed.is_running() {
+            return Err(Refusal::AlreadyRunning { node }.into());
+        }
+        let fence = match self.state.provenance.is_unconfirmed() {
+            true => self.state.lapsed(now),
+            false => fences::fence(self.state, self.recovery, now),
+        };
+        if let Some(why) = fence.or(self
+            .state
+            .fleet
+            .is_shut_down()
+            .then_some(Fence::ShuttingDown))
+        {
+            return Err(Refusal::StartFenced { why }.into());
+        }
+        let instance = managed.record.label.clone();
+        let record = self.state.nodes.all().get(label).map(|node| &node.record);
+        if let Some(record) = record.filter(|record| record.leaving.is_some()) {
+            let record = NodeRecord {
+                leaving: None,
+                ..record.clone()
+            };
+            self.state.nodes.put(record, self.out);
+        }
+        self.state.fleet.revive(&instance, self.out);
+        self.state.fleet.hands_off(now, START_GRACE);
+        Ok(self.plan_response(&Occurrence::StartRequested { node }))
+    }
+
+    /// Returns the instance of a node that is to be killed, so that somebody sees the network heal: on development chains
+    /// only.
+    pub(crate) fn kill(&mut self, label: &NodeId) -> Result<(PlanResponse, Instance), CallError> {
+        let node = label.clone();
+        let Some(chain) = self.state.membership.chain() else {
+            return Err(Refusal::StillForming.into());
+        };
+        let chain_id = chain.document.chain().id;
+        if chain_id.0 != DEV_CHAIN_ID {
+            return Err(Refusal::RealChain { chain_id, node }.into());
+        }
+        let running = self.managed(label)?.and_then(Managed::running_instance);
+        let Some(instance) = running.cloned() else {
+            return Err(Refusal::NotRunning { node }.into());
+        };
+        let answer = self.plan_response(&Occurrence::KillRequested { node });
+        Ok((answer, instance))
+    }
+
+    /// Decides whether a node may become a validator.
+    pub(crate) fn decide(
+        &mut self,
+        label: &NodeId,
+        standing: Standing,
+    ) -> Result<PlanResponse, CallError> {
+        let Some(node) = self.state.nodes.all().get(label) else {
+            let node = label.clone();
+            return Err(Refusal::NoSuchNode { node }.into());
+        };
+        let key = &node.record.public_key;
+        if standing == Standing::Approved && self.state.conduct.equivocations().contains_key(key) {
+            let node = label.clone();
+            return Err(Refusal::Equivocated { node }.into());
+        }
+        let is_member = self.state.membership.has_or_gets_seat(key);
+        if is_member && standing == Standing::Revoked {
+            let node = label.clone();
+            return Err(Refusal::HasSeat { node }.into());
+        }
+        let record = NodeRecord {
+            standing,
+            ..node.record.clone()
+        };
+        self.state.nodes.put(record, self.out);
+        // Others are given the addresses of nodes that may vote.
+        self.out.push(Effect::NotifyStreams);
+        let node = label.clone();
+        Ok(self.plan_response(&match standing {
+            Standing::Revoked => Occurrence::Revoked { node },
+            _ => Occurrence::Approved { node },
+        }))
+    }
+
+    /// Releases the data of a removed node.
+    pub(crate) fn prune(&mut self, label: &NodeId, force: bool) -> Result<PlanResponse, CallError> {
+        let data = expiry::release(self.state, label, force, self.out.at.now)?;
+        self.state.retention.keep(data, self.out);
+        let node = label.clone();
+        Ok(self.plan_response(&Occurrence::Data(DataStep::DataReleased { node })))
+    }
+
+    /// Stops all managed nodes in order, and starts none any more. Returns the decision.
+    pub(crate) fn shut_down(&mut self) -> Notice {
+        self.state.fleet.shut_down(self.out);
+        self.out.push(Effect::Replan);
+        let actions = self.plan().actions;
+        let stopping = actions.into_iter().filter_map(|action| match action {
+            Action::Stop(label) => Some(label),
+            _ => None,
+        });
+        let stopping = stopping.collect();
+        let decided = Occurrence::ShuttingDown { stopping };
+        self.out.event(&decided);
+        (&decided).into()
+    }
+}

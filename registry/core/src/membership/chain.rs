@@ -1,0 +1,409 @@
+//! The chain as the registry knows it: its genesis and its epoch records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axolotl_common::{
+    Authorities, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule, Hash, Height, Member, NodeId,
+    PublicKey, SignedRecord, ValidatorSet, VolumeId,
+    genesis::GenesisDocument,
+    ids::MAX_HEIGHT,
+    membership::{MAX_EPOCH_STEP, RecordKind},
+    recovery::Sets,
+};
+
+use crate::{Now, recovery::Epochs, types::settings::Settings};
+
+/// Blocks within which a planned record must be carried, counted from the head when the record is signed;
+/// afterwards it is void. Far more than needed.
+pub const RECORD_LIFETIME_BLOCKS: u64 = 1_000;
+/// Most blocks per second that a chain makes: for so many more blocks a record lives while its change must be known
+/// before the validators vote for it.
+const MAX_BLOCKS_PER_SECOND: u64 = 100;
+/// A record that no block has carried within this time may be replaced: a block carries it at once if the validators
+/// agree to it.
+pub const RECORD_TIMEOUT: Now = Now::from_secs(3);
+/// The same, once half of the numbers between two epochs is used up ([`MAX_EPOCH_STEP`]): the other half then lasts for
+/// days, in which somebody can look into the disagreement.
+pub const RECORD_TIMEOUT_LATE: Now = Now::from_secs(600);
+/// A record is given up only when the chain is this many blocks beyond its expiry: the height and the epoch
+/// of a heartbeat are not read in the same instant.
+const EXPIRY_SLACK_BLOCKS: u64 = 5;
+
+/// The chain, once its genesis is formed.
+#[derive(Clone, Debug)]
+pub struct Chain {
+    /// Genesis document.
+    pub document: GenesisDocument,
+    /// The keys that may sign its records.
+    authorities: Authorities,
+    /// Every record that was ever signed, by number; some are void.
+    pub records: BTreeMap<Epoch, SignedRecord>,
+    /// The validator set of each record.
+    sets: Sets,
+    /// Keys that a record has named as validators.
+    named: BTreeSet<PublicKey>,
+    /// Blocks that recovery and forced records made final.
+    bases: BTreeSet<(Height, Hash)>,
+    /// Validators of the epoch in force.
+    pub validators: ValidatorSet,
+    /// Forks that the records up to the epoch in force activate.
+    pub forks: ForkSchedule,
+    /// The newest signed record, if it is not in force yet. Planned ones that it replaced may still be carried by a
+    /// block: see [`Self::waiting`].
+    pub pending: Option<SignedRecord>,
+    /// When this process signed the pending record.
+    pub pending_since: Now,
+}
+
+/// What a node reports of its chain.
+#[derive(Clone, Copy, Debug)]
+pub struct ChainReport {
+    /// The node.
+    pub key: PublicKey,
+    /// Height of its head.
+    pub height: Height,
+    /// The epoch that governs the next block.
+    pub epoch: Epoch,
+    /// Hash of that epoch's record.
+    pub record: Option<Hash>,
+}
+
+/// What the nodes' reports of the epoch mean, taken together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EpochNews {
+    /// The pending record, or one that it replaced, is in force.
+    InForce(Epoch),
+    /// The pending record expired.
+    Void(Epoch),
+}
+
+impl Chain {
+    /// Returns the chain of a genesis document and its signed record.
+    pub fn new(document: GenesisDocument, record: SignedRecord) -> Self {
+        let rule = document.axolotl().quorum;
+        let validators = ValidatorSet::new(&document.chain(), &record.record, rule);
+        Self {
+            sets: [(record.record.number, validators.clone())].into(),
+            named: validators.members().iter().map(|m| m.public_key).collect(),
+            bases: BTreeSet::new(),
+            authorities: document.axolotl().authorities(),
+            document,
+            records: [(record.record.number, record)].into(),
+            validators,
+            forks: ForkSchedule::default(),
+            pending: None,
+            pending_since: Now::ZERO,
+        }
+    }
+
+    /// Adds a record that was signed after the genesis.
+    pub fn add(&mut self, record: SignedRecord) {
+        let rule = self.validators.rule();
+        let set = ValidatorSet::new(&self.document.chain(), &record.record, rule);
+        let members = set.members().iter();
+        self.named.extend(members.map(|member| member.public_key));
+        self.sets.insert(record.record.number, set);
+        if let Some(handover) = &record.record.handover {
+            self.bases
+                .insert((record.record.base_height, handover.base));
+        }
+        self.records.insert(record.record.number, record);
+    }
+
+    /// Puts a signed record into force. None is pending any more: a block that carried another one is on no chain.
+    pub fn enter(&mut self, epoch: Epoch) {
+        if let Some(set) = self.sets.get(&epoch) {
+            self.validators = set.clone();
+        }
+        self.pending = None;
+        self.forks = self.forks_in_force();
+    }
+
+    /// Returns the records from the one in force down to the genesis, without those that came to nothing.
+    fn succession(&self) -> impl Iterator<Item = &EpochRecord> {
+        let mut wanted = self.validators.record_hash();
+        let sets = self.sets.range(..=self.validators.epoch()).rev();
+        sets.filter_map(move |(epoch, set)| {
+            let signed = self.records.get(epoch)?;
+            if set.record_hash() != wanted {
+                return None;
+            }
+            wanted = signed.record.succeeds;
+            Some(&signed.record)
+        })
+    }
+
+    /// Returns the forks that the records up to the one in force activate.
+    fn forks_in_force(&self) -> ForkSchedule {
+        let changes = self.succession().filter_map(|record| match record.kind {
+            RecordKind::Fork(change) => {
+                Some((change, Height(record.base_height.0.saturating_add(1))))
+            }
+            _ => None,
+        });
+        let changes: Vec<(ForkChange, Height)> = changes.collect();
+        let of_genesis = Fork::of_genesis(&self.document);
+        let mut forks = ForkSchedule::default();
+        for (change, height) in changes.into_iter().rev() {
+            // The blocks judged it at the height that carried it, which is not on record here.
+            forks = forks.with(change, height, of_genesis).unwrap_or(forks);
+        }
+        forks
+    }
+
+    /// Returns the last signed change of forks, if a block carried another record in its place. One that expired was
+    /// refused by the validators, and does not count.
+    pub fn displaced_fork(&self) -> Option<ForkChange> {
+        let mut newest = self.records.values().rev().map(|signed| &signed.record);
+        let (displaced, change) = newest.find_map(|record| match record.kind {
+            RecordKind::Fork(change) => Some((record, change)),
+            _ => None,
+        })?;
+        let later = self.succession();
+        let later = later.take_while(|record| record.number > displaced.number);
+        let carried = later.last()?;
+        let is_displaced = carried.succeeds == displaced.succeeds
+            && displaced.expiry_height > Some(carried.base_height);
+        (is_displaced && self.pending.is_none()).then_some(change)
+    }
+
+    /// Returns the newest fork that a node must know to follow the chain, once every signed record is in force.
+    pub fn newest_fork(&self) -> Fork {
+        let signed = self
+            .waiting()
+            .filter_map(|signed| match signed.record.kind {
+                RecordKind::Fork(change) => change.fork(),
+                _ => None,
+            });
+        signed.fold(self.forks.newest(), Fork::max)
+    }
+
+    /// Whether some record names this key as a validator.
+    pub fn has_named(&self, key: &PublicKey) -> bool {
+        self.named.contains(key)
+    }
+
+    /// Whether some record names a validator with this label.
+    pub fn has_labelled(&self, label: &NodeId) -> bool {
+        self.sets
+            .values()
+            .flat_map(ValidatorSet::members)
+            .any(|member| member.node_id == *label)
+    }
+
+    /// Returns the label by which the newest record that names a node calls it.
+    pub fn label_of(&self, key: &PublicKey, volume: VolumeId) -> Option<&NodeId> {
+        let records = self.records.values().rev();
+        let mut members = records.flat_map(|signed| &signed.record.members);
+        let member = members.find(|member| (member.public_key, member.volume_id) == (*key, volume));
+        member.map(|member| &member.node_id)
+    }
+
+    /// Returns the planned records that a block may still carry, in ascending order: the pending one, and those that it
+    /// replaced and that had not expired then.
+    pub fn waiting(&self) -> impl Iterator<Item = &SignedRecord> {
+        let pending = self.pending.as_ref().map(|signed| &signed.record);
+        let base = pending
+            .filter(|record| record.kind.is_planned())
+            .map(|record| record.base_height);
+        let in_force = &self.validators;
+        let may_be_carried = move |record: &EpochRecord| {
+            record.kind.is_planned()
+                && record.succeeds == in_force.record_hash()
+                && base.is_some_and(|base| record.expiry_height > Some(base))
+        };
+        let above = self
+            .records
+            .range(in_force.epoch()..)
+            .map(|(_, signed)| signed);
+        above.filter(move |signed| may_be_carried(&signed.record))
+    }
+
+    /// Returns the members of every record that may take force: the pending one, and those that it replaced.
+    pub fn called(&self) -> impl Iterator<Item = &Member> {
+        let records = self.pending.iter().chain(self.waiting());
+        records.flat_map(|signed| &signed.record.members)
+    }
+
+    /// Returns the pending record if it waits for its signature.
+    pub fn unsigned(&self) -> Option<&SignedRecord> {
+        let pending = self.pending.as_ref();
+        pending.filter(|signed| signed.signature.is_missing())
+    }
+
+    /// Returns when the pending record may be replaced: not before it is signed, or the numbers would be used up while nobody
+    /// signs.
+    pub fn replaceable_at(&self) -> Now {
+        if self.unsigned().is_some() {
+            return Now::MAX;
+        }
+        let newest = self.records.keys().next_back().copied().unwrap_or_default();
+        let used = newest.0.saturating_sub(self.validators.epoch().0);
+        let timeout = match used < MAX_EPOCH_STEP / 2 {
+            true => RECORD_TIMEOUT,
+            false => RECORD_TIMEOUT_LATE,
+        };
+        self.pending_since + timeout
+    }
+
+    /// Returns the epochs and records as a recovery sees them.
+    pub fn epochs(&self) -> Epochs<'_> {
+        let mut planned = self.waiting().map(|signed| signed.record.number);
+        let first = planned.next();
+        let signed = self.pending.as_ref().map(|signed| &signed.record);
+        Epochs {
+            chain: self.document.chain(),
+            sets: &self.sets,
+            bases: &self.bases,
+            in_force: self.validators.epoch(),
+            planned: planned.last().or(first),
+            first_planned: first,
+            signed: signed
+                .filter(|record| record.kind.stands_alone())
+                .map(|record| record.number),
+            authorities: &self.authorities,
+        }
+    }
+
+    /// Returns the newest recovery or forced record up to the epoch in force. Members that come back
+    /// from an earlier epoch receive it.
+    pub fn newest_recovery(&self) -> Option<&SignedRecord> {
+        let records = self.records.range(..=self.validators.epoch());
+        let mut records = records.map(|(_, signed)| signed).rev();
+        records.find(|signed| signed.record.kind.stands_alone() && !signed.signature.is_missing())
+    }
+
+    /// Whether a recovery brought the epoch in force, and that epoch has finalised nothing up to `head`.
+    pub fn awaits_first_block(&self, head: Height) -> bool {
+        self.record().is_some_and(|signed| {
+            signed.record.kind.stands_alone() && head <= signed.record.base_height
+        })
+    }
+
+    /// Returns the signed record of the epoch in force.
+    pub fn record(&self) -> Option<&SignedRecord> {
+        self.records.get(&self.validators.epoch())
+    }
+
+    /// Signs the record of the next epoch. Its number is above every one that was ever signed. Returns `None` when the
+    /// pending record names the same members, or needs no block.
+    pub fn sign_next(
+        &self,
+        members: Vec<Member>,
+        head: Height,
+        settings: &Settings,
+    ) -> Option<SignedRecord> {
+        let pending = self.pending.as_ref().map(|signed| &signed.record);
+        if pending.is_some_and(|record| record.kind.stands_alone() || record.members == members) {
+            return None;
+        }
+        // Records expire in the order in which they were signed.
+        let head = pending.map_or(head, |record| head.max(record.base_height));
+        Some(self.sign(RecordKind::Planned, members, head, settings))
+    }
+
+    /// Signs a record that changes the forks of the chain, and no validator.
+    pub fn sign_fork(&self, change: ForkChange, head: Height, settings: &Settings) -> SignedRecord {
+        let members = self.validators.members().to_vec();
+        self.sign(RecordKind::Fork(change), members, head, settings)
+    }
+
+    fn sign(
+        &self,
+        kind: RecordKind,
+        members: Vec<Member>,
+        head: Height,
+        settings: &Settings,
+    ) -> SignedRecord {
+        let delay = self.document.axolotl().change_delay().as_secs();
+        let lifetime = RECORD_LIFETIME_BLOCKS + delay * MAX_BLOCKS_PER_SECOND;
+        let newest = self.records.keys().next_back().copied().unwrap_or_default();
+        // Once a fork has come, no block may carry its activation, nor cancel it.
+        let next = match kind {
+            RecordKind::Fork(ForkChange::Activate(next)) => Some(next),
+            RecordKind::Fork(ForkChange::Cancel) => self.forks.next,
+            _ => None,
+        };
+        let void_from = next.map_or(Height(MAX_HEIGHT), |next| next.height);
+        let record = EpochRecord {
+            number: Epoch(newest.0 + 1),
+            kind,
+            succeeds: self.validators.record_hash(),
+            members,
+            base_height: head,
+            expiry_height: Some(Height(head.0 + lifetime).min(void_from)),
+            handover: None,
+        };
+        settings.sign(&self.document.chain(), record)
+    }
+
+    /// Returns how many validators must report something before it counts as true: one more than may lie.
+    fn enough(&self, n: usize) -> usize {
+        self.validators.rule().byzantine_faults(n) + 1
+    }
+
+    /// Judges the pending record, and those that it replaced, by the heads and epochs that nodes report.
+    pub fn news(&self, reports: &[ChainReport]) -> Option<EpochNews> {
+        let pending = self.pending.as_ref()?;
+        let mut records = self.waiting().chain([pending]);
+        if let Some(signed) = records.find(|signed| self.is_entered(&signed.record, reports)) {
+            return Some(EpochNews::InForce(signed.record.number));
+        }
+        let next = &pending.record;
+        let expiry = next.expiry_height?.0 + EXPIRY_SLACK_BLOCKS;
+        let beyond = reports
+            .iter()
+            .filter(|report| {
+                self.validators.contains(&report.key)
+                    && report.height.0 >= expiry
+                    && report.epoch == self.validators.epoch()
+            })
+            .count();
+        let void = beyond >= self.enough(self.validators.len()) && self.unsigned().is_none();
+        void.then_some(EpochNews::Void(next.number))
+    }
+
+    /// Returns whether enough members of a record report its epoch.
+    fn is_entered(&self, next: &EpochRecord, reports: &[ChainReport]) -> bool {
+        let hash = next.hash(&self.document.chain());
+        let entered = reports.iter().filter(|report| {
+            let is_next = |member: &Member| member.public_key == report.key;
+            report.epoch == next.number
+                && report.record.is_none_or(|record| record == hash)
+                && next.members.iter().any(is_next)
+        });
+        let entered = entered.count();
+        // A recovery record is in force as soon as it is signed: one node that holds it is enough to
+        // continue, and if that node is the last one left, an operator must be able to continue.
+        let enough = match next.kind.stands_alone() {
+            true => 1,
+            false => self.enough(next.members.len()),
+        };
+        entered >= enough
+    }
+
+    /// Returns the highest epoch that more validators report than may lie, if the store lacks its record: the store is
+    /// older than the chain, or somebody else signs with the authority's key.
+    pub fn is_outdated(&self, reports: &[ChainReport]) -> Option<Epoch> {
+        let chain = self.document.chain();
+        let is_known = |report: &ChainReport| {
+            let known = self.records.get(&report.epoch);
+            known.is_some_and(|signed| {
+                let is_it = |record| record == signed.record.hash(&chain);
+                report.record.is_none_or(is_it)
+            })
+        };
+        let in_force = self.validators.epoch();
+        let ahead = reports.iter().filter(|report| {
+            self.validators.contains(&report.key) && report.epoch >= in_force && !is_known(report)
+        });
+        let ahead: Vec<Epoch> = ahead.map(|report| report.epoch).collect();
+        let is_true = ahead.len() >= self.enough(self.validators.len());
+        ahead.into_iter().max().filter(|_| is_true)
+    }
+
+    /// Returns the keys that may sign this chain's records.
+    pub fn authorities(&self) -> &Authorities {
+        &self.authorities
+    }
+}

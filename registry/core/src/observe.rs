@@ -1,0 +1,19 @@
+//! Read-only judgements of the state, from which the planner, recoveries and views work.
+
+pub(crate) mod archives;
+pub(crate) mod budget;
+pub(crate) mod candidates;
+pub(crate) mod expiry;
+pub(crate) mod fences;
+pub(crate) mod forks;
+pub(crate) mod forming;
+pub(crate) mod history;
+pub(crate) mod load;
+pub(crate) mod places;
+pub(crate) mod refusals;
+pub(crate) mod rollout;
+pub(crate) mod seats;
+pub(crate) mod snapshot;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,236 @@
+//! Data of removed nodes: it is kept for a while, since it may be what is needed.
+//!
+//! A validator that was replaced may be the missing survivor of a lost quorum, the evidence of a conflict, or one of
+//! few nodes that hold the older blocks. So removing a node removes its process or container only.
+//!
+//! | step | condition |
+//! |---|---|
+//! | its key is destroyed, so that it can neither vote nor be stolen | a quorum lives, the epoch in force has finalised a block, and neither a recovery nor a conflict is open |
+//! | its data is removed | the same, and enough other living nodes with the right to vote hold the blocks that it holds, one of them an archive if it was one; if it ever voted, also `KEEP_REPLACED` has passed, or the disk is nearly full |
+//!
+//! An operator may have the data removed before its time, and against the other conditions too.
+//!
+//! A node holds the blocks of another one when its head is as high, and its oldest block as low: one that took over the state
+//! of a peer fetches the older blocks later.
+
+use axolotl_common::{
+    Height, NodeId, PublicKey,
+    registry_api::{Heartbeat, KeptDataStatus, NodeState},
+};
+
+use super::history;
+use crate::{
+    Now,
+    fleet::retention::Kept,
+    mutant,
+    nodes::{Node, liveness::Verdicts},
+    planner::observed::{KeptPlace, KeptStep},
+    state::State,
+    types::{
+        call::CallError,
+        kept::{KeptData, KeptFor, Release},
+        reason::Removal,
+        refusal::Refusal,
+        text::rfc3339,
+    },
+};
+
+/// Code with which a node says that its chain contradicts a record of the authority.
+const CONFLICT: &str = "unfit_conflict";
+
+/// Returns what is to be known of a node whose instance is removed now, while its data stays.
+pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -> KeptData {
+    let node = state.nodes.node_run_by(managed);
+    let voted = node.is_some_and(|node| state.membership.has_named(&node.record.public_key));
+    let reported = node.map(|node| node.live.head).unwrap_or_default();
+    let beat = node.and_then(|node| node.live.beat.as_ref());
+    // A node that this process never heard may hold every block, also if it never voted: the last process may have ended
+    // between stopping the node and noting what is left of it.
+    let is_unheard = node.is_some() && (voted || beat.is_none()) && reported == Height(0);
+    let why = state
+        .fleet
+        .managed()
+        .get(managed)
+        .and_then(|m| m.record.removing);
+    KeptData {
+        node: managed.clone(),
+        voted,
+        conflict: why == Some(Removal::Conflict),
+        head: match is_unheard {
+            true => state.head(now),
+            false => reported,
+        },
+        // Without a report it may hold all of them.
+        oldest: beat.map(|(_, beat)| beat.oldest).unwrap_or_default(),
+        removed_ms: wall_ms,
+        key_destroyed: false,
+        archive: node.is_some_and(|node| node.record.archive && !node.has_lost_data()),
+        release: Release::None,
+    }
+}
+
+/// Whether a node says that its chain contradicts a record of the authority.
+pub(crate) fn has_conflict(state: &State, label: &NodeId) -> bool {
+    let beat = state
+        .nodes
+        .all()
+        .get(label)
+        .and_then(|node| node.live.beat.as_ref());
+    let unfit = beat.and_then(|(_, beat)| beat.unfit.as_ref());
+    unfit.is_some_and(|why| why.code == CONFLICT)
+}
+
+/// Whether the validators that live make no quorum.
+fn lacks_quorum(state: &State, verdicts: &Verdicts) -> bool {
+    let lives = |key: &PublicKey| {
+        let verdict = state
+            .nodes
+            .labels()
+            .get(key)
+            .and_then(|label| verdicts.get(label));
+        verdict
+            .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
+    };
+    state.membership.chain().is_some_and(|chain| {
+        let members = chain.validators.members().iter();
+        members.filter(|member| lives(&member.public_key)).count() < chain.validators.quorum()
+    })
+}
+
+/// Returns what is open and may need the data of any node.
+fn open_matter(state: &State, verdicts: &Verdicts, now: Now) -> Option<KeptFor> {
+    if state.recovering.is_some() || lacks_quorum(state, verdicts) {
+        return Some(KeptFor::OpenRecovery);
+    }
+    let head = state.head(now);
+    let awaits = |chain: &crate::membership::chain::Chain| chain.awaits_first_block(head);
+    if head <= state.membership.entered().1 || state.membership.chain().is_some_and(awaits) {
+        return Some(KeptFor::FirstBlock);
+    }
+    let kept = state
+        .retention
+        .all()
+        .values()
+        .filter(|kept| kept.data.conflict);
+    let kept = kept.map(|kept| &kept.data.node);
+    let living = state
+        .nodes
+        .all()
+        .keys()
+        .filter(|label| has_conflict(state, label));
+    let node = kept.chain(living).next()?.clone();
+    Some(KeptFor::OpenConflict { node })
+}
+
+/// Returns why too few living nodes hold the blocks of removed data, if so.
+fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<KeptFor> {
+    let needed = history::copies_needed(state);
+    let holds = |(label, node): &(&NodeId, &Node)| {
+        let verdict = verdicts.get(*label);
+        let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
+        // What a stranger says proves nothing, and it may leave at any time.
+        let counts = lives && !node.has_lost_data() && state.may_validate(&node.record);
+        let beat = node.live.beat.as_ref();
+        // Block 0 is the genesis, which nobody has to fetch.
+        let oldest = data.oldest.max(Height(1));
+        let has_old = |beat: &Heartbeat| beat.oldest <= oldest || mutant!(LastCopyErased);
+        let has_all = |beat: &Heartbeat| beat.height >= data.head && has_old(beat);
+        counts && beat.is_some_and(|(_, beat)| has_all(beat) && !beat.syncing)
+    };
+    let holders = || state.nodes.all().iter().filter(holds);
+    if data.archive && !holders().any(|(_, node)| node.record.archive) {
+        return Some(KeptFor::LastArchive);
+    }
+    let have = holders().count();
+    let is_few = data.head > Height(0) && have < needed && !mutant!(HistoryErased);
+    is_few.then_some(KeptFor::FewCopies { have, needed })
+}
+
+/// Returns the data that is kept, with the next step where one is due.
+pub(crate) fn kept_places(state: &State, verdicts: &Verdicts, now: Now) -> Vec<KeptPlace> {
+    if state.retention.all().is_empty() {
+        return Vec::new();
+    }
+    let open = open_matter(state, verdicts, now);
+    let open = open.filter(|_| !mutant!(KeptInVain));
+    let place = |kept: &Kept| {
+        let data = &kept.data;
+        let is_free = open.is_none() && few_copies(state, data, verdicts).is_none();
+        let is_old = now >= kept.until || state.retention.is_short_of_space();
+        let step = if now < kept.retry_at {
+            None
+        } else if data.release == Release::Forced || (is_free && is_old) {
+            Some(KeptStep::Erase)
+        } else if data.voted && !data.key_destroyed && open.is_none() {
+            Some(KeptStep::DestroyKey)
+        } else {
+            None
+        };
+        KeptPlace {
+            label: data.node.clone(),
+            step,
+            until: kept.until.max(kept.retry_at),
+        }
+    };
+    state.retention.all().values().map(place).collect()
+}
+
+/// Whether a step is still due: earlier actions of the plan may have taken a while.
+pub(crate) fn is_due(state: &State, label: &NodeId, step: KeptStep, now: Now) -> bool {
+    let places = kept_places(state, &state.verdicts(now), now);
+    let mut places = places.iter();
+    places.any(|place| place.label == *label && place.step == Some(step))
+}
+
+/// Returns the data that is kept, as `/status` shows it.
+pub(crate) fn kept_shown(state: &State, now: Now) -> Vec<KeptDataStatus> {
+    if state.retention.all().is_empty() {
+        return Vec::new();
+    }
+    let verdicts = state.verdicts(now);
+    let open = open_matter(state, &verdicts, now);
+    let shown = |kept: &Kept| {
+        let data = &kept.data;
+        let lifetime = data.lifetime(state.rules.keep_replaced);
+        let held_by = open.clone();
+        let held_by = held_by.or_else(|| few_copies(state, data, &verdicts));
+        KeptDataStatus {
+            node: data.node.clone(),
+            until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),
+            held_by: held_by.as_ref().map(Into::into),
+        }
+    };
+    state.retention.all().values().map(shown).collect()
+}
+
+/// Returns the data of a removed node as an operator releases it.
+///
+/// # Errors
+/// When nothing is kept of the node, or the data is needed and `force` is not set.
+pub(crate) fn release(
+    state: &State,
+    node: &NodeId,
+    force: bool,
+    now: Now,
+) -> Result<KeptData, CallError> {
+    let Some(kept) = state.retention.all().get(node) else {
+        return Err(Refusal::NothingKept { node: node.clone() }.into());
+    };
+    let of_this = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: n } if n == node);
+    let verdicts = state.verdicts(now);
+    let open = open_matter(state, &verdicts, now);
+    let open = open.filter(|why| !of_this(why));
+    let why = open.or_else(|| few_copies(state, &kept.data, &verdicts));
+    if let Some(why) = why.filter(|_| !force) {
+        let node = node.clone();
+        return Err(Refusal::DataNeeded { node, why }.into());
+    }
+    let release = match force || kept.data.conflict {
+        true => Release::Forced,
+        false => Release::Time,
+    };
+    Ok(KeptData {
+        release,
+        ..kept.data.clone()
+    })
+}

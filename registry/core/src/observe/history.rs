@@ -1,0 +1,47 @@
+//! The older blocks, and the nodes that must run on to serve them.
+//!
+//! A node that takes over the state of a peer votes before it has the older blocks. When the validators are replaced faster
+//! than these are fetched, the last nodes that hold them are those that have just left. Their data is kept
+//! (`observe::expiry`), but a stopped node serves nobody: so they are stopped only once enough others hold the blocks.
+
+use axolotl_common::{Height, NodeId, registry_api::NodeState};
+
+use crate::{nodes::liveness::Verdicts, state::State};
+
+/// Fewest other living nodes that must hold the blocks of a node that goes, however few may lie.
+const LEAST_COPIES: usize = 2;
+
+/// Returns how many other living nodes must hold the blocks of a node before it, or its data, goes.
+pub(crate) fn copies_needed(state: &State) -> usize {
+    let set = state.membership.chain().map(|chain| &chain.validators);
+    let liars = set.map_or(0, |set| set.rule().byzantine_faults(set.len()));
+    LEAST_COPIES.max(liars + 1)
+}
+
+/// Whether a running node holds blocks that others are fetching, and that too few others hold. Nobody waits for nodes that
+/// keep fewer blocks by their settings.
+pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
+    let node = state.nodes.all().get(label);
+    let Some((_, own)) = node.and_then(|node| node.live.beat.as_ref()) else {
+        return false;
+    };
+    // Block 0 is the genesis, which nobody has to fetch.
+    let oldest = own.oldest.max(Height(1));
+    let (mut copies, mut are_fetched) = (0, false);
+    for (other, node) in state.nodes.all() {
+        let verdict = verdicts.get(other);
+        let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
+        // Another one that leaves may be gone before the blocks have arrived.
+        let stays = other != label && node.record.leaving.is_none();
+        let has_caught_up = node.live.caught_up_since.is_some();
+        let counts = lives && stays && has_caught_up && state.may_validate(&node.record);
+        if let Some((_, beat)) = node.live.beat.as_ref().filter(|_| counts) {
+            let holds = beat.oldest <= oldest;
+            // Standbys and observers may all be removed at once, when nobody needs them.
+            let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
+            copies += usize::from(holds && has_seat);
+            are_fetched |= !holds && beat.catching_up.is_some();
+        }
+    }
+    are_fetched && copies < copies_needed(state)
+}

@@ -1,0 +1,206 @@
+//! The inputs of the planner and of a recovery at one moment.
+
+use std::collections::BTreeMap;
+
+use axolotl_common::{Height, NodeId, QuorumRule, Zone, registry_api::NodeState};
+
+use super::{
+    archives, candidates, candidates::stage, expiry, fences, forks, forming, history, load, places,
+    refusals, rollout, seats,
+};
+use crate::{
+    Now,
+    fleet::lifecycle::Managed,
+    planner::{
+        desired::{Desired, Wish},
+        observed::{Forming, Observed, PendingChange, Place, Seat, Stage},
+        placement,
+        placement::order,
+    },
+    recovery::{Facts, Seen},
+    state::State,
+    types::{
+        node::Leaving,
+        reason::{Fence, Removal, Stop},
+        rights::Standing,
+    },
+};
+
+/// Returns the desired state.
+pub(crate) fn desired(state: &State) -> Desired {
+    let wish = |managed: &Managed| {
+        let node = state.nodes.node_run_by(&managed.record.label);
+        let leaving = node.and_then(|node| node.record.leaving);
+        let votes =
+            node.is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
+        match (managed.record.removing, managed.record.stopped) {
+            (Some(why), _) => Wish::Removed(why),
+            (None, _) if leaving == Some(Leaving::Delete) && !votes => {
+                Wish::Removed(Removal::Deleted)
+            }
+            (None, Some(Stop::Drained)) => Wish::Drained,
+            (None, Some(_)) if leaving == Some(Leaving::Drain) => Wish::Drained,
+            (None, Some(stop)) => Wish::Stopped(stop),
+            (None, None) => Wish::Run,
+        }
+    };
+    let nodes = state.fleet.managed().iter();
+    Desired {
+        validators: state.membership.target(),
+        shutdown: state.fleet.is_shut_down(),
+        nodes: nodes.map(|(label, m)| (label.clone(), wish(m))).collect(),
+    }
+}
+
+/// Returns the observed state. `fence` is the reason why the registry must not act, if there is one.
+pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed {
+    let verdicts = state.verdicts(now);
+    let reached = state.reached(now);
+    let chain = state.membership.chain();
+    let seats: Vec<Seat> = chain
+        .iter()
+        .flat_map(|chain| chain.validators.members())
+        .map(|member| {
+            let by_peers = reached.get(&member.public_key).copied();
+            seats::seat(state, member, &verdicts, by_peers, now)
+        })
+        .collect();
+    let mut candidates = candidates::candidates(state, &verdicts, now);
+    let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
+    placement::sort(&mut candidates, &seats, rule, state.membership.target());
+    let dismissed = places::dismissed(state, &verdicts).into_iter();
+    let (serving, dismissed) =
+        dismissed.partition(|label| history::serves_history(state, label, &verdicts));
+
+    let no_contact = fences::no_contact(state).filter(|_| state.fleet.runs_nodes());
+    let mut observed = Observed {
+        runs_nodes: state.fleet.runs_nodes(),
+        fence: fence.or_else(|| fences::other_chain(state)),
+        forming: chain.is_none().then(|| forming(state)),
+        quorum: rule,
+        seats,
+        pending: chain.and_then(|chain| {
+            let signed = chain.pending.as_ref()?;
+            Some(PendingChange {
+                epoch: signed.record.number,
+                members: signed.record.members.clone(),
+                replaceable_at: chain.replaceable_at(),
+            })
+        }),
+        displaced_fork: forks::displaced_fork(state, now),
+        recovering: state.recovering.clone(),
+        candidates,
+        places: state
+            .fleet
+            .managed()
+            .values()
+            .map(|m| places::place(state, m, &verdicts, now))
+            .collect(),
+        unapproved: forming::unapproved(state, |node| {
+            let verdict = verdicts.get(&node.record.label);
+            chain.is_some() && stage(node, verdict.map(|verdict| verdict.state)) == Stage::Ready
+        }),
+        dismissed,
+        serving,
+        hands_off_until: state.fleet.hands_off_until(),
+        living: candidates::living(state, &verdicts),
+        keeps_volumes: no_contact.is_some()
+            || chain.is_some_and(|chain| {
+                let head = state.head(now);
+                head == Height(0) || chain.awaits_first_block(head)
+            }),
+        no_contact,
+        spawn_not_before: state.fleet.spawn_not_before(),
+        observers: load::observers(state, &verdicts),
+        rollout: rollout::rollout(state, now),
+        rules: state.rules.clone(),
+        kept: expiry::kept_places(state, &verdicts, now),
+        silent: None,
+        is_refused: refusals::of_new_nodes(state).is_some(),
+        only_starts: state.provenance.is_unconfirmed() && state.holds_lease(now),
+    };
+    observed.review_silence(state.conduct.last_swap(), now);
+    archives::reserve_seat(state, &mut observed);
+    observed
+}
+
+/// Returns the cluster as a recovery sees it; `None` before the genesis.
+pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen<'_>> {
+    let chain = state.membership.chain()?;
+    let observed = observe(state, now, fence);
+    let fence = if state.fleet.is_shut_down() {
+        Some(Fence::ShuttingDown)
+    } else if observed.is_isolated(now) {
+        Some(Fence::CutOff)
+    } else {
+        observed.fence.clone()
+    };
+    let candidate = |label: &NodeId| observed.candidates.iter().find(|c| c.label == *label);
+    let verdicts = state.verdicts(now);
+    let mut nodes = BTreeMap::new();
+    for (label, node) in state.nodes.all() {
+        let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
+        let unfit = beat.is_some_and(|beat| beat.unfit.is_some());
+        if unfit || node.record.superseded_by.is_some() {
+            continue;
+        }
+        let health = verdicts.get(label).map(|verdict| verdict.state);
+        let candidate = candidate(label);
+        let heard = |at: Now| state.rules.is_news(at, now);
+        let facts = Facts {
+            member: node.record.as_member(),
+            stream: node.live.stream,
+            // A node that has just registered has not reported yet whether it can answer for its votes.
+            heard: beat.is_some_and(|beat| !beat.data_lost) && node.live.heard.is_some_and(heard),
+            live: matches!(
+                health,
+                Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable)
+            ) || rollout::is_excused(state, &node.record, now),
+            candidate: candidate.is_some_and(|c| c.member.is_some()),
+            revoked: node.record.standing == Standing::Revoked,
+            level: candidate.is_some_and(|c| c.stage == Stage::Ready),
+            height: beat.map(|beat| beat.height).unwrap_or_default(),
+        };
+        nodes.insert(node.record.public_key, facts);
+    }
+    Some(Seen {
+        epochs: chain.epochs(),
+        nodes,
+        trust: state.rules.trust,
+        fence,
+    })
+}
+
+fn forming(state: &State) -> Forming {
+    let unregistered = |managed: &&Managed| {
+        managed.is_wanted() && state.nodes.node_run_by(&managed.record.label).is_none()
+    };
+    Forming {
+        missing: forming::waiting_for(state),
+        on_their_way: state.fleet.managed().values().filter(unregistered).count(),
+        not_before: state.rules.genesis_timeout,
+    }
+}
+
+/// Returns the zones for the first start of an instance, the best first; none where the runtime knows no zones.
+pub(crate) fn zones_for(state: &State, label: &NodeId, now: Now) -> Vec<Zone> {
+    if state.rules.zones.is_empty() {
+        return Vec::new();
+    }
+    let observed = observe(state, now, None);
+    let is_coming = |place: &&Place| {
+        place.running && !place.member && place.useless.is_none() && place.label != *label
+    };
+    let coming = observed.places.iter().filter(is_coming);
+    let coming = coming.filter_map(|place| state.fleet.managed().get(&place.label));
+    // Observers take no seat.
+    let coming = coming.filter(|managed| !managed.record.observer);
+    let coming = coming.map(|managed| managed.zone().cloned());
+    let coming: Vec<Option<Zone>> = coming.collect();
+    order(
+        &observed,
+        state.membership.target(),
+        &coming,
+        &state.rules.zones,
+    )
+}

@@ -1,0 +1,369 @@
+//! The observed state of the cluster at one moment, the input of the planner. Built for each plan, never
+//! changed.
+
+use std::time::Duration;
+
+use axolotl_common::{
+    Epoch, ForkChange, Member, NodeId, QuorumRule, Zone, registry_api::UpgradePhase,
+};
+
+use crate::{
+    Now,
+    membership::votes::Silence,
+    types::{
+        instance::Origin,
+        plan::{Recovering, Waiting},
+        reason::{Fence, Reason, Removal},
+        rules::Rules,
+        upgrade::Setback,
+    },
+};
+
+/// A learner has caught up when its height is at most this far below the highest one known.
+pub const CAUGHT_UP_BLOCKS: u64 = 5;
+/// A learner must stay caught up for this long before it may become a validator.
+pub const CAUGHT_UP_FOR: Duration = Duration::from_millis(500);
+/// Grace period after which a node that nobody needs is removed.
+pub const SURPLUS_GRACE: Duration = Duration::from_secs(10);
+/// Time after which a change that waits for reports of the validators is considered again.
+pub const NEWS_GRACE: Duration = Duration::from_secs(1);
+
+/// Condition of a validator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// The validator votes.
+    Live,
+    /// The validator is neither expected to vote nor given up yet.
+    Waiting {
+        /// Reason for the condition.
+        why: Reason,
+        /// When the condition changes without a new report.
+        until: Option<Now>,
+    },
+    /// The validator is to be replaced.
+    Failed {
+        /// Reason for the condition.
+        why: Reason,
+        /// When the failure became known.
+        since: Now,
+        /// Whether the validator may still vote, such as one that crashes again and again.
+        votes: bool,
+    },
+    /// The operator removes the validator. It `votes` until then.
+    Leaving {
+        /// Whether the validator votes.
+        votes: bool,
+    },
+}
+
+impl Condition {
+    /// Whether the validator is expected to vote.
+    pub fn votes(&self) -> bool {
+        match self {
+            Self::Live => true,
+            Self::Waiting { .. } => false,
+            Self::Failed { votes, .. } | Self::Leaving { votes } => *votes,
+        }
+    }
+}
+
+/// A validator of the epoch in force.
+#[derive(Clone, Debug)]
+pub struct Seat {
+    /// The member as the record names it.
+    pub member: Member,
+    /// Number of the node.
+    pub number: u64,
+    /// Zone of the node, if it is known.
+    pub zone: Option<Zone>,
+    /// Condition of the validator.
+    pub condition: Condition,
+    /// Whether the validator leads.
+    pub leads: bool,
+    /// When the validator was last heard.
+    pub heard: Option<Now>,
+    /// Whether the newest report about the validator is no older than a heartbeat: its own, or that of peers
+    /// that reach it.
+    pub lately: bool,
+    /// Whether the validator only fetches blocks that it missed: it may vote at any moment.
+    pub catches_up: bool,
+    /// Set when the other members report that they receive no votes of the validator. It is not expected to
+    /// vote; [`crate::planner::lost_votes`] decides when it is replaced.
+    pub silence: Option<Silence>,
+    /// Whether the validator's instance runs; `None` when no runtime of the registry runs it.
+    pub running: Option<bool>,
+    /// Label of the validator's instance, if the registry's runtime runs one.
+    pub instance: Option<NodeId>,
+}
+
+/// Progress of a node that does not vote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The node has been caught up for long enough: it may become a validator.
+    Ready,
+    /// The node is on its way; the reason says how far.
+    Coming(Reason),
+}
+
+/// A node that may become a validator.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    /// Label.
+    pub label: NodeId,
+    /// Number of the node.
+    pub number: u64,
+    /// The node as a record would name it; `None` before it registered.
+    pub member: Option<Member>,
+    /// Zone of the node, if it is known.
+    pub zone: Option<Zone>,
+    /// Progress of the node.
+    pub stage: Stage,
+    /// Label of the node's instance and who made it, if the registry's runtime runs one.
+    pub instance: Option<(NodeId, Origin)>,
+    /// Since when the node is known not to be needed.
+    pub surplus_since: Option<Now>,
+}
+
+/// An instance of the runtime.
+#[derive(Clone, Debug)]
+pub struct Place {
+    /// Label.
+    pub label: NodeId,
+    /// Number of the node.
+    pub number: u64,
+    /// Who made the instance.
+    pub origin: Origin,
+    /// Whether the instance runs.
+    pub running: bool,
+    /// Whether its node leads.
+    pub leads: bool,
+    /// Whether its node votes in the epoch in force, or will by the pending record.
+    pub member: bool,
+    /// Whether the runtime has no instance, and another tool is to create one.
+    pub absent: bool,
+    /// Whether the runtime has the node's data, as far as is known.
+    pub has_data: bool,
+    /// Why the instance is useless, if it is.
+    pub useless: Option<Removal>,
+    /// Whether the instance is in a crash loop.
+    pub loops: bool,
+    /// The instance must not be started before this time.
+    pub not_before: Option<Now>,
+}
+
+/// Data of a removed node.
+#[derive(Clone, Debug)]
+pub struct KeptPlace {
+    /// Label under which the node ran.
+    pub label: NodeId,
+    /// The step that is due.
+    pub step: Option<KeptStep>,
+    /// The data is kept at least until this time.
+    pub until: Now,
+}
+
+/// Step towards the end of kept data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeptStep {
+    /// The key is destroyed.
+    DestroyKey,
+    /// The data is removed.
+    Erase,
+}
+
+/// The forming of the genesis.
+#[derive(Clone, Debug)]
+pub struct Forming {
+    /// Nodes that are still missing.
+    pub missing: usize,
+    /// Instances that run or are to be started and have not registered.
+    pub on_their_way: usize,
+    /// Nothing is started before this time.
+    pub not_before: Now,
+}
+
+/// A signed record that no block carries yet.
+#[derive(Clone, Debug)]
+pub struct PendingChange {
+    /// Its epoch.
+    pub epoch: Epoch,
+    /// The validators that it names.
+    pub members: Vec<Member>,
+    /// When another record may replace it.
+    pub replaceable_at: Now,
+}
+
+/// The cluster at one moment.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// Settings.
+    pub rules: Rules,
+    /// Whether the registry starts and stops nodes.
+    pub runs_nodes: bool,
+    /// Why the registry must not act at all, if so.
+    pub fence: Option<Fence>,
+    /// The genesis, while it forms.
+    pub forming: Option<Forming>,
+    /// The quorum rule of the chain.
+    pub quorum: QuorumRule,
+    /// Validators of the epoch in force, in list order; empty before the genesis.
+    pub seats: Vec<Seat>,
+    /// The newest signed record, if no block carries it yet.
+    pub pending: Option<PendingChange>,
+    /// The change of forks that is to be signed again, because another record was carried in its place.
+    pub displaced_fork: Option<ForkChange>,
+    /// The recovery under way: it decides about the members, the planner prepares replacements.
+    pub recovering: Option<Recovering>,
+    /// Nodes that may become validators, in the order in which they are used.
+    pub candidates: Vec<Candidate>,
+    /// Instances of the runtime.
+    pub places: Vec<Place>,
+    /// Data of removed nodes.
+    pub kept: Vec<KeptPlace>,
+    /// Why no node is created now, if too few validators have called this process.
+    pub no_contact: Option<Waiting>,
+    /// Why a validator whose votes are lost is not replaced now.
+    pub silent: Option<Waiting>,
+    /// Nodes that have caught up and wait for an operator's approval.
+    pub unapproved: Vec<NodeId>,
+    /// Nodes that operators removed and that do not vote any more: they receive a directive to stop.
+    pub dismissed: Vec<NodeId>,
+    /// Nodes that operators removed, and that run on until others have fetched the older blocks from them.
+    pub serving: Vec<NodeId>,
+    /// Until when an operator is assumed to be working on the nodes: nobody is replaced before.
+    pub hands_off_until: Option<Now>,
+    /// Living nodes that are validators or may become such: no observers.
+    pub living: usize,
+    /// Whether the epoch in force came by a recovery and has not finalised a block, or too few validators have called:
+    /// nothing is removed, since the volumes may still be needed.
+    pub keeps_volumes: bool,
+    /// No node is added before this time, since the last ones never joined.
+    pub spawn_not_before: Option<Now>,
+    /// Observers that the registry started, and how many there are to be.
+    pub observers: ObserverFleet,
+    /// The upgrade under way.
+    pub rollout: Option<Rollout>,
+    /// Whether the runtime cannot start a new node.
+    pub is_refused: bool,
+    /// Whether the store was restored or adopted: nodes with data are started, and nothing else is done.
+    pub only_starts: bool,
+}
+
+impl Observed {
+    /// Returns how many votes finalise a block in the epoch in force.
+    pub fn quorum_now(&self) -> usize {
+        self.quorum.quorum(self.seats.len())
+    }
+
+    /// Returns how many validators are expected to vote.
+    pub fn voting(&self) -> usize {
+        self.seats
+            .iter()
+            .filter(|seat| seat.condition.votes())
+            .count()
+    }
+
+    /// Returns how many validators are expected to vote, by recent reports only. Of validators that fall
+    /// silent together, not all are known to have failed at the same moment.
+    pub fn voting_lately(&self) -> usize {
+        let counts = |seat: &&Seat| seat.lately && seat.condition.votes();
+        self.seats.iter().filter(counts).count()
+    }
+
+    /// Whether a validator is being restarted for an upgrade: its silence says nothing about the registry's own network.
+    fn has_turn(&self, seat: &Seat) -> bool {
+        let turn = self
+            .rollout
+            .as_ref()
+            .and_then(|rollout| rollout.turn.as_ref());
+        turn.is_some_and(|turn| seat.instance.as_ref() == Some(&turn.node))
+    }
+
+    /// Whether the registry hears no validator although the runtime reports at least one that runs: then the
+    /// registry is the one that is cut off.
+    pub fn is_isolated(&self, now: Now) -> bool {
+        let heard = |seat: &Seat| seat.heard.is_some_and(|at| self.rules.is_news(at, now));
+        let runs = |seat: &Seat| seat.running == Some(true) && !self.has_turn(seat);
+        !self.seats.is_empty()
+            && !self.rules.is_news(Now::ZERO, now)
+            && self.seats.iter().any(runs)
+            && !self.seats.iter().any(heard)
+    }
+
+    /// Whether some validator was heard after `since`, or none runs: then the failure of another one is no
+    /// sign that the registry itself is isolated.
+    pub fn is_confirmed(&self, since: Now) -> bool {
+        let heard = |seat: &Seat| seat.heard.is_some_and(|at| at >= since);
+        self.seats.iter().any(heard) || !self.seats.iter().any(|seat| seat.running == Some(true))
+    }
+}
+
+/// An observer that the registry started.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Observer {
+    /// Label of its instance.
+    pub label: NodeId,
+    /// Number of the node.
+    pub number: u64,
+    /// Whether it follows the chain and answers.
+    pub is_ready: bool,
+    /// Whether others are fetching older blocks that few but this one hold.
+    pub serves: bool,
+    /// Reads a second that it answers.
+    pub reads: u32,
+}
+
+/// The observers that the registry started, and how many there are to be.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ObserverFleet {
+    /// Desired number.
+    pub wanted: usize,
+    /// Those that run, or are started again.
+    pub present: Vec<Observer>,
+}
+
+/// The upgrade, as the planner sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rollout {
+    /// Phase.
+    pub phase: UpgradePhase,
+    /// Whether the chain may stop while a validator is restarted.
+    pub allow_stop: bool,
+    /// The node whose turn it is.
+    pub turn: Option<Turn>,
+    /// Managed nodes that run another release than they are to run.
+    pub others: Vec<NodeId>,
+}
+
+/// The turn of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Turn {
+    /// The managed node.
+    pub node: NodeId,
+    /// When the turn began, or when this process started.
+    pub began: Now,
+    /// When the turn ends at the latest.
+    pub until: Now,
+    /// State of the node.
+    pub stage: TurnStage,
+}
+
+/// State of the node whose turn it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TurnStage {
+    /// The node is to be restarted.
+    Due,
+    /// The node starts, and does not vote yet.
+    Away,
+    /// The node says that it votes. From this time on, votes of it prove it.
+    Votes {
+        /// The time.
+        proven_from: Now,
+    },
+    /// The node has voted for long enough.
+    Passed,
+    /// Nobody wants the node to run any more.
+    Gone,
+    /// The node did not come back as it should.
+    Failed(Setback),
+}

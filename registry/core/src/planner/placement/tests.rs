@@ -1,0 +1,96 @@
+use std::time::Duration;
+
+use axolotl_common::{KeyPair, Member, VolumeId};
+use proptest::prelude::*;
+
+use super::*;
+use crate::types::reason::Stop;
+
+const RULE: QuorumRule = QuorumRule::Byzantine;
+
+fn zone(number: usize) -> Zone {
+    format!("z{number}").parse().unwrap()
+}
+
+fn seat(zone: Zone, condition: Condition) -> Seat {
+    Seat {
+        member: Member {
+            node_id: NodeId::numbered(1),
+            public_key: KeyPair::from_seed(&[1; 32]).public(),
+            volume_id: VolumeId([1; 16]),
+        },
+        number: 1,
+        zone: Some(zone),
+        condition,
+        leads: false,
+        heard: None,
+        lately: true,
+        catches_up: false,
+        silence: None,
+        running: Some(true),
+        instance: None,
+    }
+}
+
+fn failed(why: Reason) -> Condition {
+    Condition::Failed {
+        why,
+        since: Duration::ZERO,
+        votes: false,
+    }
+}
+
+/// Returns the best of so many zones for one more validator.
+fn best(seats: &[Seat], zones: usize, wanted: usize) -> usize {
+    let occupancy = Occupancy::of(seats, RULE, wanted);
+    let rank = |number: &usize| occupancy.rank(Some(&zone(*number)));
+    (0..zones).min_by_key(rank).unwrap()
+}
+
+#[test]
+fn a_replacement_goes_where_a_validator_was_lost_unless_the_zone_is_silent() {
+    let crashed = || failed(Reason::CrashLoop);
+    let stopped = || failed(Reason::Stopped { how: Stop::ByHand });
+    let silent = || failed(Reason::Unheard);
+    let live = || Condition::Live;
+    let table = [
+        (vec![live(), live(), crashed(), live()], 2),
+        (vec![live(), live(), live(), stopped()], 3),
+        // All others hold one, as many as may fail.
+        (vec![live(), live(), silent(), live()], 0),
+        (vec![silent(), live(), live(), live()], 1),
+    ];
+    for (conditions, expected) in table {
+        let seats = (0..).zip(conditions);
+        let seats: Vec<Seat> = seats.map(|(at, how)| seat(zone(at), how)).collect();
+        assert_eq!(best(&seats, 4, 4), expected, "{seats:?}");
+    }
+    // One of the two is heard: its machine may have failed, not the zone.
+    let seats = [
+        (0, live()),
+        (1, silent()),
+        (1, live()),
+        (2, live()),
+        (3, live()),
+    ];
+    let seats = seats.map(|(at, how)| seat(zone(at), how));
+    assert_eq!(best(&seats, 4, 5), 1);
+}
+
+proptest! {
+    #[test]
+    fn zones_fill_evenly_and_hold_no_more_than_may_fail(n in 1..20usize, zones in 1..8usize) {
+        let mut seats = Vec::new();
+        for _ in 0..n {
+            let next = best(&seats, zones, n);
+            seats.push(seat(zone(next), Condition::Live));
+        }
+        let occupancy = Occupancy::of(&seats, RULE, n);
+        let held = (0..zones).map(|number| occupancy.staying(Some(&zone(number))));
+        let held: Vec<usize> = held.collect();
+        let (least, most) = (held.iter().min().unwrap(), held.iter().max().unwrap());
+        prop_assert!(most - least <= 1, "{held:?}");
+        let faults = n - RULE.quorum(n);
+        prop_assert!(faults * zones < n || *most <= faults, "{held:?}, {faults} may fail");
+    }
+}

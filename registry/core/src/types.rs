@@ -1,0 +1,22 @@
+//! Plain data: settings, stored records, reasons, events and effects.
+
+pub mod call;
+pub mod effect;
+pub mod instance;
+pub mod kept;
+pub mod ledger;
+pub mod milestone;
+pub mod node;
+pub mod observers;
+pub mod occurrence;
+pub mod plan;
+pub mod rate;
+pub mod reason;
+pub mod refusal;
+pub mod rights;
+pub mod rules;
+pub mod settings;
+pub mod stored;
+pub mod text;
+pub mod timings;
+pub mod upgrade;

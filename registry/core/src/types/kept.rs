@@ -1,0 +1,157 @@
+//! The data of removed nodes, and why it is retained.
+
+use std::{fmt, time::Duration};
+
+use axolotl_common::{Height, NodeId, registry_api::EventKind};
+use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantNames};
+
+/// Whether an operator released data before its time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Release {
+    /// No.
+    #[default]
+    None,
+    /// The data need not be kept any longer for its own sake.
+    Time,
+    /// The data is removed, whatever needs it.
+    Forced,
+}
+
+/// Data of a removed node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptData {
+    /// Label under which the runtime ran the node.
+    pub node: NodeId,
+    /// Whether an epoch named the node's key.
+    pub voted: bool,
+    /// Whether the node's chain contradicts a record of the authority.
+    pub conflict: bool,
+    /// The node's head, as last reported.
+    pub head: Height,
+    /// Lowest height from which on the node held every block, as last reported.
+    #[serde(default)]
+    pub oldest: Height,
+    /// Wall clock of the removal, milliseconds since 1970.
+    pub removed_ms: u64,
+    /// Whether the node's key was destroyed.
+    pub key_destroyed: bool,
+    /// Whether an operator released the data.
+    pub release: Release,
+    /// Whether the node was an archive.
+    #[serde(default)]
+    pub archive: bool,
+}
+
+impl KeptData {
+    /// Returns for how long the data is kept for its own sake.
+    pub(crate) fn lifetime(&self, keep_replaced: Duration) -> Duration {
+        match self.voted && self.release == Release::None {
+            true => keep_replaced,
+            false => Duration::ZERO,
+        }
+    }
+}
+
+/// What happened to kept data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum DataStep {
+    /// The key of a replaced validator was destroyed.
+    KeyDestroyed {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// The data of a replaced validator was removed.
+    DataRemoved {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// An operator released the data of a removed node.
+    DataReleased {
+        /// Label of the node.
+        node: NodeId,
+    },
+}
+
+impl DataStep {
+    /// Returns the kind of the event.
+    pub fn kind(&self) -> EventKind {
+        match self {
+            Self::DataReleased { .. } => EventKind::Decision,
+            Self::KeyDestroyed { .. } | Self::DataRemoved { .. } => EventKind::Removed,
+        }
+    }
+
+    /// Returns the node that the event concerns.
+    pub fn node(&self) -> &NodeId {
+        match self {
+            Self::KeyDestroyed { node }
+            | Self::DataRemoved { node }
+            | Self::DataReleased { node } => node,
+        }
+    }
+}
+
+impl fmt::Display for DataStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::KeyDestroyed { node } => write!(
+                f,
+                "destroyed the key of {node}: it can no longer vote, and its data is kept"
+            ),
+            Self::DataRemoved { node } => write!(f, "deleted the data of {node}"),
+            Self::DataReleased { node } => {
+                write!(f, "deleting the data of {node} at the operator's request")
+            }
+        }
+    }
+}
+
+/// Why the data of a removed node is kept, whatever its age.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum KeptFor {
+    /// A quorum of the validators is missing, or its recovery is open.
+    OpenRecovery,
+    /// The epoch in force has not finalised a block.
+    FirstBlock,
+    /// The chain of a node contradicts a record of the authority.
+    OpenConflict {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// Too few other nodes hold the blocks.
+    FewCopies {
+        /// Living nodes that hold them.
+        have: usize,
+        /// Nodes that must.
+        needed: usize,
+    },
+    /// The node was an archive, and no other one has caught up.
+    LastArchive,
+}
+
+impl fmt::Display for KeptFor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LastArchive => {
+                f.write_str("it is the last archive: no running node has the state of every block")
+            }
+            Self::OpenRecovery => f.write_str("quorum is lost, and the recovery may need the data"),
+            Self::FirstBlock => f.write_str("the current epoch has not finalised a block yet"),
+            Self::OpenConflict { node } => write!(
+                f,
+                "the chain of {node} contradicts a record of the authority, so its data is evidence; after the investigation, \
+                 run: axolotl registry nodes prune {node}"
+            ),
+            Self::FewCopies { have, needed } => write!(
+                f,
+                "{have} other live nodes hold its blocks, {needed} required"
+            ),
+        }
+    }
+}

@@ -1,0 +1,603 @@
+//! Occurrences and decisions: each becomes an event of `GET /events`.
+
+mod scaled;
+
+use std::{fmt, time::Duration};
+
+use axolotl_common::{
+    ChainId, Epoch, Hash, Height, NodeId, Round,
+    registry_api::{EventKind, Notice, RuntimeInfo, Symptom},
+    tokens::TokenId,
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use super::{
+    instance::Crash,
+    kept::DataStep,
+    milestone::Milestone,
+    node::Leaving,
+    observers::ObserverEvent,
+    plan::{Need, SeatChange, Waiting},
+    reason::{Reason, Removal, Stop},
+    refusal::Welcome,
+    text::names,
+    upgrade::UpgradeEvent,
+};
+
+/// An occurrence or a decision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Occurrence {
+    /// The registry started, and its store knows the chain.
+    Started {
+        /// Counter of the start.
+        start: u64,
+        /// The chain.
+        chain_id: ChainId,
+        /// Nodes on record.
+        nodes: usize,
+    },
+    /// The registry started, and the genesis is not formed.
+    StartedForming {
+        /// Counter of the start.
+        start: u64,
+        /// Validators of the genesis.
+        wanted: usize,
+        /// Nodes on record.
+        nodes: usize,
+    },
+    /// The registry started on an empty store although a chain exists.
+    StartedWithoutStore {
+        /// Counter of the start.
+        start: u64,
+        /// Hash of the chain's genesis document.
+        genesis: Hash,
+    },
+    /// A node showed a genesis although the store has none.
+    StoreLost {
+        /// The node's libp2p peer id.
+        peer_id: String,
+        /// Hash of the genesis document.
+        genesis: Hash,
+    },
+    /// The runtime does not answer.
+    RuntimeFailed {
+        /// Reason of the failure.
+        fault: Notice,
+    },
+    /// The runtime answers again.
+    RuntimeReturned,
+    /// A process of a node registered.
+    Registered {
+        /// Label of the node.
+        node: NodeId,
+        /// Number of starts of its data directory.
+        incarnation: u64,
+        /// How the label of the node was chosen.
+        welcome: Welcome,
+    },
+    /// The genesis was formed.
+    GenesisFormed {
+        /// The chain.
+        chain_id: ChainId,
+        /// Hash of the genesis document.
+        genesis: Hash,
+        /// Its validators.
+        validators: Vec<NodeId>,
+    },
+    /// A node reports in time.
+    Healthy {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// A node failed.
+    Failed {
+        /// Label of the node.
+        node: NodeId,
+        /// Why the node counts as failed.
+        why: Reason,
+    },
+    /// The registry does not hear a node that its peers reach.
+    Unreachable {
+        /// Label of the node.
+        node: NodeId,
+        /// Last sign of the node.
+        why: Reason,
+    },
+    /// The votes of a validator do not reach the others.
+    NotVoting {
+        /// Label of the node.
+        node: NodeId,
+        /// Symptom and its evidence.
+        symptom: Symptom,
+    },
+    /// A validator signed two conflicting messages.
+    Equivocated {
+        /// Label of the node.
+        node: NodeId,
+        /// Symptom and its evidence.
+        symptom: Symptom,
+    },
+    /// The votes of a validator arrive again.
+    VotesAgain {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// Another node leads.
+    Leads {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// One more node is added.
+    NodeAdded {
+        /// Label of the node.
+        node: NodeId,
+        /// Why the node is added.
+        why: Need,
+    },
+    /// A node was started for the first time.
+    Spawned {
+        /// Label of the node.
+        node: NodeId,
+        /// Process or container of the node.
+        runtime: RuntimeInfo,
+    },
+    /// A node was started again with its data.
+    Restarted {
+        /// Label of the node.
+        node: NodeId,
+        /// Process or container of the node.
+        runtime: RuntimeInfo,
+    },
+    /// Somebody started a node that was stopped on purpose.
+    StartedByHand {
+        /// Label of the node.
+        node: NodeId,
+        /// Process or container of the node.
+        runtime: RuntimeInfo,
+    },
+    /// A node crashed, or could not be started.
+    Exited {
+        /// Label of the node.
+        node: NodeId,
+        /// How the node crashed.
+        how: Crash,
+        /// Milliseconds until the node is started again.
+        wait_ms: u64,
+        /// Crashes in a row.
+        crashes: u32,
+    },
+    /// Somebody stopped a node.
+    Stopped {
+        /// Label of the node.
+        node: NodeId,
+        /// How the node was stopped.
+        how: Stop,
+    },
+    /// The registry stopped a node.
+    StoppedByRegistry {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// A node that left the validators by the operator's decision is stopped.
+    TakenOut {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// A node is to be removed.
+    RemovalDecided {
+        /// Label of the node.
+        node: NodeId,
+        /// Why the node is removed.
+        why: Removal,
+    },
+    /// A node was removed.
+    Removed {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// A record of the next epoch was signed.
+    EpochSigned {
+        /// The epoch.
+        epoch: Epoch,
+        /// The change of the validators.
+        why: SeatChange,
+    },
+    /// An epoch is in force.
+    EpochInForce {
+        /// The epoch.
+        epoch: Epoch,
+        /// Its validators.
+        validators: Vec<NodeId>,
+        /// Quorum of these validators.
+        quorum: usize,
+    },
+    /// No block carried a record in time.
+    EpochVoid {
+        /// The epoch.
+        epoch: Epoch,
+    },
+    /// Somebody reported that no block comes although there is work.
+    NoBlocks {
+        /// The reporter; absent when an operator reports.
+        node: Option<NodeId>,
+        /// The height that is not decided.
+        height: Height,
+        /// Epoch of that height.
+        epoch: Epoch,
+        /// The round reached.
+        round: Round,
+        /// Age of the last block, milliseconds.
+        last_commit_age_ms: u64,
+        /// Peers that the reporter reaches.
+        peers: usize,
+        /// The reason that the reporter gives.
+        reason: String,
+    },
+    /// The operator changed the desired number of validators.
+    Scaled {
+        /// Validators now.
+        have: usize,
+        /// Desired number of validators.
+        wanted: usize,
+        /// Validators that do not vote: the number is not raised before they vote or are replaced.
+        failed: Vec<NodeId>,
+        /// Time for which validators hold back each change that the offline keys have not approved, seconds.
+        delay_s: u64,
+    },
+    /// The operator removes a node.
+    Leaving {
+        /// Label of the node.
+        node: NodeId,
+        /// Whether the node is drained or deleted.
+        how: Leaving,
+        /// Whether the node votes, or is about to.
+        votes: bool,
+    },
+    /// An operator kills a node, to see the network heal.
+    KillRequested {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// An operator approved a node: it may become a validator.
+    Approved {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// An operator decided that a node may not become a validator.
+    Revoked {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// The token with which any node may connect was replaced.
+    JoinTokenReplaced,
+    /// A token for a validator was issued.
+    TokenIssued {
+        /// The token, without its secret.
+        id: TokenId,
+    },
+    /// A token for a validator was revoked.
+    TokenRevoked {
+        /// The token.
+        id: TokenId,
+    },
+    /// The operator stops everything.
+    ShuttingDown {
+        /// Nodes to be stopped, in this order.
+        stopping: Vec<NodeId>,
+    },
+    /// The runtime cannot start nodes.
+    CannotHeal {
+        /// The runtime's reason.
+        fault: Notice,
+    },
+    /// The runtime can start nodes again.
+    CanHeal,
+    /// The data directory of a running node vanished.
+    DataLost {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// An operator starts a stopped node.
+    StartRequested {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// Something happened to the data of a removed node, which provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Data(DataStep),
+    /// Another number of observers is wanted.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Observers(ObserverEvent),
+    /// An upgrade took a step, which provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Upgrade(UpgradeEvent),
+    /// A recovery took a step, which provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Recovery(Milestone),
+    /// Something is not done yet. The reason provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Waiting(Waiting),
+}
+
+impl Occurrence {
+    /// Returns the kind of the event.
+    pub fn kind(&self) -> EventKind {
+        match self {
+            Self::Started { .. }
+            | Self::StartedForming { .. }
+            | Self::StartedWithoutStore { .. } => EventKind::Started,
+            Self::StoreLost { .. }
+            | Self::RuntimeFailed { .. }
+            | Self::RuntimeReturned
+            | Self::CannotHeal { .. }
+            | Self::CanHeal
+            | Self::DataLost { .. } => EventKind::Warning,
+            Self::Registered { .. } => EventKind::Registered,
+            Self::GenesisFormed { .. } => EventKind::Genesis,
+            Self::Healthy { .. } | Self::VotesAgain { .. } => EventKind::Healthy,
+            Self::Failed { .. }
+            | Self::Unreachable { .. }
+            | Self::NotVoting { .. }
+            | Self::Equivocated { .. } => EventKind::Unhealthy,
+            Self::Waiting(waiting) if waiting.is_alert() => EventKind::Warning,
+            Self::Data(step) => step.kind(),
+            Self::Observers(event) => event.kind(),
+            Self::Upgrade(event) => event.kind(),
+            Self::Leads { .. } => EventKind::Leader,
+            Self::Spawned { .. } => EventKind::Spawned,
+            Self::Restarted { .. } | Self::StartedByHand { .. } => EventKind::Restarted,
+            Self::Exited { .. } => EventKind::Exited,
+            Self::Stopped { .. }
+            | Self::StoppedByRegistry { .. }
+            | Self::TakenOut { .. }
+            | Self::ShuttingDown { .. } => EventKind::Stopped,
+            Self::Removed { .. } => EventKind::Removed,
+            Self::EpochSigned { .. } | Self::EpochInForce { .. } | Self::EpochVoid { .. } => {
+                EventKind::Epoch
+            }
+            Self::NoBlocks { .. } => EventKind::Failure,
+            Self::NodeAdded { .. }
+            | Self::RemovalDecided { .. }
+            | Self::Scaled { .. }
+            | Self::Leaving { .. }
+            | Self::KillRequested { .. }
+            | Self::StartRequested { .. }
+            | Self::Approved { .. }
+            | Self::Revoked { .. }
+            | Self::JoinTokenReplaced
+            | Self::TokenIssued { .. }
+            | Self::TokenRevoked { .. }
+            | Self::Waiting(_) => EventKind::Decision,
+            Self::Recovery(_) => EventKind::Recovery,
+        }
+    }
+
+    /// Returns the node that the event concerns, if there is one.
+    pub fn node(&self) -> Option<&NodeId> {
+        match self {
+            Self::Registered { node, .. }
+            | Self::Healthy { node }
+            | Self::Failed { node, .. }
+            | Self::Unreachable { node, .. }
+            | Self::NotVoting { node, .. }
+            | Self::Equivocated { node, .. }
+            | Self::VotesAgain { node }
+            | Self::Leads { node }
+            | Self::NodeAdded { node, .. }
+            | Self::Spawned { node, .. }
+            | Self::Restarted { node, .. }
+            | Self::StartedByHand { node, .. }
+            | Self::Exited { node, .. }
+            | Self::Stopped { node, .. }
+            | Self::StoppedByRegistry { node }
+            | Self::TakenOut { node }
+            | Self::RemovalDecided { node, .. }
+            | Self::Removed { node }
+            | Self::Leaving { node, .. }
+            | Self::KillRequested { node }
+            | Self::StartRequested { node }
+            | Self::DataLost { node }
+            | Self::Approved { node }
+            | Self::Revoked { node } => Some(node),
+            Self::NoBlocks { node, .. } => node.as_ref(),
+            Self::Data(step) => Some(step.node()),
+            Self::Upgrade(event) => event.node(),
+            Self::Started { .. }
+            | Self::StartedForming { .. }
+            | Self::StartedWithoutStore { .. }
+            | Self::StoreLost { .. }
+            | Self::RuntimeFailed { .. }
+            | Self::RuntimeReturned
+            | Self::CannotHeal { .. }
+            | Self::CanHeal
+            | Self::GenesisFormed { .. }
+            | Self::EpochSigned { .. }
+            | Self::EpochInForce { .. }
+            | Self::EpochVoid { .. }
+            | Self::Scaled { .. }
+            | Self::ShuttingDown { .. }
+            | Self::Observers(_)
+            | Self::JoinTokenReplaced
+            | Self::TokenIssued { .. }
+            | Self::TokenRevoked { .. }
+            | Self::Recovery(_)
+            | Self::Waiting(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Occurrence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CannotHeal { fault } => {
+                write!(f, "failed nodes may not be restarted or replaced: {fault}")
+            }
+            Self::CanHeal => f.write_str("nodes can be started again"),
+            Self::DataLost { node } => write!(f, "the data directory of {node} has vanished"),
+            Self::StartRequested { node } => write!(f, "{node} will be started with its data"),
+            Self::Started {
+                start,
+                chain_id,
+                nodes,
+            } => write!(
+                f,
+                "registry started (start {start}), chain {chain_id} with {nodes} known nodes"
+            ),
+            Self::StartedForming {
+                start,
+                wanted,
+                nodes,
+            } => write!(
+                f,
+                "registry started (start {start}), forming the genesis with {wanted} nodes, {nodes} known"
+            ),
+            Self::StartedWithoutStore { start, genesis } => write!(
+                f,
+                "registry started (start {start}), its store is empty but a chain with genesis {genesis} exists: restore the \
+                 store, or adopt the chain"
+            ),
+            Self::StoreLost { peer_id, genesis } => write!(
+                f,
+                "{peer_id} reports genesis {genesis}, but this registry's store is empty: restore the store, or adopt the \
+                 chain (axolotl registry adopt --help); no second genesis will be formed"
+            ),
+            Self::RuntimeFailed { fault } => {
+                write!(f, "{fault}; heartbeats and discovery continue")
+            }
+            Self::RuntimeReturned => f.write_str("the runtime is responding again"),
+            Self::Registered {
+                node,
+                incarnation,
+                welcome,
+            } => write!(f, "{node} registered (start {incarnation}): {welcome}"),
+            Self::GenesisFormed {
+                chain_id,
+                genesis,
+                validators,
+            } => write!(
+                f,
+                "formed genesis {genesis} of chain {chain_id}: {}",
+                names(validators, ", ")
+            ),
+            Self::Healthy { node } => write!(f, "{node} is healthy"),
+            Self::Failed { node, why } => write!(f, "{node} failed: {why}"),
+            Self::Unreachable { node, why } => write!(f, "{node} is unreachable: {why}"),
+            Self::NotVoting { node, symptom } | Self::Equivocated { node, symptom } => {
+                write!(f, "{node} is {}: {}", symptom.code, symptom.text)
+            }
+            Self::VotesAgain { node } => write!(f, "{node} is voting again"),
+            Self::Leads { node } => write!(f, "{node} is the leader"),
+            Self::NodeAdded { node, why } => write!(f, "adding {node}: {why}"),
+            Self::Spawned { node, runtime } => write!(f, "{node} started ({runtime})"),
+            Self::Restarted { node, runtime } => {
+                write!(f, "{node} restarted with its data ({runtime})")
+            }
+            Self::StartedByHand { node, runtime } => {
+                write!(f, "{node} was started manually ({runtime})")
+            }
+            Self::Exited {
+                node,
+                how,
+                wait_ms,
+                crashes,
+            } => write!(
+                f,
+                "{node} exited ({how}); restarting in {} s (consecutive crashes: {crashes})",
+                Duration::from_millis(*wait_ms).as_secs_f64()
+            ),
+            Self::Stopped { node, how } => write!(f, "{node} was {how}"),
+            Self::StoppedByRegistry { node } => write!(f, "{node} was stopped by the registry"),
+            Self::TakenOut { node } => write!(
+                f,
+                "{node} stopped: the operator took this node out of the network"
+            ),
+            Self::RemovalDecided { node, why } => {
+                write!(f, "removing {node}: {why}")
+            }
+            Self::Removed { node } => write!(f, "{node} was removed"),
+            Self::EpochSigned { epoch, why } => write!(f, "signed epoch {epoch}: {why}"),
+            Self::EpochInForce {
+                epoch,
+                validators,
+                quorum,
+            } => write!(
+                f,
+                "epoch {epoch} is in force: validators {} (quorum {quorum})",
+                names(validators, ", ")
+            ),
+            Self::EpochVoid { epoch } => {
+                write!(f, "epoch {epoch} expired before it was included in a block")
+            }
+            Self::NoBlocks {
+                node,
+                height,
+                epoch,
+                round,
+                last_commit_age_ms,
+                peers,
+                reason,
+            } => write!(
+                f,
+                "{} reports that the chain is stalled at height {height} (epoch {epoch}, round {round}, last \
+                 block {:.1} s ago, {peers} peers): {reason:?}",
+                node.as_ref().map_or("the operator", NodeId::as_str),
+                Duration::from_millis(*last_commit_age_ms).as_secs_f64()
+            ),
+            Self::Scaled {
+                have,
+                wanted,
+                failed,
+                delay_s,
+            } => scaled::describe(f, *have, *wanted, failed, *delay_s),
+            Self::Leaving { node, how, votes } => {
+                match votes {
+                    true => write!(f, "{node} will leave the validator set and then stop; ")?,
+                    false => write!(f, "stopping {node}; ")?,
+                }
+                f.write_str(match how {
+                    Leaving::Drain => "its data is kept",
+                    Leaving::Delete => "its data is deleted if a registry created it",
+                })
+            }
+            Self::KillRequested { node } => {
+                write!(f, "killing {node} on request, to simulate a crash")
+            }
+            Self::Approved { node } => write!(
+                f,
+                "{node} is approved: it may serve clients and, unless it is an observer, vote"
+            ),
+            Self::Revoked { node } => {
+                write!(f, "{node} is no longer eligible to become a validator")
+            }
+            Self::JoinTokenReplaced => {
+                f.write_str("the join token was rotated: the old one is no longer valid")
+            }
+            Self::TokenIssued { id } => write!(f, "{id} was issued for one validator"),
+            Self::TokenRevoked { id } => write!(f, "{id} was revoked"),
+            Self::ShuttingDown { stopping } => {
+                match stopping.as_slice() {
+                    [] => f.write_str("shutdown: no nodes are running")?,
+                    stopping => write!(
+                        f,
+                        "shutdown: stopping {} in this order",
+                        names(stopping, ", ")
+                    )?,
+                }
+                f.write_str("; no node is started until the registry restarts")
+            }
+            Self::Data(step) => step.fmt(f),
+            Self::Observers(event) => event.fmt(f),
+            Self::Upgrade(event) => event.fmt(f),
+            Self::Recovery(milestone) => milestone.fmt(f),
+            Self::Waiting(waiting) => waiting.fmt(f),
+        }
+    }
+}

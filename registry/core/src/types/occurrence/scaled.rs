@@ -1,0 +1,52 @@
+//! The answer to an operator who changes the number of validators.
+
+use std::fmt;
+
+use axolotl_common::NodeId;
+
+use crate::types::text::names;
+
+/// Smallest number of validators that tolerates the loss of one.
+const BEARS_ONE_LOSS: usize = 4;
+
+/// Writes [`Occurrence::Scaled`](super::Occurrence::Scaled).
+pub(super) fn describe(
+    f: &mut fmt::Formatter<'_>,
+    have: usize,
+    wanted: usize,
+    failed: &[NodeId],
+    delay_s: u64,
+) -> fmt::Result {
+    if wanted == have {
+        write!(f, "{wanted} validators desired, currently {have}")?;
+    } else {
+        write!(
+            f,
+            "scaling from {have} to {wanted} validators, one at a time"
+        )?;
+    }
+    if wanted < have {
+        f.write_str(": followers before the leader, newest first")?;
+    }
+    if wanted > have && !failed.is_empty() {
+        write!(
+            f,
+            "; deferred until {} votes again or is replaced: the validator set does not grow while a validator is down",
+            names(failed, ", ")
+        )?;
+    }
+    if wanted != have && delay_s > 0 {
+        write!(
+            f,
+            "; each step takes effect after {delay_s} s, or once the holders of the offline keys approve it"
+        )?;
+    }
+    if wanted < BEARS_ONE_LOSS {
+        write!(
+            f,
+            "; with {wanted} validators any failure halts the chain until the node is back or the quorum is recovered; \
+             tolerating one failure takes at least {BEARS_ONE_LOSS}"
+        )?;
+    }
+    Ok(())
+}

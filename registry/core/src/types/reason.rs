@@ -1,0 +1,309 @@
+//! Reasons for the state of nodes, and for actions that are not taken yet.
+//!
+//! A reason is a value: programs compare it or use its [code](axolotl_common::registry_api::Coded), people
+//! read its text. Texts are never compared.
+
+use std::fmt;
+
+use axolotl_common::{Epoch, Hash, NodeId, registry_api::Notice};
+use serde::{Deserialize, Serialize};
+use strum::{IntoStaticStr, VariantNames};
+
+use super::{
+    instance::{Crash, End},
+    text::names,
+};
+
+/// How a node was stopped on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stop {
+    /// Somebody stopped the node.
+    ByHand,
+    /// Somebody stopped the node while no registry ran.
+    WhileAway,
+    /// Somebody removed the node's container.
+    Removed,
+    /// The operator drained the node.
+    Drained,
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::ByHand => "stopped manually",
+            Self::WhileAway => "stopped manually while the registry was down",
+            Self::Removed => "removed manually",
+            Self::Drained => "drained by the operator",
+        })
+    }
+}
+
+/// Why a node is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Removal {
+    /// There are enough other nodes.
+    Surplus,
+    /// The operator deleted the node.
+    Deleted,
+    /// The node does not vote, and was stopped.
+    Stopped(Stop),
+    /// The node runs without voting or reporting.
+    Silent,
+    /// The node's volume cannot be trusted to vote.
+    Unfit,
+    /// The node's chain contradicts a record of the authority: its data is evidence.
+    Conflict,
+    /// The node signed two conflicting messages.
+    Equivocated,
+    /// The node was replaced because its votes were lost.
+    VotesLost,
+}
+
+impl fmt::Display for Removal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Surplus => f.write_str("no longer needed"),
+            Self::Deleted => f.write_str("deleted by the operator"),
+            Self::Stopped(stop) => write!(f, "it is not voting and was {stop}"),
+            Self::Silent => f.write_str("it is running but sends no heartbeats"),
+            Self::Unfit => f.write_str("its volume cannot be trusted to vote"),
+            Self::Conflict => f.write_str("its chain contradicts a record of the authority"),
+            Self::Equivocated => f.write_str("it signed two conflicting messages"),
+            Self::VotesLost => f.write_str("its votes did not reach the other validators"),
+        }
+    }
+}
+
+/// Why a node is in its state, or not yet in the desired one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Reason {
+    /// Another key has taken the node's label.
+    KeyReplaced {
+        /// Label of the other key.
+        by: NodeId,
+    },
+    /// The node never registered with this registry.
+    Unregistered,
+    /// The process was started and has not registered.
+    NotRegisteredYet,
+    /// The node registered and has sent no heartbeat.
+    NoHeartbeatYet,
+    /// This registry has not run for long enough to judge.
+    NotHeardYet,
+    /// Age of the last heartbeat; `None` when there was none since the node was started.
+    Silent {
+        /// Whole seconds.
+        seconds: Option<u64>,
+    },
+    /// The node is silent, for an unknown time.
+    #[serde(rename = "silent")]
+    #[strum(serialize = "silent")]
+    Unheard,
+    /// As [`Self::Silent`], but the node's peers reach it.
+    ReachedByPeers {
+        /// Whole seconds.
+        seconds: Option<u64>,
+    },
+    /// Somebody stopped the node.
+    Stopped {
+        /// How the node was stopped.
+        how: Stop,
+    },
+    /// The registry stopped the node.
+    StoppedByRegistry,
+    /// The node was not started yet.
+    NotStartedYet,
+    /// The container is gone, and a compose file is to create it.
+    NoContainer,
+    /// The process ended, or could not be started.
+    Exited {
+        /// The runtime's observation.
+        how: Crash,
+        /// Crashes in a row.
+        crashes: u32,
+    },
+    /// The node crashed several times within a short time.
+    CrashLoop,
+    /// The node reports that it must never vote with its volume.
+    Unfit {
+        /// The node's reason.
+        why: Notice,
+    },
+    /// The node's votes do not reach the other validators.
+    VotesMissing,
+    /// The node signed two conflicting messages.
+    Equivocated,
+    /// The node is a validator and does not vote yet.
+    NotVotingYet,
+    /// The node is syncing.
+    Syncing,
+    /// The node is being started for the first time.
+    Starting,
+    /// The node is being started again.
+    Restarting,
+    /// The node is being restarted with another release.
+    Upgrading,
+    /// The node caught up a moment ago.
+    JustCaughtUp,
+    /// The node is some blocks behind.
+    Behind,
+    /// The node's release does not speak with that of every validator, or lacks a fork of the chain.
+    OtherProtocol,
+    /// The node's data directory vanished while it runs.
+    DataLost,
+}
+
+impl Reason {
+    /// Returns the reason for a node that is down, by the end of its instance and the number of crashes in a
+    /// row.
+    pub(crate) fn of_end(end: &End, crashes: u32) -> Self {
+        match end {
+            End::Stopped(stop) => Self::Stopped { how: *stop },
+            End::ByRegistry => Self::StoppedByRegistry,
+            End::Crash(how) => Self::Exited {
+                how: how.clone(),
+                crashes,
+            },
+        }
+    }
+}
+
+fn silence(f: &mut fmt::Formatter<'_>, seconds: Option<u64>) -> fmt::Result {
+    match seconds {
+        Some(seconds) => write!(f, "no heartbeat for {seconds} s"),
+        None => f.write_str("no heartbeat since it started"),
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DataLost => f.write_str("its data directory has vanished"),
+            Self::KeyReplaced { by } => write!(f, "replaced by another key, registered as {by}"),
+            Self::Unregistered => f.write_str("not registered with this registry"),
+            Self::NotRegisteredYet => f.write_str("started, not registered yet"),
+            Self::NoHeartbeatYet => f.write_str("registered, no heartbeat yet"),
+            Self::NotHeardYet => f.write_str("no heartbeat since the registry started"),
+            Self::Silent { seconds } => silence(f, *seconds),
+            Self::Unheard => f.write_str("no heartbeat"),
+            Self::ReachedByPeers { seconds } => {
+                silence(f, *seconds)?;
+                f.write_str(", but reachable by its peers")
+            }
+            Self::Stopped { how } => how.fmt(f),
+            Self::StoppedByRegistry => f.write_str("stopped by the registry"),
+            Self::NotStartedYet => f.write_str("not started yet"),
+            Self::NoContainer => {
+                f.write_str("its container is gone; `docker-compose up -d` recreates it")
+            }
+            Self::Exited { how, crashes: 0 } => how.fmt(f),
+            Self::Exited { how, crashes } => write!(
+                f,
+                "{how}; consecutive crashes: {crashes}, restarting with exponential back-off"
+            ),
+            Self::CrashLoop => f.write_str("crashed three times within a minute"),
+            Self::Unfit { why } => write!(f, "unfit to vote: {why}"),
+            Self::VotesMissing => f.write_str("its votes do not reach the other validators"),
+            Self::Equivocated => f.write_str("it signed two conflicting messages"),
+            Self::NotVotingYet => f.write_str("not voting yet"),
+            Self::Syncing => f.write_str("syncing blocks"),
+            Self::Starting => f.write_str("starting"),
+            Self::Restarting => f.write_str("restarting"),
+            Self::Upgrading => f.write_str("restarting with another release"),
+            Self::JustCaughtUp => f.write_str("just caught up"),
+            Self::Behind => f.write_str("not caught up"),
+            Self::OtherProtocol => f.write_str(
+                "its release does not share a protocol version with every validator, or does not support a fork that the chain \
+                 has activated; upgrade it",
+            ),
+        }
+    }
+}
+
+/// Why the registry must not act on nodes or validators at all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Fence {
+    /// A node showed a genesis although the store has none.
+    ForeignGenesis {
+        /// Hash of that genesis.
+        genesis: Hash,
+    },
+    /// The store is older than the chain.
+    OldStore {
+        /// Epoch that validators report, and that was never signed here.
+        reported: Epoch,
+    },
+    /// Validators have met a registry that this store does not know.
+    Refused {
+        /// These validators, and the counter of the start that each has met.
+        by: Vec<(NodeId, u64)>,
+    },
+    /// This start does not hold the lease, so that another one may.
+    NoLease,
+    /// No validator reports although some run.
+    CutOff,
+    /// Everything is being stopped.
+    ShuttingDown,
+    /// The runtime holds node data of a chain, and the store has no genesis.
+    OrphanedData {
+        /// Labels of those nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// The store was restored or adopted, and may be older than the chain.
+    TakeOverNeeded,
+}
+
+impl fmt::Display for Fence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OrphanedData { nodes } => write!(
+                f,
+                "the registry's store is empty, but data of an existing chain was found ({}), so no genesis is formed; stop \
+                 the registry and run `axolotl registry restore` or `axolotl registry adopt`. To delete that chain and form a \
+                 new one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe` (in a checkout: \
+                 `./scripts/stop-auto-scaling.sh --wipe`)",
+                names(nodes, ", ")
+            ),
+            Self::TakeOverNeeded => f.write_str(
+                "this store was restored or adopted: nodes are started, but none is replaced or deleted; once the old \
+                 registry is gone for good, run `axolotl registry take-over`",
+            ),
+            Self::ForeignGenesis { genesis } => write!(
+                f,
+                "a chain with genesis {genesis} exists, but this registry's store is empty: restore the store, or adopt the \
+                 chain (axolotl registry adopt --help); no second genesis will be formed. To delete that chain and form a new \
+                 one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe`"
+            ),
+            Self::OldStore { reported } => write!(
+                f,
+                "validators report epoch {reported}, which this registry never signed: its store is older than the chain. \
+                 Validator set changes are suspended; restore the newest backup of the store"
+            ),
+            Self::Refused { by } => {
+                f.write_str("validators reject this registry: ")?;
+                for (place, (label, start)) in by.iter().enumerate() {
+                    let comma = if place == 0 { "" } else { ", " };
+                    write!(f, "{comma}{label} has seen registry start {start}")?;
+                }
+                f.write_str(
+                    ", which this store does not know. Either the store is an older copy, or another registry is running",
+                )
+            }
+            Self::NoLease => f.write_str(
+                "this registry's lease was not renewed, so another registry may hold it: nothing is signed or started until \
+                 the cluster's API server responds and no other registry holds the lease",
+            ),
+            Self::CutOff => f.write_str(
+                "no heartbeats from any validator, although the runtime reports some as running: this registry appears to be \
+                 cut off, and takes no action",
+            ),
+            Self::ShuttingDown => f.write_str("shutting down all nodes"),
+        }
+    }
+}

@@ -1,0 +1,578 @@
+//! Refusals of calls, and the choice of a node's label.
+
+use std::fmt;
+
+use axolotl_common::{
+    ChainId, Epoch, Fork, Hash, Height, NodeId, forks::ForkChangeFault, tokens::TokenId,
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use super::{reason::Fence, rights::MAX_TOKENS, text::names};
+use crate::MAX_NODES_KNOWN;
+
+/// Why a node's call is refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Refusal {
+    /// A value is invalid.
+    #[error("{field}: {fault}")]
+    Invalid {
+        /// Name of the field.
+        field: &'static str,
+        /// Fault of the value.
+        fault: FieldFault,
+    },
+    /// The key is new and came without a token that admits it.
+    #[error(
+        "unknown key, and its token is missing, wrong, used, expired or revoked; nodes read it from JOIN_TOKEN_FILE, and \
+         `axolotl registry tokens list` shows the valid ones"
+    )]
+    JoinToken,
+    /// The node is a validator, or is about to become one.
+    #[error("{node} is a validator; drain it first")]
+    HasSeat {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// No token has this id.
+    #[error("there is no token {id}; `axolotl registry tokens list` shows all tokens")]
+    NoSuchToken {
+        /// The id.
+        id: TokenId,
+    },
+    /// Too many tokens for validators are valid.
+    #[error("the limit of {MAX_TOKENS} valid validator tokens is reached; revoke one first")]
+    TooManyTokens,
+    /// The key is new, and the call is not a registration.
+    #[error("unknown key; register first")]
+    UnknownKey,
+    /// The call is made in another node's name.
+    #[error("the signing key may not act for {claimed}{}", known_as_text(.known_as))]
+    NotYours {
+        /// The label in the call.
+        claimed: NodeId,
+        /// The label of the key.
+        known_as: Option<NodeId>,
+    },
+    /// The call was seen before, or a newer one has arrived.
+    #[error("{what} {got} is not above the previous one, {last}")]
+    Replay {
+        /// Name of the number.
+        what: &'static str,
+        /// Value in the call.
+        got: u64,
+        /// Last value.
+        last: u64,
+    },
+    /// Another incarnation than the registered one.
+    #[error(
+        "incarnation {got} is not the registered one, {known}; a lower one means that the data directory was rolled back, a \
+         higher one must register first"
+    )]
+    Incarnation {
+        /// Value in the call.
+        got: u64,
+        /// Value on record.
+        known: u64,
+    },
+    /// Another process of the key was started as often, or more often.
+    #[error(
+        "{label} is or was running as another process, at start {known} of its data directory; this one is at start {got}, so \
+         its directory was rolled back or is a copy: if both exist, stop one and wipe its directory"
+    )]
+    OtherStart {
+        /// The key's label.
+        label: NodeId,
+        /// Value in the call.
+        got: u64,
+        /// Value on record.
+        known: u64,
+    },
+    /// The key moved to another data directory.
+    #[error("this key belongs to another volume; a new data directory needs a new key")]
+    OtherVolume,
+    /// The volume is that of another node.
+    #[error("this volume belongs to {node}; a copied data directory must not run twice")]
+    VolumeTaken {
+        /// The other node.
+        node: NodeId,
+    },
+    /// The label belongs to a living node.
+    #[error(
+        "{node} is in use by a live node with another key; choose another NODE_ID, or leave it unset"
+    )]
+    LabelTaken {
+        /// The label.
+        node: NodeId,
+    },
+    /// Two nodes want to lead the genesis.
+    #[error("{node} already claims to be the leader; set IS_LEADER on one node only")]
+    TwoLeaders {
+        /// The node that claimed it first.
+        node: NodeId,
+    },
+    /// A genesis was shown although this store has none.
+    #[error(
+        "a chain with genesis {genesis} exists, but this registry's store is empty: restore the store, or adopt the chain \
+         (axolotl registry adopt); no second genesis will be formed"
+    )]
+    StoreLost {
+        /// Hash of that genesis.
+        genesis: Hash,
+    },
+    /// The node follows another chain.
+    #[error("genesis {got} is not {known}, the genesis of this registry's chain")]
+    OtherChain {
+        /// Genesis hash that the node showed.
+        got: Hash,
+        /// Genesis hash of this chain.
+        known: Hash,
+    },
+    /// Too many nodes are on record.
+    #[error(
+        "too many registered nodes (at most {MAX_NODES_KNOWN}, with a lower limit for those not eligible as validators); \
+         `DELETE /nodes/<label>` removes one"
+    )]
+    Full,
+    /// The desired number is out of range.
+    #[error("target_nodes {target} is outside of MIN_NODES {min} to MAX_NODES {max}")]
+    Limits {
+        /// Number in the request.
+        target: usize,
+        /// Lower bound.
+        min: usize,
+        /// Upper bound.
+        max: usize,
+    },
+    /// The requested number of observers is out of range.
+    #[error("target_observers {target} is outside of MIN_OBSERVERS {min} to MAX_OBSERVERS {max}")]
+    ObserverLimits {
+        /// Number in the request.
+        target: usize,
+        /// Lower bound.
+        min: usize,
+        /// Upper bound.
+        max: usize,
+    },
+    /// There is no chain yet whose validators could be changed.
+    #[error("the genesis is not formed yet; GET /status shows which nodes are missing")]
+    StillForming,
+    /// No node has this label.
+    #[error("there is no node {node}; GET /status lists all nodes")]
+    NoSuchNode {
+        /// The label.
+        node: NodeId,
+    },
+    /// The node signed two conflicting messages: nobody can approve its key.
+    #[error(
+        "{node} signed two conflicting messages, so its key is banned from voting; wipe its data directory: it rejoins with a \
+         new key, which can be approved"
+    )]
+    Equivocated {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// Nodes are killed on request on development chains only.
+    #[error(
+        "chain {chain_id} is not a development chain, so its nodes cannot be killed on request; drain or remove {node} instead"
+    )]
+    RealChain {
+        /// The chain.
+        chain_id: ChainId,
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// The registry runs no process or container of the node.
+    #[error(
+        "this registry is not running a process or container for {node}, so there is nothing to kill"
+    )]
+    NotRunning {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// Nothing is kept of this node.
+    #[error("no data is retained for a removed node {node}; GET /status lists the retained data")]
+    NothingKept {
+        /// The label.
+        node: NodeId,
+    },
+    /// The data of a removed node may be needed.
+    #[error("the data of {node} is needed: {why}; --force deletes it anyway")]
+    DataNeeded {
+        /// Label of the node.
+        node: NodeId,
+        /// What needs it.
+        why: crate::types::kept::KeptFor,
+    },
+    /// Another process with this key lives.
+    #[error(
+        "{node} is running in another process with the same key and volume; a copied data directory must not run twice. If \
+         that process is gone, retry in a few seconds"
+    )]
+    RunsTwice {
+        /// The key's label.
+        node: NodeId,
+    },
+    /// The change would leave no quorum, or cannot be finalised.
+    #[error("{label} may not leave: {lack}")]
+    Quorum {
+        /// Label of the node.
+        label: NodeId,
+        /// The arithmetic.
+        lack: crate::types::plan::QuorumLack,
+    },
+    /// Restarting a validator would stop the chain.
+    #[error(
+        "restarting a validator would halt the chain: {lack}; add a validator temporarily, or accept the downtime with --allow-stop"
+    )]
+    UpgradeStopsChain {
+        /// The arithmetic.
+        lack: crate::types::plan::QuorumLack,
+    },
+    /// This registry runs no node.
+    #[error("this registry manages no node that could be upgraded")]
+    NothingToUpgrade,
+    /// Every node was started with this release.
+    #[error(
+        "every node already runs {release}; give each release its own path or image, so that rollback is possible"
+    )]
+    RunsRelease {
+        /// The release.
+        release: String,
+    },
+    /// Another upgrade is under way.
+    #[error("the upgrade to {release} is in progress; abort it first")]
+    UpgradeUnderWay {
+        /// Its release.
+        release: String,
+    },
+    /// There is no upgrade of which the operator could want this.
+    #[error("no upgrade is in a state that allows this; GET /status shows the last one")]
+    NoUpgrade,
+    /// A node cannot go back to the earlier release.
+    #[error(
+        "the data of {node} now has format {found}, and the previous release supports up to {known}: it cannot be rolled back; \
+         upgrade to a newer release instead"
+    )]
+    NoWayBack {
+        /// Label of the node.
+        node: NodeId,
+        /// Format of its data.
+        found: u32,
+        /// Newest format that the earlier release knows.
+        known: u32,
+    },
+    /// The chain has activated a fork that the earlier release cannot follow.
+    #[error(
+        "the chain has activated {fork}, and the previous release supports forks up to {known}: rollback is not possible; \
+         cancel the activation if its height has not been reached (`axolotl registry forks --cancel`), or upgrade to a newer \
+         release"
+    )]
+    ForkBetween {
+        /// The fork.
+        fork: Fork,
+        /// Newest fork that the earlier release knows.
+        known: Fork,
+    },
+    /// Validators run a release that does not know the fork.
+    #[error(
+        "{} would stop before {fork}, which their release does not support; upgrade them first",
+        names(.nodes, ", ")
+    )]
+    ForkUnknown {
+        /// The fork.
+        fork: Fork,
+        /// The validators.
+        nodes: Vec<NodeId>,
+    },
+    /// The fork would begin before a block can announce it.
+    #[error("height {height} is too soon; the earliest possible activation height is {earliest}")]
+    ForkTooSoon {
+        /// Height in the request.
+        height: Height,
+        /// Lowest possible height.
+        earliest: Height,
+    },
+    /// The chain cannot change its forks like this.
+    #[error("{fault}")]
+    ForkRefused {
+        /// Cause.
+        fault: ForkChangeFault,
+    },
+    /// Another record waits for a block, or the registry must sign none.
+    #[error(
+        "a validator set change is in progress, or this registry is fenced; GET /status shows why, and when to retry"
+    )]
+    ValidatorsChange,
+    /// The caller makes too many calls.
+    #[error("too many requests; retry in a second")]
+    TooMany,
+    /// The registry cannot start the node.
+    #[error(
+        "{node} is not managed by this registry, or is being removed; start it where it was created, for example with `docker compose up -d`"
+    )]
+    NotStartable {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// The node runs.
+    #[error("{node} is already running")]
+    AlreadyRunning {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// The registry starts no node at present.
+    #[error("no node can be started: {why}")]
+    StartFenced {
+        /// The reason.
+        why: Fence,
+    },
+    /// An operator's decision about a recovery is refused. The reason provides the code.
+    #[error(transparent)]
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Recovery(#[from] crate::types::refusal::Refused),
+}
+
+/// A fault in a field of a call.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum FieldFault {
+    /// The field is missing.
+    #[error("missing")]
+    Missing,
+    /// Another field of the call excludes this one.
+    #[error("cannot be combined with `{other}`; make two calls")]
+    Beside {
+        /// The other field.
+        other: &'static str,
+    },
+    /// The field has too many bytes.
+    #[error("at most {max} bytes")]
+    TooLong {
+        /// Most bytes.
+        max: usize,
+    },
+    /// The field is nested too deeply.
+    #[error("nested at most {max} levels deep")]
+    TooDeep {
+        /// Most levels.
+        max: usize,
+    },
+    /// The field has too many entries.
+    #[error("at most {max}")]
+    TooMany {
+        /// Most entries.
+        max: usize,
+    },
+    /// The field has a wrong number of entries.
+    #[error("expected {min} to {max}")]
+    Count {
+        /// Fewest entries.
+        min: usize,
+        /// Most entries.
+        max: usize,
+    },
+    /// The number is above its bound.
+    #[error("the number is above {max}")]
+    TooLarge {
+        /// The bound.
+        max: u64,
+    },
+    /// No node may ask for this role.
+    #[error("must be `validator` or `observer`")]
+    Role,
+    /// An observer cannot lead.
+    #[error("an observer cannot be the leader")]
+    ObserverLeads,
+    /// Starts are counted from 1.
+    #[error("counts starts, so must be at least 1")]
+    Zero,
+    /// The text is no libp2p TCP address.
+    #[error("{address:?} is not of the form /ip4/…/tcp/…, /ip6/…/tcp/… or /dns4/…/tcp/…")]
+    Address {
+        /// The address as it was sent.
+        address: String,
+    },
+    /// The text is no URL of this form.
+    #[error("expected http://host:port or https://host:port")]
+    Url,
+    /// The text is too long, or has characters that are not allowed.
+    #[error("at most {max} plain characters")]
+    Characters {
+        /// Most characters.
+        max: usize,
+    },
+    /// No registry can have been started, or have tried, so often.
+    #[error("exceeds any plausible number of registry starts or attempts")]
+    NotCredible,
+}
+
+/// How the label of a node was chosen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+pub enum Welcome {
+    /// The node keeps its label.
+    Back,
+    /// The node keeps its label, although it requested another one.
+    BackAs {
+        /// Label of the node.
+        label: NodeId,
+        /// Requested label.
+        wished: NodeId,
+    },
+    /// The node gets the next free label.
+    Assigned {
+        /// Label of the node.
+        label: NodeId,
+    },
+    /// The node gets the label that it requested.
+    AsWished {
+        /// Label of the node.
+        label: NodeId,
+    },
+    /// The node gets the next free label: its data directory is new, and the requested label belongs to the
+    /// old one.
+    NewDirectory {
+        /// Label of the node.
+        label: NodeId,
+        /// Requested label.
+        wished: NodeId,
+    },
+    /// The node gets the next free label: the requested one, or its number, is taken or reserved.
+    NumberTaken {
+        /// Label of the node.
+        label: NodeId,
+        /// Requested label.
+        wished: NodeId,
+    },
+}
+
+impl fmt::Display for Welcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Back => f.write_str("welcome back"),
+            Self::BackAs { label, wished } => write!(f, "welcome back as {label}, not {wished}"),
+            Self::Assigned { label } => write!(f, "welcome, you are {label}"),
+            Self::AsWished { label } => write!(f, "welcome, {label}"),
+            Self::NewDirectory { label, wished } => write!(
+                f,
+                "{wished} belonged to another key; with this data directory you are {label}"
+            ),
+            Self::NumberTaken { label, wished } => {
+                write!(f, "{wished} is not available, you are {label}")
+            }
+        }
+    }
+}
+
+fn known_as_text(label: &Option<NodeId>) -> String {
+    label
+        .as_ref()
+        .map(|label| format!("; it belongs to {label}"))
+        .unwrap_or_default()
+}
+
+/// Why an operator's decision about a recovery is refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames, thiserror::Error)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Refused {
+    /// The request asks for neither decision, or for both.
+    #[error("specify exactly one of \"accept_data_loss\":true and \"take_over\":true")]
+    OneThing,
+    /// The genesis is not formed, so there is nothing to recover.
+    #[error("there is no chain yet")]
+    NoChain,
+    /// The request names another epoch than the one in force.
+    #[error(
+        "epoch {in_force} is in force, not {named}; GET /status shows which epoch has lost its quorum"
+    )]
+    Epoch {
+        /// Epoch in the request.
+        named: Epoch,
+        /// Epoch in force.
+        in_force: Epoch,
+    },
+    /// A signed record is not in force yet.
+    #[error("epoch {epoch} is already signed, and is being sent to every node")]
+    RecordSigned {
+        /// Epoch of the record.
+        epoch: Epoch,
+    },
+    /// The chain is not lost: a quorum is alive and unsealed.
+    #[error(
+        "{alive} of {n} validators are alive and unsealed (quorum {quorum}): the chain needs no recovery"
+    )]
+    QuorumLives {
+        /// Validators that are alive and unsealed.
+        alive: usize,
+        /// Validators.
+        n: usize,
+        /// Quorum of the epoch.
+        quorum: usize,
+    },
+    /// The recovery runs by itself, and safely.
+    #[error(
+        "{survivors} of {n} validators are reachable and {needed} are required: recovery runs automatically, without data loss"
+    )]
+    ConditionHolds {
+        /// Validators that can be reached.
+        survivors: usize,
+        /// Validators.
+        n: usize,
+        /// Survivors needed.
+        needed: usize,
+    },
+    /// The genesis names offline keys, and too few of their holders accepted the loss.
+    #[error(
+        "accepting data loss in epoch {epoch} requires approvals from the offline keys in the genesis; their holders create \
+         them with: axolotl authority accept-loss --epoch {epoch}"
+    )]
+    NotApproved {
+        /// The epoch that lost its quorum.
+        epoch: Epoch,
+    },
+    /// No validator is left to continue with.
+    #[error(
+        "none of the {n} validators is reachable: recovery needs at least one survivor; without their data, continue from a snapshot"
+    )]
+    NobodyReached {
+        /// Validators.
+        n: usize,
+    },
+    /// The nodes do not refuse this registry.
+    #[error("this registry is not fenced: there is nothing to take over")]
+    NotRefused,
+    /// Too few members have answered.
+    #[error(
+        "a takeover requires responses from {needed} of {n} validators, to overlap with every earlier recovery, and has \
+         {have}; bring more of them back, or accept data loss"
+    )]
+    TooFewAnswer {
+        /// Validators that have answered.
+        have: usize,
+        /// Validators.
+        n: usize,
+        /// Answers needed.
+        needed: usize,
+    },
+    /// The genesis names offline keys, and their holders have not appointed this registry.
+    #[error(
+        "this chain has offline keys, so a takeover needs an appointment: their holders run `axolotl authority appoint KEY \
+         --generation {generation}` for this registry's key; save the result as appointment.json in DATA_DIR and restart the \
+         registry"
+    )]
+    NotAppointed {
+        /// The lowest generation that suffices.
+        generation: u64,
+    },
+    /// The registry must not act now. The fence provides the code.
+    #[error("{0}")]
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Fenced(Fence),
+}

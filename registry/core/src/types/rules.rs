@@ -1,0 +1,102 @@
+//! The settings that decisions depend on.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use axolotl_common::{PublicKey, QuorumRule, Zone};
+
+use super::{observers::ObserverRules, timings::Timings};
+use crate::Now;
+
+/// A report is recent when it is no older than the heartbeat interval and this slack.
+const SILENCE_SLACK: Duration = Duration::from_secs(2);
+
+/// Settings that the rules depend on.
+#[derive(Clone, Debug)]
+pub struct Rules {
+    /// Lower bound for scaling.
+    pub min_nodes: usize,
+    /// Upper bound for scaling.
+    pub max_nodes: usize,
+    /// Desired number of voting members.
+    pub target_nodes: usize,
+    /// Nodes that must register before the genesis is built.
+    pub genesis_nodes: usize,
+    /// Timers of failure detection and recovery.
+    pub timings: Timings,
+    /// Nothing is started for the genesis before this time when others start its nodes; zero when the
+    /// registry does.
+    pub genesis_timeout: Duration,
+    /// How far the survivors of a lost quorum are trusted.
+    pub trust: Trust,
+    /// Whether unknown keys may register without the join token.
+    pub open_registration: bool,
+    /// Whether other machines can call by plain HTTP although no operator has said that they are meant to.
+    pub plain_http: bool,
+    /// Keys that may become validators although the registry does not run their nodes.
+    pub approved_keys: BTreeSet<PublicKey>,
+    /// For how long the data of a replaced validator is kept.
+    pub keep_replaced: Duration,
+    /// How many observers there are, and what they bear.
+    pub observers: ObserverRules,
+    /// Space that the data of one node may take, bytes: the registry warns before it is used up.
+    pub node_disk: Option<u64>,
+    /// Zones in which the runtime can start nodes; none where it has no choice.
+    pub zones: BTreeSet<Zone>,
+    /// Whether a lease decides which of several running registries may act: see [`Core::hold_lease`].
+    pub takes_lease: bool,
+}
+
+impl Rules {
+    /// Returns the rules of a network with `n` validators, which has neither observers nor zones: what tests and simulations
+    /// begin with.
+    pub fn for_validators(n: usize) -> Self {
+        Self {
+            min_nodes: 1,
+            max_nodes: 10,
+            target_nodes: n,
+            genesis_nodes: n,
+            timings: Timings::PRODUCTION,
+            genesis_timeout: Duration::ZERO,
+            trust: Trust::Crash,
+            open_registration: false,
+            plain_http: false,
+            approved_keys: BTreeSet::new(),
+            keep_replaced: Duration::from_secs(3_600),
+            observers: ObserverRules::default(),
+            node_disk: None,
+            zones: BTreeSet::new(),
+            takes_lease: false,
+        }
+    }
+
+    /// Whether a report of this time is no older than a heartbeat, with some slack.
+    pub fn is_news(&self, at: Now, now: Now) -> bool {
+        now.saturating_sub(at) < self.timings.heartbeat_interval + SILENCE_SLACK
+    }
+}
+
+/// How far survivors are trusted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Trust {
+    /// Survivors stop and come back, but do not lie: a recovery runs by itself at a margin of 0.
+    #[default]
+    Crash,
+    /// As many survivors may lie as the chain tolerates: a recovery runs by itself at a margin of f.
+    Byzantine,
+}
+
+impl Trust {
+    /// Returns the least margin at which a recovery of `n` validators runs by itself.
+    pub fn least_margin(self, rule: QuorumRule, n: usize) -> i64 {
+        match self {
+            Self::Crash => 0,
+            Self::Byzantine => i64::try_from(rule.byzantine_faults(n)).unwrap_or(i64::MAX),
+        }
+    }
+
+    /// Whether a recovery takes as many survivors as a quorum, so that none ever runs by itself.
+    pub fn never_at(self, rule: QuorumRule, n: usize) -> bool {
+        let least = usize::try_from(self.least_margin(rule, n)).unwrap_or(usize::MAX);
+        n - rule.quorum(n) + 1 + least >= rule.quorum(n)
+    }
+}

@@ -1,0 +1,7 @@
+//! What the HTTP API shows of the state.
+
+pub(crate) mod discovery;
+pub(crate) mod disks;
+pub(crate) mod status;
+pub(crate) mod warnings;
+pub(crate) mod zones;

@@ -1,0 +1,338 @@
+//! The answer to `/status`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axolotl_common::{
+    Fork, Height, NodeId, PublicKey, Versions,
+    registry_api::{
+        Coded, Event, NodeState, NodeStatus, Notice, ProposalFaultReport, ProposalFaults,
+        RecoveryStatus, Role, StatusResponse, UpgradeStatus,
+    },
+};
+
+use super::{discovery::first_address, zones};
+use crate::{
+    Now,
+    fleet::lifecycle::Managed,
+    nodes::{Node, liveness::Verdict},
+    observe::{expiry, forming, load},
+    state::State,
+    types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
+};
+
+/// Returns the last upgrade as `/status` shows it.
+pub(crate) fn upgrade_shown(state: &State) -> Option<UpgradeStatus> {
+    let upgrade = state.upgrades.last()?;
+    let wanted = state
+        .fleet
+        .managed()
+        .values()
+        .filter(|managed| managed.is_wanted());
+    let wanted: Vec<&ManagedRecord> = wanted.map(|managed| &managed.record).collect();
+    let runs = |record: &&&ManagedRecord| record.release.as_ref() == Some(&upgrade.release);
+    Some(UpgradeStatus {
+        release: upgrade.name.clone(),
+        phase: upgrade.phase,
+        upgraded: wanted.iter().filter(runs).count(),
+        nodes: wanted.len(),
+        node: upgrade.turn.clone(),
+        fault: upgrade.fault.as_ref().map(|(node, why)| Notice {
+            message: format!("{node}: {why}"),
+            ..Notice::from(why)
+        }),
+    })
+}
+
+/// What `/status` shows besides the state of the nodes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Overview {
+    /// Obstacles and warnings.
+    pub warnings: Vec<Notice>,
+    /// Work in progress.
+    pub plan: Vec<Notice>,
+    /// Newest decisions, newest first.
+    pub decisions: Vec<Event>,
+    /// A lost quorum, and the state of its recovery.
+    pub recovery: Option<RecoveryStatus>,
+}
+
+/// Formats a reason for people. For an unfit node, which its state already shows, that is the node's own
+/// reason.
+fn detail(reason: &Reason) -> String {
+    match reason {
+        Reason::Unfit { why } => why.message.clone(),
+        reason => reason.to_string(),
+    }
+}
+
+fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> NodeStatus {
+    let record = &node.record;
+    let silence = state.conduct.silences().get(&record.public_key);
+    let proven = state.conduct.equivocations().get(&record.public_key);
+    let symptom = match proven {
+        Some((since, equivocation)) => Some(equivocation.symptom(*since, now)),
+        None => silence.map(|silence| silence.symptom(now)),
+    };
+    let beat = node.live.beat.as_ref().map(|(_, beat)| beat);
+    // The node reports in time, and is not expected to vote nevertheless.
+    if let Some(why) = beat.and_then(|beat| beat.unfit.as_ref())
+        && verdict.state == NodeState::Healthy
+    {
+        verdict.state = NodeState::Unfit;
+        verdict.reason = Some(Reason::Unfit { why: why.clone() });
+    }
+    let managed = state.fleet.managed_of(record);
+
+    let (address, port) = first_address(record);
+    let role = state.role(record);
+    // One that is cut off from the others does not know yet that its seat went to another node.
+    let votes = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
+    NodeStatus {
+        id: record.label.clone(),
+        address,
+        port,
+        is_leader: state.conduct.leader() == Some(&record.label),
+        is_healthy: verdict.state == NodeState::Healthy,
+        last_seen: rfc3339(node.live.heard_ms),
+        height: beat.map(|beat| beat.height).unwrap_or_default(),
+        tx_pool_size: beat.map(|beat| beat.tx_pool_size).unwrap_or_default(),
+        tx_pool_queued: beat.map(|beat| beat.tx_pool_queued).unwrap_or_default(),
+        peer_id: record.public_key.peer_id(),
+        addresses: record.addresses.clone(),
+        http_url: record.http_url.clone(),
+        rpc_url: record.rpc_url.clone(),
+        public_rpc_url: managed.and_then(|managed| public_rpc_url(managed, &record.rpc_url)),
+        role,
+        approved: state.may_validate(record),
+        state: verdict.state,
+        reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
+        reason_data: verdict.reason.as_ref().and_then(Coded::data),
+        detail: verdict.reason.as_ref().map(detail),
+        voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),
+        catching_up: beat.and_then(|beat| beat.catching_up),
+        resources: beat.and_then(|beat| beat.resources),
+        disk_full_in_s: node.live.disk.full_in().map(|left| left.as_secs()),
+        symptom,
+        proposal_faults: proposal_faults(state, &record.public_key),
+        peers: beat.map(|beat| beat.peers).unwrap_or_default(),
+        unreached: Vec::new(),
+        incarnation: record.incarnation,
+        version: record.version.clone(),
+        zone: state.zone_of(record).cloned(),
+        versions: record.versions,
+        managed: managed.is_some(),
+        runtime: managed.and_then(instance_info),
+    }
+}
+
+/// Returns what the other validators of the epoch last reported of a node's proposals.
+fn proposal_faults(state: &State, key: &PublicKey) -> Option<ProposalFaults> {
+    let members = state.membership.chain()?.validators.members().iter();
+    let others = members.filter(|member| member.public_key != *key);
+    let mut shown = ProposalFaults {
+        invalid: 0,
+        not_in_time: 0,
+        withheld: 0,
+        reporters: Vec::new(),
+    };
+    for node in others.filter_map(|member| state.nodes.by_key(&member.public_key)) {
+        let Some((_, beat)) = &node.live.beat else {
+            continue;
+        };
+        let mut reports = beat.proposal_faults.iter();
+        let about = |report: &&ProposalFaultReport| {
+            let counts = [report.invalid, report.not_in_time, report.withheld];
+            report.validator == *key && counts != [0; 3]
+        };
+        if let Some(report) = reports.find(about) {
+            shown.invalid = shown.invalid.max(report.invalid);
+            shown.not_in_time = shown.not_in_time.max(report.not_in_time);
+            shown.withheld = shown.withheld.max(report.withheld);
+            shown.reporters.push(node.record.label.clone());
+        }
+    }
+    (!shown.reporters.is_empty()).then_some(shown)
+}
+
+fn unregistered_status(state: &State, managed: &Managed, verdict: Verdict) -> NodeStatus {
+    NodeStatus {
+        id: managed.record.label.clone(),
+        address: String::new(),
+        port: 0,
+        is_leader: false,
+        is_healthy: false,
+        last_seen: rfc3339(0),
+        height: Height(0),
+        tx_pool_size: 0,
+        tx_pool_queued: 0,
+        peer_id: String::new(),
+        addresses: Vec::new(),
+        http_url: String::new(),
+        rpc_url: String::new(),
+        public_rpc_url: None,
+        role: match state.membership.chain() {
+            _ if managed.record.observer => Role::Observer,
+            Some(_) => Role::Learner,
+            None => Role::Validator,
+        },
+        approved: true,
+        state: verdict.state,
+        reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
+        reason_data: verdict.reason.as_ref().and_then(Coded::data),
+        detail: verdict.reason.as_ref().map(detail),
+        voting: false,
+        catching_up: None,
+        resources: None,
+        disk_full_in_s: None,
+        symptom: None,
+        proposal_faults: None,
+        peers: 0,
+        unreached: Vec::new(),
+        incarnation: 0,
+        version: String::new(),
+        zone: None,
+        versions: Versions::default(),
+        managed: true,
+        runtime: instance_info(managed),
+    }
+}
+
+/// Whether a validator's data was wiped and its seat has passed on, so that nothing is left to show.
+fn is_history(state: &State, node: &Node) -> bool {
+    let (membership, key) = (&state.membership, &node.record.public_key);
+    node.record.superseded_by.is_some()
+        && membership.has_named(key)
+        && !membership.has_or_gets_seat(key)
+}
+
+/// `GET /status`.
+pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusResponse {
+    let mut nodes = BTreeMap::new();
+    let verdicts = state.verdicts(now);
+    let observers = load::observers_shown(state, &verdicts, now);
+    for (label, verdict) in verdicts {
+        let status = match (
+            state.nodes.all().get(&label),
+            state.fleet.managed().get(&label),
+        ) {
+            (Some(node), _) if is_history(state, node) => continue,
+            (Some(node), _) => node_status(state, node, verdict, now),
+            (None, Some(managed)) => unregistered_status(state, managed, verdict),
+            (None, None) => continue,
+        };
+        nodes.insert(label, status);
+    }
+    note_unreached(state, &mut nodes);
+    let present =
+        |node: &&NodeStatus| !matches!(node.state, NodeState::Stopped | NodeState::Failed);
+    let healthy_voters = healthy_voters(state, &nodes);
+    let votes = |node: &NodeStatus| node.is_healthy && node.symptom.is_none();
+    let validators = state.membership.chain().map(|chain| &chain.validators);
+    let quorum = validators.map_or_else(
+        || axolotl_common::QuorumRule::default().quorum(state.rules.genesis_nodes),
+        |set| set.quorum(),
+    );
+    StatusResponse {
+        total_nodes: nodes.values().filter(present).count(),
+        healthy_nodes: nodes.values().filter(|node| node.is_healthy).count(),
+        min_nodes: state.rules.min_nodes,
+        max_nodes: state.rules.max_nodes,
+        target_nodes: state.membership.target(),
+        consensus_possible: validators.is_some() && healthy_voters >= quorum,
+        scale_threshold: state.rules.min_nodes / 2 + 1,
+        quorum,
+        epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
+        forks: state.membership.chain().map(|chain| {
+            let next = state.head(now).next();
+            chain
+                .forks
+                .seen_from(next, Fork::of_genesis(&chain.document))
+        }),
+        height: nodes
+            .values()
+            .map(|node| node.height)
+            .max()
+            .unwrap_or_default(),
+        leader: state.conduct.leader().cloned(),
+        recovery: overview.recovery,
+        registration: if state.rules.open_registration {
+            "open".to_owned()
+        } else {
+            "token".to_owned()
+        },
+        genesis_hash: state.membership.chain().map(|chain| chain.document.hash()),
+        chain_id: state
+            .membership
+            .chain()
+            .map(|chain| chain.document.chain().id.0),
+        forming: forming::awaited(state).as_ref().map(Notice::from),
+        warnings: overview.warnings,
+        plan: overview.plan,
+        decisions: overview.decisions,
+        kept_data: expiry::kept_shown(state, now),
+        observers,
+        zones: zones::zones(state, |label| nodes.get(label).is_some_and(votes)),
+        upgrade: upgrade_shown(state),
+        nodes,
+    }
+}
+
+/// Notes for each healthy validator which others it does not reach: on a sound network none, so that this costs
+/// nothing in an answer, whereas all links would be the square of the nodes.
+fn note_unreached(state: &State, nodes: &mut BTreeMap<NodeId, NodeStatus>) {
+    let Some(chain) = state.membership.chain() else {
+        return;
+    };
+    let members = chain.validators.members().iter();
+    let healthy: Vec<&Node> = members
+        .filter_map(|member| state.nodes.by_key(&member.public_key))
+        .filter(|node| {
+            let shown = nodes.get(&node.record.label);
+            shown.is_some_and(|shown| shown.is_healthy)
+        })
+        .collect();
+    for node in &healthy {
+        let (Some((_, beat)), Some(shown)) = (&node.live.beat, nodes.get_mut(&node.record.label))
+        else {
+            continue;
+        };
+        let mut reached: BTreeSet<PublicKey> = beat.reachable.iter().copied().collect();
+        reached.insert(node.record.public_key);
+        let others = healthy.iter().map(|other| &other.record);
+        let missing = others.filter(|other| !reached.contains(&other.public_key));
+        shown.unreached = missing.map(|other| other.label.clone()).collect();
+    }
+}
+
+/// Returns the number of validators of the newest epoch that are healthy, and whose votes arrive.
+fn healthy_voters(state: &State, nodes: &BTreeMap<NodeId, NodeStatus>) -> usize {
+    let Some(chain) = state.membership.chain() else {
+        return 0;
+    };
+    let healthy = |key: &PublicKey| {
+        let label = state.nodes.labels().get(key);
+        label
+            .and_then(|label| nodes.get(label))
+            .is_some_and(|node| node.is_healthy && node.symptom.is_none())
+    };
+    let members = chain.validators.members().iter();
+    members.filter(|m| healthy(&m.public_key)).count()
+}
+
+fn instance_info(managed: &Managed) -> Option<axolotl_common::registry_api::RuntimeInfo> {
+    managed
+        .running_instance()
+        .map(|instance| instance.info.clone())
+}
+
+/// Returns the address at which the host reaches a node's JSON-RPC. The runtime knows the place; whether the node has a
+/// certificate shows in the address that it registered.
+fn public_rpc_url(managed: &Managed, registered: &str) -> Option<String> {
+    let instance = managed.record.instance.as_ref()?;
+    let url = instance.public_rpc_url.as_deref()?;
+    let place = url.strip_prefix("http://");
+    Some(match place {
+        Some(place) if registered.starts_with("https://") => format!("https://{place}"),
+        _ => url.to_owned(),
+    })
+}

@@ -1,0 +1,228 @@
+//! Warnings of `/status` and `/readyz`.
+
+use std::fmt;
+
+use axolotl_common::{
+    NodeId, QuorumRule, Zone,
+    registry_api::{Notice, ZoneLoss},
+};
+use serde::Serialize;
+use strum::{IntoStaticStr, VariantNames};
+
+use super::zones;
+use crate::{
+    Now,
+    observe::{fences, refusals},
+    recovery::Recovery,
+    state::State,
+    types::{rules::Trust, text::names},
+};
+
+/// A warning for the operator that does not keep the registry from working.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
+#[serde(tag = "code", content = "data", rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum Warning {
+    /// Anybody may join.
+    OpenRegistration,
+    /// Other machines can call by plain HTTP.
+    PlainHttp,
+    /// With `RECOVERY_TRUST` no recovery runs by itself.
+    TrustNeverMet {
+        /// Validators.
+        validators: usize,
+    },
+    /// The chain stands still when a zone fails.
+    FullZone {
+        /// The zone; `None`: the validators that name none, and may share it.
+        zone: Option<Zone>,
+        /// Validators in this zone.
+        validators: usize,
+        /// All validators.
+        n: usize,
+        /// Validators that decide a block.
+        quorum: usize,
+        /// What the loss of the zone means.
+        loss: ZoneLoss,
+    },
+    /// The operator stopped everything.
+    ShutDown,
+    /// The runtime cannot start nodes.
+    CannotHeal {
+        /// The runtime's reason.
+        fault: Notice,
+    },
+    /// The data directories of running nodes have vanished.
+    DataLost {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// The webhook receiver did not accept an alert.
+    AlertsUndelivered {
+        /// Why the last delivery failed.
+        cause: String,
+    },
+    /// Running nodes were started with settings that have changed since.
+    StaleSettings {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CannotHeal { fault } => {
+                write!(f, "failed nodes may not be restarted or replaced: {fault}")
+            }
+            Self::DataLost { nodes } => write!(
+                f,
+                "the data directory of {} has vanished; do not stop such a node before it has been replaced",
+                names(nodes, ", ")
+            ),
+            Self::AlertsUndelivered { cause } => write!(
+                f,
+                "the webhook receiver did not accept an alert: {cause}; check it with `axolotl registry alerts test`"
+            ),
+            Self::StaleSettings { nodes } => write!(
+                f,
+                "nodes are running with outdated settings: {}; restart them one at a time with \
+                 SIGKILL or `kubectl delete pod`, or restart the chain with `axolotl down` and `up`",
+                names(nodes, ", ")
+            ),
+            Self::OpenRegistration => f.write_str(
+                "registration is open: anyone who can reach this port may join; set REGISTRATION=token",
+            ),
+            Self::PlainHttp => f.write_str(
+                "other machines can connect over plain HTTP, which exposes the admin token to the network: set TLS_PORT and \
+                 leave BIND_ADDR at 127.0.0.1, or set INSECURE_HTTP=true on a trusted network",
+            ),
+            Self::TrustNeverMet { validators } => write!(
+                f,
+                "RECOVERY_TRUST=byzantine: with {validators} validators a recovery requires a full quorum of survivors, so it \
+                 never runs automatically; use POST /recover"
+            ),
+            Self::FullZone {
+                zone,
+                validators,
+                n,
+                quorum,
+                loss,
+            } => {
+                write!(f, "{validators} of {n} validators ")?;
+                match zone {
+                    Some(zone) => write!(f, "are in zone {zone}")?,
+                    None => f.write_str("have no zone, and may share one")?,
+                }
+                write!(f, ", and the quorum is {quorum}: if the zone fails, ")?;
+                f.write_str(match loss {
+                    ZoneLoss::Replacement => "its validators are replaced",
+                    ZoneLoss::Recovery => {
+                        "the chain halts until the registry has recovered the quorum"
+                    }
+                    ZoneLoss::Stop => {
+                        "the chain halts until the zone is back, or an operator accepts data loss"
+                    }
+                })?;
+                match n - quorum {
+                    0 => f.write_str("; four validators in four zones tolerate a zone failure"),
+                    most => write!(f, "; with at most {most} per zone it keeps running"),
+                }
+            }
+            Self::ShutDown => {
+                f.write_str("shut down: no node is started until the registry restarts")
+            }
+        }
+    }
+}
+
+/// Conditions that the shell observes. They are shown as warnings, and affect no decision.
+#[derive(Debug, Default)]
+pub(crate) struct ShellReports {
+    /// Why the last alert was not delivered, if it was not.
+    pub(crate) delivery_failure: Option<String>,
+    /// Running nodes that were started with other settings than the current ones.
+    pub(crate) stale_nodes: Vec<NodeId>,
+}
+
+impl ShellReports {
+    /// Returns a warning for each condition that holds.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
+        let (cause, nodes) = (self.delivery_failure.clone(), self.stale_nodes.clone());
+        let undelivered = cause.map(|cause| Warning::AlertsUndelivered { cause });
+        let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes });
+        undelivered.into_iter().chain(stale)
+    }
+}
+
+/// Returns a warning when `RECOVERY_TRUST` does not fit the number of validators.
+pub(crate) fn trust_warning(state: &State) -> Option<Warning> {
+    if state.rules.trust != Trust::Byzantine {
+        return None;
+    }
+    let set = state.membership.chain().map(|chain| &chain.validators);
+    let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
+    let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
+    let never = Trust::Byzantine.never_at(rule, validators);
+    never.then_some(Warning::TrustNeverMet { validators })
+}
+
+/// Returns what keeps the registry from working.
+pub(crate) fn obstacles<'a>(
+    state: &State,
+    recovery: &Recovery,
+    faults: impl Iterator<Item = &'a Notice>,
+    now: Now,
+) -> Vec<Notice> {
+    let mut obstacles = Vec::new();
+    obstacles.extend(fences::other_chain(state).as_ref().map(Notice::from));
+    obstacles.extend(faults.cloned());
+    obstacles.extend(
+        fences::fence(state, recovery, now)
+            .as_ref()
+            .map(Notice::from),
+    );
+    obstacles
+}
+
+/// Returns what an operator should know besides obstacles.
+pub(crate) fn warnings(state: &State) -> Vec<Warning> {
+    let open = state.rules.open_registration;
+    let lost = state
+        .nodes
+        .all()
+        .values()
+        .filter(|node| node.has_lost_data() && state.is_trusted(&node.record));
+    let nodes: Vec<NodeId> = lost.map(|node| node.record.label.clone()).collect();
+    let warnings = [
+        refusals::shown(state).map(|fault| Warning::CannotHeal {
+            fault: fault.clone(),
+        }),
+        (!nodes.is_empty()).then_some(Warning::DataLost { nodes }),
+        open.then_some(Warning::OpenRegistration),
+        state.rules.plain_http.then_some(Warning::PlainHttp),
+        trust_warning(state),
+        zone_warning(state),
+        state.fleet.is_shut_down().then_some(Warning::ShutDown),
+    ];
+    warnings.into_iter().flatten().collect()
+}
+
+/// Returns a warning about the fullest zone, if the chain stands still without it although all others vote. A single
+/// zone is no choice of a place.
+pub(crate) fn zone_warning(state: &State) -> Option<Warning> {
+    let found = zones::zones(state, |_| true)?;
+    let fullest = found.zones.iter().min_by_key(|zone| zone.left)?;
+    let n = fullest.left + fullest.validators.len();
+    let warns = found.zones.len() > 1 && fullest.loss != ZoneLoss::Replacement;
+    warns.then(|| Warning::FullZone {
+        zone: fullest.zone.clone(),
+        validators: fullest.validators.len(),
+        n,
+        quorum: state
+            .membership
+            .chain()
+            .map_or(n, |chain| chain.validators.quorum()),
+        loss: fullest.loss,
+    })
+}

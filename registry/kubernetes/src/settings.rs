@@ -1,0 +1,55 @@
+//! The files that node settings name, and which pods were created with other settings than the present ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axolotl_common::NodeId;
+use axolotl_registry_runtime::settings_digest;
+use k8s_openapi::{ByteString, api::core::v1::Pod};
+
+use super::{
+    Inner, KubernetesOptions,
+    cluster::{ClusterError, Listed, PODS},
+    observe,
+};
+
+/// Contents of the files that node settings name, by their key in the node's Secret.
+pub(super) type FileContents = BTreeMap<String, ByteString>;
+
+impl KubernetesOptions {
+    /// Reads the files that node settings name. Not cached: a renewed file must reach the next pod.
+    pub(super) fn read_files(&self) -> Result<FileContents, ClusterError> {
+        let mut contents = FileContents::new();
+        for file in &self.files {
+            let bytes = file.read().map_err(ClusterError::NodeFile)?;
+            contents.insert(file.name(), ByteString(bytes));
+        }
+        Ok(contents)
+    }
+
+    /// Returns the digest of the settings that only a new pod picks up. The image is left to upgrades.
+    pub(super) fn digest(&self) -> String {
+        let cpus = self.cpus.map(|cpus| cpus.to_string());
+        let of_pod = [
+            ("KUBERNETES_POD_TEMPLATE_FILE", self.template.canonical()),
+            ("KUBERNETES_NODE_MEMORY", self.memory.clone()),
+            ("NODE_CPUS", cpus.unwrap_or_default()),
+        ];
+        let mut settings = self.environment.clone();
+        settings.extend(of_pod.map(|(name, value)| (name.to_owned(), value)));
+        settings_digest(&settings, &self.files)
+    }
+}
+
+impl Inner {
+    /// Returns the running nodes whose pods were created with other settings.
+    pub(super) async fn stale(&self) -> Result<Vec<NodeId>, ClusterError> {
+        let pods: Listed<Pod> = self.cluster.list(PODS, &self.options.pods()).await?;
+        let digest = self.options.digest();
+        let stale = pods
+            .items
+            .iter()
+            .filter(|pod| observe::is_stale(pod, &digest));
+        let nodes: BTreeSet<NodeId> = stale.filter_map(observe::node).collect();
+        Ok(nodes.into_iter().collect())
+    }
+}

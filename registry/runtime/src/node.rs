@@ -1,0 +1,79 @@
+//! What all runtimes agree on with the node's program: settings and exit codes.
+
+use std::path::PathBuf;
+
+use axolotl_common::{Hash, registry_api::Notice};
+use axolotl_registry_core::instance::{Crash, SpawnSpec};
+
+use crate::RuntimeFault;
+
+/// Exit code that nodes are asked to use when their disk is full, which leaves no room for a message: `ENOSPC`.
+const EXIT_DISK_FULL: i32 = 28;
+/// An archive node executes every block since the genesis, and prunes nothing.
+const ARCHIVE: [(&str, &str); 3] = [
+    ("SYNC", "full"),
+    ("STATE_HISTORY", "all"),
+    ("HISTORY_BLOCKS", "all"),
+];
+
+/// A file that a node setting names. The runtime puts it where the node can read it, and sets the variable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeFile {
+    /// Name of the variable.
+    pub setting: String,
+    /// Where the registry finds the file.
+    pub path: PathBuf,
+}
+
+impl NodeFile {
+    /// Returns the name of a node's copy.
+    pub fn name(&self) -> String {
+        self.setting.to_lowercase()
+    }
+
+    /// Returns the content.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub fn read(&self) -> Result<Vec<u8>, RuntimeFault> {
+        let text = axolotl_userfile::read(&self.path).map_err(RuntimeFault::file(&self.path))?;
+        Ok(text.into_bytes())
+    }
+}
+
+/// Returns a digest that changes when nodes need a restart to get their settings.
+pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> String {
+    let content = |file: &NodeFile| match file.setting.starts_with("TLS_") {
+        // Nodes reload certificates.
+        true => None,
+        false => file.read().ok(),
+    };
+    let files: Vec<_> = files
+        .iter()
+        .map(|file| (&file.setting, content(file)))
+        .collect();
+    hex::encode(Hash::sha256(format!("{environment:?}{files:?}").as_bytes()).0)
+}
+
+/// Returns the variables of a node that do not depend on its runtime: `configured`, overridden by those that the registry
+/// relies on.
+pub fn node_settings(spec: &SpawnSpec, configured: &[(String, String)]) -> Vec<(String, String)> {
+    let mut required = vec![("DISK_FULL_EXIT_CODE".to_owned(), EXIT_DISK_FULL.to_string())];
+    if spec.archive {
+        required.extend(ARCHIVE.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+    let mut settings = configured.to_vec();
+    settings.retain(|(name, _)| required.iter().all(|(other, _)| other != name));
+    settings.extend(required);
+    settings
+}
+
+/// Interprets a node's non-zero exit code.
+pub fn crash_of(status: i32) -> Crash {
+    match status {
+        EXIT_DISK_FULL => Crash::StartFailed {
+            fault: Notice::new(RuntimeFault::DiskFull.code(), RuntimeFault::DiskFull),
+        },
+        _ => Crash::ExitCode { status },
+    }
+}

@@ -1,0 +1,148 @@
+//! Finds the image of an upgrade after it was rebuilt.
+//!
+//! An upgrade pins an image id, which `docker rmi` deletes, as does a mere rebuild under the containerd image store. So the
+//! tags and build time of each pinned image are recorded while it exists. Afterwards one of those tags stands in for it,
+//! unless that is an older build.
+
+use std::{
+    fs, io,
+    path::PathBuf,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use axolotl_storage::files::write_atomic;
+use bollard::models::ImageInspect;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::engine::{Engine, EngineError};
+
+/// Images on record; the least recently used is forgotten. At most three are in use at a time.
+const MAX_RECORDS: usize = 16;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct PinnedImage {
+    id: String,
+    tags: Vec<String>,
+    /// Build time, microseconds since 1970.
+    built: i64,
+    /// The stand-in that was logged last.
+    #[serde(skip)]
+    substitute: Option<String>,
+}
+
+/// The images that upgrades have pinned.
+pub(super) struct PinnedImages {
+    file: PathBuf,
+    records: Mutex<Vec<PinnedImage>>,
+}
+
+fn built(image: &ImageInspect) -> i64 {
+    let created = image.created.as_deref().unwrap_or_default();
+    created.parse().map_or(0, Timestamp::as_microsecond)
+}
+
+impl PinnedImages {
+    /// Reads the records. Lost ones are written again as long as their images exist.
+    pub(super) fn open(file: PathBuf) -> Self {
+        let bytes = fs::read(&file).unwrap_or_default();
+        let records = Mutex::new(serde_json::from_slice(&bytes).unwrap_or_default());
+        Self { file, records }
+    }
+
+    /// Returns the id of the image that an operator names, and records it.
+    pub(super) async fn pin(&self, engine: &Engine, name: &str) -> Result<String, EngineError> {
+        let image = engine.image(name).await?;
+        let image = image.ok_or_else(|| EngineError::NoImage {
+            image: name.to_owned(),
+        })?;
+        Ok(self.record(image, name))
+    }
+
+    /// Returns the id of the image to run for a pinned one.
+    pub(super) async fn resolve(&self, engine: &Engine, id: &str) -> Result<String, EngineError> {
+        let known = self.touch(id);
+        if let Some(image) = engine.image(id).await? {
+            return Ok(known.map_or_else(|| self.record(image, id), |known| known.id));
+        }
+        let Some(known) = known else {
+            return Err(EngineError::ReleaseGone {
+                image: id.to_owned(),
+            });
+        };
+        let mut error = EngineError::ReleaseGone {
+            image: known.tags.first().unwrap_or(&known.id).clone(),
+        };
+        for tag in known.tags {
+            match engine.image(&tag).await? {
+                Some(image) if built(&image) >= known.built => {
+                    let substitute = image.id.unwrap_or_default();
+                    self.announce(id, &tag, &substitute);
+                    return Ok(substitute);
+                }
+                Some(_) => error = EngineError::OlderImage { tag },
+                None => {}
+            }
+        }
+        Err(error)
+    }
+
+    fn records(&self) -> MutexGuard<'_, Vec<PinnedImage>> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a record, and marks it as the most recently used.
+    fn touch(&self, id: &str) -> Option<PinnedImage> {
+        let mut records = self.records();
+        let index = records.iter().position(|record| record.id == id)?;
+        records[..=index].rotate_right(1);
+        records.first().cloned()
+    }
+
+    /// Records an image that was found under `name`; returns its id.
+    fn record(&self, image: ImageInspect, name: &str) -> String {
+        let built = built(&image);
+        let (id, mut tags) = (
+            image.id.unwrap_or_default(),
+            image.repo_tags.unwrap_or_default(),
+        );
+        // Its other tags, such as `latest`, may move on to releases that nobody selected.
+        if tags.iter().any(|tag| tag == name) {
+            tags = vec![name.to_owned()];
+        }
+        let mut records = self.records();
+        records.retain(|record| record.id != id);
+        records.insert(
+            0,
+            PinnedImage {
+                id: id.clone(),
+                tags,
+                built,
+                substitute: None,
+            },
+        );
+        records.truncate(MAX_RECORDS);
+        let written = serde_json::to_vec(&*records)
+            .map_err(io::Error::from)
+            .and_then(|bytes| write_atomic(&self.file, &bytes).map_err(io::Error::other));
+        if let Err(error) = written {
+            tracing::warn!(image = id, %error, "cannot record the image's tags; do not delete it");
+        }
+        id
+    }
+
+    /// Logs a substitution once.
+    fn announce(&self, id: &str, tag: &str, substitute: &str) {
+        if let Some(record) = self.records().iter_mut().find(|record| record.id == id)
+            && record.substitute.as_deref() != Some(substitute)
+        {
+            record.substitute = Some(substitute.to_owned());
+            tracing::warn!(
+                pinned = id,
+                substitute,
+                "{tag} was rebuilt since the upgrade; nodes start from the new build. To move all nodes to it, run \
+                 `axolotl registry upgrade start {tag}`"
+            );
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Signals and awaits a process that need not be a child of this one.
+//!
+//! A pidfd rules out signalling a reused pid. Where there is none (Linux before 5.3, a seccomp filter), the start time
+//! is compared right before each signal, and the exit is polled for.
+
+use std::{io, time::Duration};
+
+use procfs::{ProcError, process::Process};
+use rustix::{
+    fd::OwnedFd,
+    io::Errno,
+    process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal},
+};
+use tokio::{io::unix::AsyncFd, time::sleep};
+
+/// Interval at which a process without a pidfd is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// One process, identified by pid and start time.
+pub(super) struct ProcessHandle {
+    pid: Pid,
+    start_time: u64,
+    pidfd: Option<AsyncFd<OwnedFd>>,
+}
+
+impl ProcessHandle {
+    /// Returns `None` if the process has exited.
+    pub(super) fn open(pid: u32, start_time: u64) -> io::Result<Option<Self>> {
+        let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
+            return Ok(None);
+        };
+        let handle = Self {
+            pid,
+            start_time,
+            pidfd: open_pidfd(pid).ok(),
+        };
+        // After opening: the pid may have been reused before.
+        Ok(handle.is_alive()?.then_some(handle))
+    }
+
+    /// Sends a signal, unless the process has exited.
+    pub(super) fn signal(&self, signal: Signal) -> io::Result<()> {
+        let sent = match &self.pidfd {
+            Some(pidfd) => pidfd_send_signal(pidfd.get_ref(), signal),
+            None if self.is_alive()? => kill_process(self.pid, signal),
+            None => Ok(()),
+        };
+        match sent {
+            Ok(()) | Err(Errno::SRCH) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Waits until the process has exited.
+    pub(super) async fn exited(&self) {
+        if let Some(pidfd) = &self.pidfd
+            && pidfd.readable().await.is_ok()
+        {
+            return;
+        }
+        // An error, such as too many open files, proves no exit.
+        while self.is_alive().unwrap_or(true) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn is_alive(&self) -> io::Result<bool> {
+        let process = Process::new(self.pid.as_raw_nonzero().get());
+        match process.and_then(|process| process.stat()) {
+            Ok(stat) => {
+                // The other threads of a zombie still hold the lock on its data directory.
+                let is_dead = matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1;
+                Ok(stat.starttime == self.start_time && !is_dead)
+            }
+            Err(ProcError::NotFound(_)) => Ok(false),
+            Err(ProcError::Io(error, _)) if Errno::from_io_error(&error) == Some(Errno::SRCH) => {
+                Ok(false)
+            }
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+}
+
+#[allow(
+    deprecated,
+    reason = "deprecated because a type could close its descriptor early; an OwnedFd cannot, and \
+              the successor is an unsafe function"
+)]
+fn open_pidfd(pid: Pid) -> io::Result<AsyncFd<OwnedFd>> {
+    // It is only polled, so it does without PIDFD_NONBLOCK, which needs Linux 5.10.
+    AsyncFd::new(pidfd_open(pid, PidfdFlags::empty())?)
+}

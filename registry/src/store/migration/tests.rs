@@ -1,0 +1,98 @@
+//! The store that release 6eadb4c wrote.
+
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
+
+use axolotl_common::{Epoch, NodeId};
+use axolotl_registry_core::types::node::Leaving;
+use tempfile::TempDir;
+
+use super::*;
+use crate::store::MAX_EVENTS;
+
+fn released() -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases");
+    let unpacked = Command::new("tar")
+        .arg("-xzf")
+        .arg(releases.join("chain-6eadb4c.tar.gz"))
+        .args(["--strip-components=3", "./registry/store"])
+        .current_dir(dir.path())
+        .status();
+    assert!(unpacked.unwrap().success());
+    dir
+}
+
+fn set(tree: &Tree, label: &str, field: &str, value: &str) {
+    let mut record: Value = decode("test", &tree.get(label).unwrap().unwrap()).unwrap();
+    record[field] = value.into();
+    tree.insert(label, encode(&record)).unwrap();
+}
+
+#[test]
+fn a_migration_that_is_cut_anywhere_loses_nothing() {
+    let dir = released();
+    let log = dir.path().join("db");
+    let before = fs::read(&log).unwrap().len();
+    let store = Store::open(dir.path()).unwrap();
+    let content = |store: &Store| {
+        let events = store.events_after(0, MAX_EVENTS).unwrap();
+        (store.load().unwrap(), events, store.store_id().unwrap())
+    };
+    let expected = content(&store);
+    let (stored, events, id) = &expected;
+    assert_eq!(id, "40664e45216ce996");
+    assert_eq!((stored.epoch.in_force, stored.records.len()), (Epoch(1), 1));
+    assert_eq!(events.last().unwrap().id, 4_294_967_356);
+    let instances = stored.nodes.values().map(|node| node.instance.clone());
+    assert!(instances.eq([1, 2, 3, 5].map(|n| Some(NodeId::numbered(n)))));
+
+    // sled appends, so a crash leaves a prefix of its log. Every record is longer than the step.
+    let written = fs::read(&log).unwrap();
+    let after = written.iter().rposition(|byte| *byte > 1).unwrap();
+    let mut formats = BTreeSet::new();
+    for cut in (before..after).step_by(64).chain([after, written.len()]) {
+        let crashed = released();
+        fs::write(crashed.path().join("db"), &written[..cut]).unwrap();
+        let store = Store::open_any(crashed.path()).unwrap();
+        formats.extend(store.get_meta::<u32>("format").unwrap());
+        assert_eq!(content(&store.prepare().unwrap()), expected, "cut at {cut}");
+    }
+    assert_eq!(formats, [FIRST_FORMAT, FORMAT].into());
+}
+
+#[test]
+fn operations_in_progress_keep_their_meaning() {
+    let dir = released();
+    let store = Store::open_any(dir.path()).unwrap();
+    let removing = "it does not vote, and it was stopped: it was removed by hand";
+    set(&store.nodes, "node1", "leaving", "Drain");
+    set(
+        &store.managed,
+        "node1",
+        "stopped",
+        "drained by the operator",
+    );
+    set(&store.managed, "node2", "removing", removing);
+    set(&store.nodes, "node5", "runs_as", "node2");
+    store.managed.remove("node3").unwrap();
+
+    let stored = store.prepare().unwrap().load().unwrap();
+    let node = |number| &stored.nodes[&NodeId::numbered(number)];
+    let managed = |number| &stored.managed[&NodeId::numbered(number)];
+    assert_eq!(node(1).leaving, Some(Leaving::Drain));
+    assert_eq!(managed(1).stopped, Some(Stop::Drained));
+    assert_eq!(managed(2).removing, Some(Removal::Stopped(Stop::Removed)));
+    assert_eq!(node(5).instance, Some(NodeId::numbered(2)));
+    assert_eq!(node(3).instance, None);
+}
+
+#[test]
+fn an_unreadable_record_leaves_the_old_format() {
+    let dir = released();
+    let store = Store::open_any(dir.path()).unwrap();
+    let node = store.nodes.get("node1").unwrap();
+    set(&store.managed, "node5", "number", "five");
+    assert!(matches!(migrate(&store), Err(StoreError::Value { .. })));
+    assert_eq!(store.get_meta("format").unwrap(), Some(FIRST_FORMAT));
+    assert_eq!(store.nodes.get("node1").unwrap(), node);
+}

@@ -1,0 +1,339 @@
+//! Every code that the registry shows, with its text: the one place where the wording is compared.
+
+mod calls;
+mod cluster;
+mod recovery;
+mod upgrades;
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use axolotl_common::{
+    ChainId, Epoch, Fork, ForkActivation, ForkChange, Hash, Height, NodeId, PublicKey, Round,
+    forks::ForkChangeFault,
+    recovery::{Ballot, Obstacle, RegistryStart, StartId},
+    registry_api::{Notice, RuntimeInfo, Symptom, SymptomCode, ZoneLoss},
+    tokens::TokenId,
+};
+use axolotl_registry::{http::RequestFault, signing::SigningFault};
+use axolotl_registry_core::{
+    DiskWarning, Forming, ReportAnswer, Warning,
+    instance::Crash,
+    occurrence::Occurrence,
+    plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
+    reason::{Fence, Reason, Removal, Stop},
+    recovery::{Advice, Lack, Objection, Summary},
+    types::{
+        kept::{DataStep, KeptFor},
+        milestone::{Arithmetic, Milestone, Opening, Staging},
+        node::Leaving,
+        observers::{LoadTarget, ObserverEvent},
+        refusal::{FieldFault, Refusal, Refused, Welcome},
+        upgrade::{Hold, Setback, UpgradeEvent},
+    },
+};
+use strum::VariantNames;
+
+use self::{calls::*, cluster::*, recovery::*, upgrades::*};
+
+/// One table of the page.
+struct Table {
+    title: &'static str,
+    about: &'static str,
+    /// Codes that there are.
+    codes: &'static [&'static str],
+    /// Those whose code is that of another table's.
+    others: &'static [&'static str],
+    /// One of each at least.
+    samples: Vec<Notice>,
+}
+
+fn notices<T>(reasons: impl IntoIterator<Item = T>) -> Vec<Notice>
+where
+    for<'a> &'a T: Into<Notice>,
+{
+    reasons.into_iter().map(|reason| (&reason).into()).collect()
+}
+
+fn node(number: u64) -> NodeId {
+    NodeId::numbered(number)
+}
+
+fn genesis() -> Hash {
+    Hash([7; 32])
+}
+
+fn token() -> TokenId {
+    TokenId::Issued([7; 8])
+}
+
+fn ballot() -> Ballot {
+    let id = StartId([7; 16]);
+    let start = RegistryStart { counter: 3, id };
+    Ballot { start, attempt: 1 }
+}
+
+fn staging() -> Staging {
+    Staging {
+        epoch: Epoch(2),
+        new_validators: 4,
+        new_staged: 1,
+        new_needed: 3,
+        old_staged: 1,
+        old_needed: 2,
+    }
+}
+
+fn tables() -> Vec<Table> {
+    let table = |title, about, codes, samples| Table {
+        title,
+        about,
+        codes,
+        others: &[],
+        samples,
+    };
+    vec![
+        table(
+            "Why a node is in its state",
+            "`reason` of a node in `GET /status`; its text is `detail`, its data `reason_data`.",
+            Reason::VARIANTS,
+            reasons(),
+        ),
+        table(
+            "How a node exited",
+            "`how` in the data of `exited`.",
+            Crash::VARIANTS,
+            crashes(),
+        ),
+        Table {
+            others: &["fenced", "upgrade"],
+            ..table(
+                "What the registry waits for",
+                "`plan` in `GET /status`, and events of the kind `decision`.",
+                Waiting::VARIANTS,
+                waiting(),
+            )
+        },
+        table(
+            "Why the registry does nothing",
+            "`plan` and `warnings` in `GET /status`, `obstacles` of `GET /readyz`, and refused decisions about \
+             recoveries.",
+            Fence::VARIANTS,
+            fences(),
+        ),
+        table(
+            "Warnings",
+            "`warnings` in `GET /status`, beside what keeps the registry from doing its job.",
+            Warning::VARIANTS,
+            warnings(),
+        ),
+        table(
+            "Why nothing is signed for the authority",
+            "`warnings` in `GET /status`, and `obstacles` of `GET /readyz`, where `AUTHORITY_COMMAND` signs.",
+            SigningFault::VARIANTS,
+            signing_faults(),
+        ),
+        table(
+            "Space for the data of nodes",
+            "`warnings` in `GET /status`, too.",
+            DiskWarning::VARIANTS,
+            disk_warnings(),
+        ),
+        table(
+            "Before the genesis",
+            "`forming` in `GET /status`.",
+            Forming::VARIANTS,
+            forming(),
+        ),
+        Table {
+            others: &["data", "observers", "recovery", "upgrade", "waiting"],
+            ..table(
+                "Events",
+                "`code` in `GET /events`, in the log and in the metric `axolotl_registry_events_total`; answers to \
+                 operators have the code of their event. Events of the kinds `recovery` and `decision` have the \
+                 codes of [steps](#steps-of-a-recovery) and of [what is waited for](#what-the-registry-waits-for) \
+                 too.",
+                Occurrence::VARIANTS,
+                occurrences(),
+            )
+        },
+        table(
+            "Number of observers",
+            "`code` in `GET /events`, too.",
+            ObserverEvent::VARIANTS,
+            observer_events(),
+        ),
+        table(
+            "What an upgrade waits for",
+            "`plan` in `GET /status`.",
+            Hold::VARIANTS,
+            holds(),
+        ),
+        table(
+            "Steps of an upgrade",
+            "`code` in `GET /events`, too.",
+            UpgradeEvent::VARIANTS,
+            upgrade_events(),
+        ),
+        table(
+            "Why an upgrade is rolled back or halted",
+            "`upgrade.fault` in `GET /status`; `why` in the data of `upgrade_failed` and `upgrade_halted`.",
+            Setback::VARIANTS,
+            setbacks(),
+        ),
+        table(
+            "Data of removed nodes",
+            "`code` in `GET /events`, too.",
+            DataStep::VARIANTS,
+            data_steps(),
+        ),
+        table(
+            "Why data of a removed node is kept",
+            "`held_by` under `kept_data` in `GET /status`, beside its time; `why` in the data of `data_needed`.",
+            KeptFor::VARIANTS,
+            kept_for(),
+        ),
+        table(
+            "Why a node is added",
+            "`why` in the data of `node_added`.",
+            Need::VARIANTS,
+            needs(),
+        ),
+        table(
+            "Changes of the validators",
+            "`why` in the data of `epoch_signed`, `change` in that of `quorum`.",
+            SeatChange::VARIANTS,
+            changes(),
+        ),
+        table(
+            "Why the validators may not change now",
+            "`lack` in the data of `quorum`.",
+            QuorumLack::VARIANTS,
+            lacks_of_quorum(),
+        ),
+        table(
+            "Steps of a recovery",
+            "`recovery.steps` in `GET /status`, and events of the kind `recovery`.",
+            Milestone::VARIANTS,
+            milestones(),
+        ),
+        Table {
+            others: &["fenced"],
+            ..table(
+                "Where a recovery stands",
+                "`recovery.summary` in `GET /status`.",
+                Summary::VARIANTS,
+                summaries(),
+            )
+        },
+        table(
+            "What a recovery lacks",
+            "`lack` in the data of `lacking`.",
+            Lack::VARIANTS,
+            lacks(),
+        ),
+        table(
+            "What an operator might do about a recovery",
+            "`recovery.advice` in `GET /status`.",
+            Advice::VARIANTS,
+            notices([Advice::BringBack, Advice::OneRegistry, Advice::KeepEvidence]),
+        ),
+        Table {
+            others: &["recovery"],
+            ..table(
+                "Refused calls",
+                "`code` of a problem document.",
+                Refusal::VARIANTS,
+                refusals(),
+            )
+        },
+        table(
+            "Invalid fields",
+            "`fault` in the data of `invalid`.",
+            FieldFault::VARIANTS,
+            field_faults(),
+        ),
+        Table {
+            others: &["fenced"],
+            ..table(
+                "Refused decisions about recoveries",
+                "`code` of a problem document, in answer to `POST /recover`.",
+                Refused::VARIANTS,
+                refused_decisions(),
+            )
+        },
+        table(
+            "Requests that cannot be answered",
+            "`code` of a problem document.",
+            RequestFault::VARIANTS,
+            request_faults(),
+        ),
+        table(
+            "Responses to a stall report",
+            "`code` of the answer to `POST /consensus-failure`.",
+            ReportAnswer::VARIANTS,
+            notices([
+                ReportAnswer::NoChain,
+                ReportAnswer::Ignored,
+                ReportAnswer::Probing {
+                    voting: 2,
+                    validators: 4,
+                    quorum: 3,
+                    missing: vec![node(3), node(4)],
+                },
+            ]),
+        ),
+    ]
+}
+
+const HEAD: &str = "# Codes of the registry
+
+<!-- generated by registry/tests/codes -->
+
+Every decision, refusal and wait of the registry has a code, data and a message. Codes are stable: use them in programs,
+alert rules and translations. Messages may change with any release, and are shown here with sample data.
+
+The registry's own tests write this page and compare it (`registry/tests/codes`).
+";
+
+fn page() -> String {
+    let mut page = HEAD.to_owned();
+    for table in tables() {
+        let (title, about) = (table.title, table.about);
+        page += &format!("\n## {title}\n\n{about}\n\n| Code | Text |\n|---|---|\n");
+        for Notice { code, message, .. } in &table.samples {
+            let message = message.replace('|', "\\|");
+            page += &format!("| `{code}` | {message} |\n");
+        }
+    }
+    page
+}
+
+#[test]
+fn each_code_has_a_sample() {
+    for table in tables() {
+        let all: BTreeSet<&str> = table.codes.iter().copied().collect();
+        let shown = table.samples.iter().map(|notice| notice.code.as_str());
+        let shown: BTreeSet<&str> = shown.chain(table.others.iter().copied()).collect();
+        assert_eq!(shown, all, "{}", table.title);
+        for notice in &table.samples {
+            let is_object = notice
+                .data
+                .as_ref()
+                .is_none_or(serde_json::Value::is_object);
+            assert!(is_object, "{notice:?}");
+        }
+    }
+}
+
+#[test]
+fn the_page_of_codes_is_checked_in() {
+    let page = page();
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/codes.md");
+    if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
+        fs::write(&path, &page).unwrap();
+    }
+    assert!(
+        fs::read_to_string(path).unwrap_or_default() == page,
+        "docs/codes.md is not what the registry says; write it with AXOLOTL_UPDATE_DOCS=1"
+    );
+}

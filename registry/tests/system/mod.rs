@@ -1,0 +1,3 @@
+//! Tests that need a Docker engine.
+
+mod docker;

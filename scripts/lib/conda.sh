@@ -1,0 +1,47 @@
+# Programs from conda-forge. To be sourced; needs no other library.
+# shellcheck shell=bash
+
+# Prints the prefix of the environment NAME with the packages SPEC..., whether or not it is installed.
+# The path depends on the specs, so changing a version never modifies an environment that is in use.
+conda_prefix() { # NAME SPEC...
+    local digest
+    digest=$(printf '%s\n' "${@:2}" | sha256sum)
+    printf '%s\n' "$HOME/.cache/axolotl/conda/$1-${digest:0:12}"
+}
+
+# Whether the installation into PREFIX ran to completion.
+conda_is_installed() { [[ -e $1/.complete ]]; } # PREFIX
+
+# Installs an environment unless it is cached, and prints its prefix. Concurrent calls are safe.
+#
+#     prefix=$(conda_environment etcd etcd=3.4.16)
+conda_environment() { # NAME SPEC...
+    if (($# < 2)); then
+        echo "usage: conda_environment NAME SPEC..." >&2
+        return 2
+    fi
+    local prefix root
+    prefix=$(conda_prefix "$@")
+    root=${prefix%/*}
+    if ! conda_is_installed "$prefix"; then
+        if ! command -v micromamba >/dev/null; then
+            echo "error: cannot install ${*:2}: micromamba is missing; install it and add it to PATH" >&2
+            return 1
+        fi
+        mkdir -p "$root" || return
+        # One lock for all environments, which share a package cache. `set -e` does not apply in here.
+        (
+            flock 9 || exit
+            conda_is_installed "$prefix" && exit
+            echo "installing ${*:2} from conda-forge"
+            rm -rf "$prefix" &&
+                micromamba create --yes --quiet --root-prefix "$root/.micromamba" --prefix "$prefix" \
+                    --override-channels --channel conda-forge "${@:2}" 9>&- &&
+                touch "$prefix/.complete"
+        ) 9>"$root/.lock" >&2 || {
+            echo "error: could not install ${*:2} from conda-forge" >&2
+            return 1
+        }
+    fi
+    printf '%s\n' "$prefix"
+}

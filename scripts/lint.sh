@@ -1,0 +1,68 @@
+#!/usr/bin/env bash
+# Runs every formatter, linter and type checker. One that cannot be installed fails the run.
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
+# shellcheck source=scripts/lib/tests.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/tests.sh"
+
+if (($#)); then
+    say "Usage: ./scripts/lint.sh"
+    say ""
+    say "Checks Rust, shell, Python, JavaScript, alert rules and dependencies. Needs micromamba and promtool."
+    [[ $1 == -h || $1 == --help ]] && exit 0
+    exit 2
+fi
+
+# Runs a command on the files that match a pattern and are not exempt, if there are any.
+on_new_files() { # PATTERN COMMAND...
+    local files
+    mapfile -t files < <(git ls-files --cached --others --exclude-standard | grep -P "$1" | grep -vxFf scripts/lib/lint-exempt.txt)
+    step "$2 (${#files[@]} files)"
+    ((${#files[@]} == 0)) || "${@:2}" "${files[@]}"
+}
+
+# tsc checks only the files that opt in. --checkJs would include the exempt modules that they import.
+check_types() { # FILE...
+    local file
+    for file; do
+        [[ $(head -n 1 "$file") == '// @ts-check' ]] || die "$file: its first line must be // @ts-check"
+    done
+    CONDA_PREFIX=$linters tsc --noEmit --allowJs --strict --target es2022 --module es2022 --moduleResolution bundler "$@"
+}
+
+# Prints each crate of a build with its features.
+features() { # EDGES
+    cargo tree --workspace --locked --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)//' | sort -u
+}
+
+cd "$repository"
+need_cargo
+linters=$(conda_environment linters shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 biome=2.4.10 typescript=5.9.3 cargo-deny=0.19.0)
+
+step "cargo fmt"
+cargo fmt --all --check
+step "cargo clippy"
+cargo clippy "${workspace[@]}" --all-targets -- -D warnings
+step "program and tests share their dependencies"
+of_program=$(features normal,build)
+of_tests=$(features normal,build,dev)
+rebuilt=$(comm -23 <(say "$of_program") <(say "$of_tests"))
+[[ -z $rebuilt ]] || die_listing "$rebuilt" "a dev-dependency adds features to these crates, so they are built twice:" \
+    "List it under [dependencies] in tests/Cargo.toml."
+
+PATH=$linters/bin:$PATH
+step "cargo deny"
+# Advisories need the internet and change from day to day: run `cargo deny check advisories` before a release.
+cargo-deny --locked --log-level error check bans licenses sources
+step "shellcheck"
+shellcheck --external-sources scripts/*.sh scripts/lib/*.sh tests/*/*.sh .ci/run
+step "promtool"
+promtool test rules docker/monitoring/rules.test.yml
+
+sources='^(?!(.*/)?tests/)'
+on_new_files '\.py$' ruff check --no-cache
+on_new_files "$sources"'.*\.py$' mypy --strict --follow-imports=silent --cache-dir=/dev/null
+on_new_files '\.m?js$' biome lint --error-on-warnings
+on_new_files "$sources"'.*\.m?js$' check_types
+end_step

@@ -1,0 +1,91 @@
+//! What earlier releases have written is still good: `tests/formats` has a small chain in each format.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, ensure};
+use axolotl_tests::{
+    Cluster, Options, binaries,
+    cluster::{CALL, START},
+    load,
+};
+use serde_json::Value;
+use tokio::process::Command;
+
+/// Validators of each chain.
+const VALIDATORS: usize = 2;
+
+async fn run(command: &mut Command) -> anyhow::Result<()> {
+    let output = command.output().await?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {said}");
+    Ok(())
+}
+
+fn read(file: &Path) -> anyhow::Result<Value> {
+    let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
+    Ok(serde_json::from_str(&text)?)
+}
+
+/// Starts a chain again with the present program: its nodes answer as those did that made it, and it goes on.
+async fn reopen(kept: &Path) -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(Options {
+        nodes: VALIDATORS,
+        ..Options::default()
+    })?;
+    let home = cluster.home().to_owned();
+    run(Command::new("tar")
+        .arg("-xzf")
+        .arg(kept)
+        .arg("-C")
+        .arg(&home))
+    .await?;
+    cluster.start_registry()?;
+    cluster.wait_healthy(VALIDATORS, START).await?;
+
+    let questions = read(&home.join("questions.json"))?;
+    let answers = read(&home.join("answers.json"))?;
+    let http = axolotl_service::http_client::builder()
+        .no_proxy()
+        .timeout(CALL)
+        .build()?;
+    let nodes = cluster.voters().await?;
+    ensure!(nodes.len() == VALIDATORS, "{} validators", nodes.len());
+    for node in &nodes {
+        let answer = http.post(node.url()).json(&questions).send().await?;
+        let found: Value = answer.json().await?;
+        ensure!(found == answers, "{} answers {found}", node.url());
+    }
+    load::transact(&nodes[0], 1, START).await?;
+
+    run(Command::new(binaries::axolotl()?)
+        .args(["snapshot", "verify", "--genesis"])
+        .arg(home.join("genesis.json"))
+        .arg(home.join("chain.snapshot")))
+    .await?;
+    run(Command::new(binaries::registry()?)
+        .arg("restore")
+        .arg(home.join("registry.backup"))
+        .arg("--password-file")
+        .arg(home.join("password"))
+        .arg("--data-dir")
+        .arg(home.join("restored")))
+    .await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_in_an_earlier_format_goes_on() -> anyhow::Result<()> {
+    let entries = fs::read_dir(binaries::repository().join("tests/formats"))?;
+    let files: io::Result<Vec<PathBuf>> = entries.map(|entry| Ok(entry?.path())).collect();
+    let mut chains = files?;
+    chains.retain(|file| file.extension().is_some_and(|extension| extension == "gz"));
+    ensure!(!chains.is_empty(), "tests/formats has no chain");
+    for chain in chains {
+        let what = || chain.display().to_string();
+        reopen(&chain).await.with_context(what)?;
+    }
+    Ok(())
+}

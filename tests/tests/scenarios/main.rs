@@ -1,0 +1,19 @@
+//! Scenarios on real clusters. Those in a module named `system` belong to the system tier; see docs/testing.md.
+
+mod accepted_transactions;
+mod cluster_basics;
+mod cluster_failures;
+mod earlier_formats;
+mod edges_docs;
+mod forks;
+mod healing;
+mod outages;
+mod own_chain;
+mod quorum_loss;
+mod released_interface;
+mod system;
+
+#[path = "../../../axolotl/tests/program/open_files.rs"]
+mod open_files;
+#[path = "../../../axolotl/tests/program/silent_readers.rs"]
+mod silent_readers;

@@ -1,0 +1,138 @@
+//! The Helm chart with `tests/kubernetes/helm-values.yaml`: its values take effect, on a replacement too.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, ensure};
+use axolotl_service::http_client::{self, Trust};
+use axolotl_tests::{KubernetesCluster, wait};
+use reqwest::{Client, ClientBuilder, StatusCode};
+use serde_json::{Value, json};
+
+use super::{AGAIN, POLL, VALIDATORS, all_vote, replaced};
+
+const TOKEN: &str = "token-of-the-chart-test";
+/// Name in the gateway's certificate; the client maps it to the pod's address.
+const GATEWAY: &str = "gateway.test";
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Installs the chart into an empty cluster, checks it, and leaves the cluster empty.
+pub(super) async fn try_chart(cluster: &KubernetesCluster) -> anyhow::Result<()> {
+    let files = tempfile::tempdir()?;
+    prepare(cluster, files.path()).await?;
+    let start = Instant::now();
+    cluster.install_chart().await?;
+    all_vote(cluster, AGAIN).await?;
+    println!(
+        "MEASURED helm install: {VALIDATORS} validators vote after {:.1?}",
+        start.elapsed()
+    );
+    println!("{}", cluster.operate(&["kubernetes", "check"]).await?);
+    // Only RECOVERY_TRUST=byzantine raises this warning.
+    let warnings = cluster.status().await?.warnings;
+    ensure!(
+        warnings.iter().any(|it| it.code == "trust_never_met"),
+        "{warnings:?}"
+    );
+    check_validators(cluster).await?;
+    check_gateway(cluster, &files.path().join("cert.pem")).await?;
+
+    let drained = cluster.voters().await?.into_keys().next();
+    let drained = drained.context("no validator")?;
+    cluster.operate(&["nodes", "drain", &drained]).await?;
+    replaced(cluster, &[drained], AGAIN).await?;
+    check_validators(cluster).await?;
+
+    cluster.uninstall_chart().await?;
+    let claim = get(cluster, "pvc/registry-data").await?;
+    ensure!(claim["metadata"]["deletionTimestamp"].is_null(), "{claim}");
+    cluster.delete_namespace(AGAIN).await
+}
+
+/// Creates what the values refer to.
+async fn prepare(cluster: &KubernetesCluster, directory: &Path) -> anyhow::Result<()> {
+    let issued = rcgen::generate_simple_self_signed([GATEWAY.to_owned()])?;
+    fs::write(directory.join("cert.pem"), issued.cert.pem())?;
+    fs::write(directory.join("key.pem"), issued.key_pair.serialize_pem())?;
+    fs::write(directory.join("token"), TOKEN)?;
+    cluster.create_namespace().await?;
+    let from = format!("--from-file={}", directory.display());
+    cluster
+        .kubectl(&["create", "secret", "generic", "files", &from])
+        .await?;
+    cluster
+        .kubectl(&["create", "priorityclass", "chain", "--value=1000"])
+        .await
+        .map(drop)
+}
+
+async fn get(cluster: &KubernetesCluster, object: &str) -> anyhow::Result<Value> {
+    let text = cluster.kubectl(&["get", object, "--output=json"]).await?;
+    Ok(serde_json::from_str(&text)?)
+}
+
+fn client(builder: ClientBuilder) -> reqwest::Result<Client> {
+    builder.no_proxy().timeout(CALL_TIMEOUT).build()
+}
+
+/// Checks that a JSON-RPC server answers with the token, and only with it.
+async fn demands_the_token(http: &Client, url: &str) -> anyhow::Result<()> {
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_blockNumber", "params": [] });
+    wait::until_polling(&format!("a result from {url}"), AGAIN, POLL, async || {
+        let response = http.post(url).json(&call).bearer_auth(TOKEN).send().await?;
+        let answer: Value = response.json().await?;
+        ensure!(answer["result"].is_string(), "{answer}");
+        Ok(())
+    })
+    .await?;
+    let status = http.post(url).json(&call).send().await?.status();
+    ensure!(
+        status == StatusCode::UNAUTHORIZED,
+        "{url} without a token: {status}"
+    );
+    Ok(())
+}
+
+/// Checks that every validator demands the token, and that its pod has the template beside the registry's own fields.
+async fn check_validators(cluster: &KubernetesCluster) -> anyhow::Result<()> {
+    let http = client(http_client::builder())?;
+    for voter in cluster.voters().await?.into_values() {
+        demands_the_token(&http, voter.url()).await?;
+    }
+    for (label, pod) in cluster.validator_pods().await? {
+        let object = get(cluster, &format!("pod/{}", pod.name)).await?;
+        let expected = [
+            ("/metadata/labels/node", label.as_str()),
+            ("/metadata/labels/team", "payments"),
+            ("/metadata/annotations/owner", "ops"),
+            ("/spec/imagePullSecrets/0/name", "pull"),
+            ("/spec/nodeSelector/topology.kubernetes.io~1region", "here"),
+            ("/spec/priorityClassName", "chain"),
+            ("/spec/tolerations/0/key", "node.kubernetes.io/not-ready"),
+            ("/spec/tolerations/1/key", "node.kubernetes.io/unreachable"),
+            ("/spec/tolerations/2/key", "dedicated"),
+        ];
+        for (place, value) in expected {
+            let found = object.pointer(place).and_then(Value::as_str);
+            ensure!(found == Some(value), "{label}: {place} is {found:?}");
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the gateway passes its probes, presents the certificate and demands the token.
+async fn check_gateway(cluster: &KubernetesCluster, certificate: &Path) -> anyhow::Result<()> {
+    cluster
+        .kubectl(&["rollout", "status", "deployment/gateway", "--timeout=50s"])
+        .await?;
+    let mut pods = cluster.pods().await?.into_iter();
+    let pod = pods.find(|pod| pod.name.starts_with("gateway-"));
+    let address = SocketAddr::new(pod.context("no gateway")?.address.parse()?, 8545);
+    let trust = Trust::from_file(certificate, |_| None)?;
+    let http = client(http_client::trusting(trust).resolve(GATEWAY, address))?;
+    demands_the_token(&http, &format!("https://{GATEWAY}:8545")).await
+}

@@ -1,0 +1,360 @@
+//! A chain whose genesis names offline keys: it heals alone, and grows when their holders say so or after the delay.
+
+use std::{
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, ensure};
+use axolotl_common::{
+    Epoch,
+    registry_api::{ChangeReport, MembershipResponse, Notice, PlanResponse, StatusResponse},
+};
+use axolotl_tests::{
+    Cluster, Load, Options, binaries, checks,
+    cluster::START,
+    document,
+    loss::{self, Timeline},
+    lost_registry,
+    processes::{self, Signal},
+    rounds, wait,
+};
+use axolotl_tools::accounts::Account;
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+/// Timeout of each wait.
+const AGAIN: Duration = Duration::from_secs(60);
+/// For this long a change without approvals is watched: the registry hands it over within a second.
+const WATCHED: Duration = Duration::from_secs(10);
+
+/// Runs `axolotl` in the cluster's directory; returns what it prints.
+async fn axolotl(cluster: &Cluster, words: &[&str]) -> anyhow::Result<String> {
+    let output = Command::new(binaries::axolotl()?)
+        .args(words)
+        .current_dir(cluster.home())
+        .stdin(Stdio::null())
+        .output()
+        .await?;
+    let (text, errors) = (
+        String::from_utf8(output.stdout)?,
+        String::from_utf8_lossy(&output.stderr),
+    );
+    ensure!(output.status.success(), "{words:?}: {text}{errors}");
+    Ok(text)
+}
+
+/// Waits until the validators are these many, none of them `gone`.
+async fn wait_validators(cluster: &Cluster, count: usize, gone: &str) -> anyhow::Result<()> {
+    wait::until(&format!("{count} validators"), AGAIN, async || {
+        let labels = cluster.validators().await?;
+        let is_done = labels.len() == count && !labels.iter().any(|label| label == gone);
+        ensure!(is_done, "{labels:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// A running chain of four whose genesis names three offline keys, of which two decide. `flags` go to `genesis template`.
+async fn start(flags: &[&str]) -> anyhow::Result<Cluster> {
+    let mut cluster = Cluster::prepare(Options::default())?;
+    let mut template = vec!["genesis", "template", "--chain-id", "4242"];
+    template.extend(["--out", "chain.json", "--offline-threshold", "2"]);
+    template.extend(flags);
+    let mut keys = Vec::new();
+    for file in ["offline1.key", "offline2.key", "offline3.key"] {
+        keys.push(new_key(&cluster, file).await?);
+    }
+    for key in &keys {
+        template.extend(["--offline-key", key]);
+    }
+    axolotl(&cluster, &template).await?;
+    let file = cluster.home().join("chain.json").display().to_string();
+    cluster.start_registry_with(&[("GENESIS_TEMPLATE_FILE".to_owned(), file)])?;
+    cluster.wait_healthy(4, START).await?;
+    cluster.wait_rpc(4, START).await?;
+    Ok(cluster)
+}
+
+async fn new_key(cluster: &Cluster, file: &str) -> anyhow::Result<String> {
+    let made = axolotl(cluster, &["authority", "new-key", file, "--json"]).await?;
+    let made: Value = serde_json::from_str(&made)?;
+    Ok(made["public_key"].as_str().context("no key")?.to_owned())
+}
+
+/// Stops a validator; waits until another one has its seat.
+async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
+    cluster.refresh().await?;
+    let gone = cluster.validators().await?[1].clone();
+    processes::signal(cluster.pid(&gone)?, Signal::TERM)?;
+    wait_validators(cluster, 4, &gone).await?;
+    cluster.wait_healthy(4, AGAIN).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
+    let mut cluster = start(&[]).await?;
+    // One holder has lost the key: the others are enough, as the genesis says.
+    std::fs::remove_file(cluster.home().join("offline2.key"))?;
+    let genesis = genesis_of(&cluster, "node1");
+    let shown = axolotl(&cluster, &["genesis", "show", &genesis]).await?;
+    ensure!(shown.contains("2 of 3 decide"), "{shown}");
+    heals(&mut cluster).await?;
+
+    let grow = json!({ "target_nodes": 5 });
+    cluster.post::<PlanResponse>("/scale", &grow).await?;
+    let here = cluster.validators().await?[0].clone();
+    let node = cluster.rpc(&here)?.url().to_owned();
+    let changes = ["authority", "changes", "--json", "--rpc", &node];
+    let this = &cluster;
+    let change = wait::until("a change that waits", AGAIN, async || {
+        let changes: Vec<ChangeReport> = serde_json::from_str(&axolotl(this, &changes).await?)?;
+        let change = changes
+            .into_iter()
+            .find(|change| change.waits_for.is_some());
+        change.context("none")
+    })
+    .await?;
+    ensure!(
+        change.gains.len() == 1 && change.loses.is_empty(),
+        "{change:?}"
+    );
+    wait::span(WATCHED).await;
+    let epoch = change.epoch.to_string();
+    for key in ["offline1.key", "offline3.key"] {
+        let now = cluster.validators().await?;
+        ensure!(now.len() == 4, "too few have approved it: {now:?}");
+        let approve = ["authority", "approve", &epoch, "--key", key, "--rpc", &node];
+        println!("{}", axolotl(&cluster, &approve).await?);
+    }
+    wait_validators(&cluster, 5, "nobody").await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_approval_a_chain_grows_after_the_delay() -> anyhow::Result<()> {
+    let delay = Duration::from_secs(rounds(20, 120) as u64);
+    let seconds = format!("{}s", delay.as_secs());
+    let funds = format!("{}=1000ether", Account::dev(0).address());
+    let cluster = start(&["--change-delay", &seconds, "--fund", &funds]).await?;
+    // Records expire by height, so blocks must pass meanwhile.
+    let traffic = Load::start(&cluster.rpcs()?, 1).await?;
+    traffic.wait_for_more(1, AGAIN).await?;
+    let (asked, grow) = (Instant::now(), json!({ "target_nodes": 5 }));
+    cluster.post::<PlanResponse>("/scale", &grow).await?;
+    wait::until("a fifth validator", delay + AGAIN, async || {
+        let labels = cluster.validators().await?;
+        ensure!(labels.len() == 5, "{labels:?}");
+        Ok(())
+    })
+    .await?;
+    let took = asked.elapsed();
+    println!("MEASURED a change with a delay of {delay:?}: in force after {took:.1?}");
+    ensure!(took >= delay, "in force after {took:?}");
+    checks::all_present(&cluster.rpcs()?, &traffic.stop().await?).await?;
+    cluster.finish().await
+}
+
+/// The genesis as a node keeps it.
+fn genesis_of(cluster: &Cluster, label: &str) -> String {
+    let node = cluster.registry_data().join("nodes").join(label);
+    node.join("data/genesis.json").display().to_string()
+}
+
+/// Two holders of offline keys appoint a new authority by the commands of docs/disasters.md, after the registry whose key
+/// was stolen is gone; the new registry starts at its address.
+async fn appoint_successor(cluster: &mut Cluster, genesis: &str) -> anyhow::Result<()> {
+    let key = new_key(cluster, "new.key").await?;
+    std::fs::copy(genesis, cluster.home().join("genesis.json"))?;
+    let page = std::fs::read_to_string(binaries::repository().join("docs/disasters.md"))?;
+    let mark = "two holders appoint another authority";
+    let mut steps = document::steps(&page).into_iter();
+    let step = steps.find(|step| step.mark.as_deref() == Some(mark));
+    let text = step.context(mark)?.text.replace("NEW_PUBLIC_KEY", &key);
+    let commands = text.lines().map(|line| line.split(' ').skip(1).collect());
+    let mut commands: Vec<Vec<&str>> = commands.collect();
+    let adopt = commands.pop().context("no commands")?;
+    ensure!(commands.len() == 2, "{commands:?}");
+    for appoint in &commands {
+        let refused = axolotl(cluster, &adopt).await.err();
+        refused.context("adopted without enough approvals")?;
+        println!("{}", axolotl(cluster, appoint).await?);
+    }
+    let bare = ["registry", "adopt", "--authority-key", "new.key"];
+    let bare = [&bare[..], &["--genesis", genesis, "--data-dir", "bare"]].concat();
+    let refused = axolotl(cluster, &bare).await.err();
+    refused.context("adopted without the appointment")?;
+    axolotl(cluster, &adopt).await?;
+
+    lost_registry::start_successor(cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_successor_of_a_stolen_key_heals_the_chain() -> anyhow::Result<()> {
+    let mut cluster = start(&[]).await?;
+    let genesis = genesis_of(&cluster, "node1");
+    cluster.kill_registry().await?;
+    appoint_successor(&mut cluster, &genesis).await?;
+    let this = &cluster;
+    wait::until("the decision to be accepted", AGAIN, async || {
+        let over = json!({ "epoch": 0, "take_over": true });
+        this.post::<Notice>("/recover", &over).await
+    })
+    .await?;
+    cluster.wait_healthy(4, AGAIN).await?;
+    heals(&mut cluster).await?;
+    cluster.finish_after_take_over().await
+}
+
+/// Adds the approvals of two holders for a loss of data to a request; until both are there, the registry refuses it.
+async fn approve_loss(
+    cluster: &Cluster,
+    genesis: &str,
+    epoch: Epoch,
+    bare: Value,
+) -> anyhow::Result<Value> {
+    let (token, number) = (cluster.admin_token()?, epoch.to_string());
+    let accept = ["authority", "accept-loss", "--epoch", &number];
+    let file = ["--genesis", genesis, "--file", "loss.json"];
+    let mut approved = bare;
+    for holder in ["offline1.key", "offline3.key"] {
+        // The approvals so far are none, then one.
+        let refused = cluster.refused("/recover", &approved, Some(&token)).await?;
+        ensure!(refused.1 == "not_approved", "{refused:?}: {approved}");
+        let accept = [&accept[..], &file, &["--key", holder]].concat();
+        println!("{}", axolotl(cluster, &accept).await?);
+        let approvals = std::fs::read(cluster.home().join("loss.json"))?;
+        approved["approvals"] = serde_json::from_slice(&approvals)?;
+    }
+    Ok(approved)
+}
+
+/// Waits until the registry asks for the approvals of the holders: it knows then who is gone.
+async fn asks_for_approvals(cluster: &Cluster, request: &Value) -> anyhow::Result<()> {
+    let token = cluster.admin_token()?;
+    wait::until("the registry to ask for approvals", AGAIN, async || {
+        let refused = cluster.refused("/recover", request, Some(&token)).await?;
+        ensure!(refused == (409, "not_approved".to_owned()), "{refused:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// The authority's key is stolen while two of four validators are gone for good: the holders of the offline keys
+/// appoint another authority, and accept that blocks may be lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_successor_of_a_stolen_key_recovers_a_lost_quorum() -> anyhow::Result<()> {
+    let mut cluster = start(&[]).await?;
+    cluster.refresh().await?;
+    let validators = cluster.validators().await?;
+    let (here, gone) = validators.split_at(2);
+    let pids = gone.iter().map(|label| cluster.pid(label));
+    let pids: Vec<u32> = pids.collect::<Result<_, _>>()?;
+    // No registry sees the loss: nothing but the successor's decision continues the chain.
+    cluster.kill_registry().await?;
+    let mut timeline = Timeline::begin();
+    for (label, pid) in gone.iter().zip(pids) {
+        processes::kill(pid).await?;
+        cluster.wipe(label)?;
+    }
+
+    let genesis = genesis_of(&cluster, &here[0]);
+    appoint_successor(&mut cluster, &genesis).await?;
+    timeline.note("the successor runs");
+    let this = &cluster;
+    wait::until("the survivors to refuse it", AGAIN, async || {
+        let status: StatusResponse = this.get("/status").await?;
+        let recovery = status.recovery.as_ref().context("no recovery yet")?;
+        ensure!(recovery.summary.code == "refused", "{recovery:?}");
+        Ok(())
+    })
+    .await?;
+    // Two of four may know nothing of an earlier recovery: to take over is not enough.
+    let token = cluster.admin_token()?;
+    let over = json!({ "epoch": 0, "take_over": true });
+    let refused = cluster.refused("/recover", &over, Some(&token)).await?;
+    ensure!(refused.1 == "too_few_answer", "{refused:?}");
+
+    let loss = json!({ "epoch": 0, "accept_data_loss": true });
+    asks_for_approvals(&cluster, &loss).await?;
+    let approved = approve_loss(&cluster, &genesis, Epoch(0), loss).await?;
+    let taken: Notice = cluster.post("/recover", &approved).await?;
+    ensure!(taken.code == "loss_accepted", "{taken:?}");
+    loss::recovered(&cluster, gone, 4, &mut timeline).await?;
+    println!(
+        "MEASURED a stolen key and a lost quorum: {}",
+        timeline.text()
+    );
+    let nodes = cluster.voters().await?;
+    checks::goes_on(&nodes[0], 3).await?;
+    checks::same_chain(&nodes).await?;
+    cluster.finish_after_take_over().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_holders_of_the_offline_keys_accept_a_loss_of_data() -> anyhow::Result<()> {
+    let mut cluster = start(&[]).await?;
+    let validators = cluster.validators().await?;
+    let (here, gone) = (&validators[0], &validators[1..]);
+    let membership: MembershipResponse = cluster.get("/membership").await?;
+    let epoch = membership.epoch.context("no epoch")?;
+    let mut timeline = loss::take_away(&mut cluster, gone).await?;
+
+    let bare = json!({ "epoch": epoch, "accept_data_loss": true });
+    asks_for_approvals(&cluster, &bare).await?;
+    let genesis = genesis_of(&cluster, here);
+    let approved = approve_loss(&cluster, &genesis, epoch, bare).await?;
+    let taken: Notice = cluster.post("/recover", &approved).await?;
+    ensure!(taken.code == "loss_accepted", "{taken:?}");
+    loss::recovered(&cluster, gone, 4, &mut timeline).await?;
+    println!(
+        "MEASURED a loss that two holders accepted: {}",
+        timeline.text()
+    );
+    loss::finish(cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_registry_takes_over_only_with_an_appointment() -> anyhow::Result<()> {
+    let mut cluster = start(&[]).await?;
+    let key = cluster
+        .get::<MembershipResponse>("/membership")
+        .await?
+        .authority_key
+        .to_string();
+    let (genesis, token) = (genesis_of(&cluster, "node1"), cluster.admin_token()?);
+    lost_registry::back_up(&cluster, "backup").await?;
+    // The second time, the first appointment is used up.
+    for generation in ["1", "2"] {
+        lost_registry::lose_store(&mut cluster).await?;
+        lost_registry::back_up(&cluster, "restore").await?;
+        cluster.restart_registry().await?;
+        wait::until(
+            "the registry to ask for an appointment",
+            AGAIN,
+            async || {
+                let over = json!({ "epoch": 0, "take_over": true });
+                let (_, code) = cluster.refused("/recover", &over, Some(&token)).await?;
+                ensure!(code == "not_appointed", "{code}");
+                Ok(())
+            },
+        )
+        .await?;
+        for holder in ["offline1.key", "offline2.key"] {
+            let appoint = ["authority", "appoint", &key, "--generation", generation];
+            let files = ["--genesis", &genesis, "--key", holder, "--file", generation];
+            axolotl(&cluster, &[&appoint[..], &files].concat()).await?;
+        }
+        cluster.kill_registry().await?;
+        std::fs::copy(
+            cluster.home().join(generation),
+            cluster.registry_data().join("appointment.json"),
+        )?;
+        cluster.restart_registry().await?;
+        lost_registry::take_over(&cluster).await?;
+    }
+    // A node whose data vanished approves its own replacement, which would otherwise wait for ten minutes.
+    cluster.wipe("node2")?;
+    wait_validators(&cluster, 4, "node2").await?;
+    cluster.finish().await
+}

@@ -1,0 +1,279 @@
+//! The homes in `tests/releases` open with the start script, answer as before, and heal.
+//!
+//! A home names the default ports and the pids of its time. Each test therefore runs in network and pid namespaces of its own.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_common::{
+    Height, NodeId,
+    registry_api::{RuntimeInfo, StatusResponse},
+};
+use axolotl_storage::block_log::{BLOCK_LOG_OPTIONS, BlockLog};
+use axolotl_tests::{
+    binaries,
+    cluster::{CALL, START},
+    docker::run,
+    load,
+    loss::RECOVERED,
+    processes::{self, Signal},
+    wait,
+};
+use axolotl_tools::json_rpc::JsonRpc;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+/// Validators of both chains, in which node5 has replaced node4.
+pub(super) const VALIDATORS: [u64; 4] = [1, 2, 3, 5];
+const REGISTRY: &str = "http://127.0.0.1:9090";
+const GATEWAY: &str = "http://127.0.0.1:8545";
+/// Set for the test process inside the namespaces.
+const ISOLATED: &str = "RELEASES_TEST_ISOLATED";
+
+/// 6eadb4c reported the length of its own encoding as a block's `size`. Since c010081 it is that of Ethereum's, which ends in two
+/// empty lists instead of one.
+const CORRECTED_SIZES: [(&str, &str); 2] = [
+    (
+        "0x15e48e4b5dcc5f26dd1dba1b28c8dbdf3faf7f084e0b226b99309c6cd056a536",
+        "0x288",
+    ),
+    (
+        "0x2f04eebec8b6a543086c468c575f64c144d24b404d1182cab842985c294f51ed",
+        "0x2fe",
+    ),
+];
+
+/// An unpacked home.
+pub(super) struct Released(TempDir);
+
+impl Released {
+    pub(super) async fn unpack(release: &str) -> anyhow::Result<Self> {
+        let home = tempfile::tempdir()?;
+        let archive = binaries::repository().join(format!("tests/releases/chain-{release}.tar.gz"));
+        run(Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .current_dir(&home))
+        .await?;
+        Ok(Self(home))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    pub(super) fn data(&self, node: u64) -> PathBuf {
+        self.path().join(format!("nodes/node{node}/data"))
+    }
+
+    /// Waits until a node answers as the release did. One that has just joined is still fetching old blocks.
+    pub(super) async fn check_answers(&self, node: &JsonRpc) -> anyhow::Result<()> {
+        let answers = fs::read(self.path().join("answers.json"))?;
+        for (call, mut expected) in serde_json::from_slice::<Vec<(Vec<Value>, Value)>>(&answers)? {
+            if let Some((_, size)) = CORRECTED_SIZES
+                .iter()
+                .find(|(hash, _)| expected["hash"] == *hash)
+            {
+                expected["size"] = json!(size);
+            }
+            // The client takes static names.
+            let method: &str = call[0].as_str().context("no method")?.to_owned().leak();
+            wait::until(&format!("{call:?} at {}", node.url()), START, async || {
+                let found = node.call(method, json!(call[1..])).await?;
+                ensure!(found == expected, "{found} instead of {expected}");
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    async fn script(&self, name: &str, arguments: &[&str]) -> anyhow::Result<()> {
+        let status = Command::new(binaries::repository().join("scripts").join(name))
+            .args(arguments)
+            .env("AXOLOTL_BIN", binaries::directory()?)
+            .env("AXOLOTL_HOME", self.path())
+            .status()
+            .await?;
+        ensure!(status.success(), "{name}: {status}");
+        Ok(())
+    }
+
+    async fn start(&self) -> anyhow::Result<JsonRpc> {
+        self.script("start-auto-scaling.sh", &["--local"]).await?;
+        JsonRpc::new(GATEWAY, CALL)
+    }
+
+    async fn stop(&self) -> anyhow::Result<()> {
+        self.script("stop-auto-scaling.sh", &["--local"]).await
+    }
+}
+
+/// Runs the calling test again in new namespaces, and there `scenario` on the home of a release.
+async fn isolated(
+    release: &str,
+    scenario: impl AsyncFnOnce(&Released) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    if std::env::var_os(ISOLATED).is_some() {
+        let home = Released::unpack(release).await?;
+        let outcome = scenario(&home).await;
+        return outcome.inspect_err(|_| eprintln!("{}", processes::log_tails(home.path())));
+    }
+    let thread = std::thread::current();
+    let output = Command::new("unshare")
+        .args(["--net", "--pid", "--kill-child", "--mount-proc"])
+        // The shell stays as process 1, and reaps orphans.
+        .args(["bash", "-c", "ip link set lo up && \"$@\"; exit", "init"])
+        .arg(std::env::current_exe()?)
+        .args([
+            "--exact",
+            "--nocapture",
+            thread.name().context("no test name")?,
+        ])
+        .env(ISOLATED, "1")
+        .kill_on_drop(true)
+        .output()
+        .await?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    println!("{printed}{}", String::from_utf8_lossy(&output.stderr));
+    ensure!(output.status.success() && printed.contains(" 1 passed"));
+    Ok(())
+}
+
+/// Starts an unrelated process under the pid that each validator had.
+fn reuse_pids(home: &Released) -> anyhow::Result<Vec<Child>> {
+    let mut bystanders = Vec::new();
+    for node in VALIDATORS {
+        let pid: u32 = fs::read_to_string(home.data(node).join("lock"))?
+            .trim()
+            .parse()?;
+        // The counter belongs to this test's pid namespace.
+        fs::write("/proc/sys/kernel/ns_last_pid", (pid - 1).to_string())?;
+        let bystander = Command::new("cat").stdin(Stdio::piped()).spawn()?;
+        ensure!(bystander.id() == Some(pid));
+        bystanders.push(bystander);
+    }
+    Ok(bystanders)
+}
+
+async fn status() -> anyhow::Result<StatusResponse> {
+    let http = axolotl_service::http_client::builder().no_proxy().build()?;
+    Ok(http
+        .get(format!("{REGISTRY}/status"))
+        .send()
+        .await?
+        .json()
+        .await?)
+}
+
+/// Waits until exactly these nodes vote, and checks the answers of each.
+async fn check_validators(home: &Released, numbers: [u64; 4]) -> anyhow::Result<StatusResponse> {
+    let labels = numbers.map(NodeId::numbered);
+    let status = wait::until(&format!("{labels:?} to vote"), RECOVERED, async || {
+        let status = status().await?;
+        let voting = status.nodes.values().filter(|node| node.voting);
+        ensure!(voting.map(|node| &node.id).eq(&labels), "{status:?}");
+        Ok(status)
+    })
+    .await?;
+    for label in &labels {
+        home.check_answers(&JsonRpc::new(&status.nodes[label].rpc_url, CALL)?)
+            .await?;
+    }
+    Ok(status)
+}
+
+/// Starts a node with a copy of the join token from before the upgrade: it follows the chain, and gets no seat.
+async fn join_as_guest(home: &Released, token: &[u8]) -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    fs::write(dir.path().join("token"), token)?;
+    let mut guest = Command::new(binaries::axolotl()?)
+        .arg("node")
+        .envs([("NODE_ID", "guest"), ("REGISTRY_URL", REGISTRY)])
+        .envs([("DATA_DIR", "data"), ("JOIN_TOKEN_FILE", "token")])
+        .envs([
+            ("PORT", "7001"),
+            ("HTTP_PORT", "7002"),
+            ("RPC_PORT", "7003"),
+        ])
+        .current_dir(&dir)
+        .spawn()?;
+    home.check_answers(&JsonRpc::new("http://127.0.0.1:7003", CALL)?)
+        .await?;
+    let node = &status().await?.nodes[&"guest".parse::<NodeId>()?];
+    ensure!(!node.approved && !node.voting, "{node:?}");
+    Ok(guest.kill().await?)
+}
+
+async fn opens_and_heals(home: &Released) -> anyhow::Result<()> {
+    let bystanders = reuse_pids(home)?;
+    let token = fs::read(home.path().join("registry/join_token"))?;
+    home.stop().await?;
+    let gateway = home.start().await?;
+    let status = check_validators(home, VALIDATORS).await?;
+    home.check_answers(&gateway).await?;
+    load::transact(&gateway, 2, START).await?;
+
+    let Some(RuntimeInfo::Process { pid }) = status.nodes[&NodeId::numbered(2)].runtime else {
+        bail!("node2 has no process: {status:?}");
+    };
+    processes::signal(pid, Signal::TERM)?;
+    check_validators(home, [1, 3, 5, 6]).await?;
+
+    home.stop().await?;
+    let gateway = home.start().await?;
+    check_validators(home, [1, 3, 5, 6]).await?;
+    load::transact(&gateway, 2, START).await?;
+    join_as_guest(home, &token).await?;
+    home.stop().await?;
+    for mut bystander in bystanders {
+        ensure!(bystander.try_wait()?.is_none(), "a stale pid was signalled");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_chain_of_6eadb4c_opens_and_heals() -> anyhow::Result<()> {
+    isolated("6eadb4c", opens_and_heals).await
+}
+
+#[tokio::test]
+async fn the_chain_of_c010081_opens_and_heals() -> anyhow::Result<()> {
+    isolated("c010081", opens_and_heals).await
+}
+
+/// All validators crashed after voting for the last block and before storing it. Had they forgotten their votes, they would now
+/// decide a block with a later timestamp.
+#[tokio::test]
+async fn migrated_validators_remember_their_votes() -> anyhow::Result<()> {
+    isolated("6eadb4c", async |home: &Released| {
+        let mut voted = None;
+        for node in VALIDATORS {
+            let dir = home.data(node).join("blocks");
+            let open = || BlockLog::open(&dir, BLOCK_LOG_OPTIONS, Height(0), 0);
+            let (log, _) = open()?;
+            let top = log.top();
+            voted = Some(log.read(top)?.context("no block")?.header()?);
+            drop(log);
+            let segment = dir.join("00000000000000000000.log");
+            let bytes = fs::read(&segment)?;
+            fs::write(segment, &bytes[..bytes.len() - 100])?;
+            ensure!(open()?.0.top().next() == top, "the block is still stored");
+        }
+        let voted = voted.context("no validator")?;
+        let gateway = home.start().await?;
+        load::transact(&gateway, 2, START).await?;
+        let height = format!("{:#x}", voted.number);
+        let decided = gateway
+            .call("eth_getBlockByNumber", json!([height, false]))
+            .await?;
+        ensure!(decided["hash"] == json!(voted.hash_slow()), "{decided}");
+        home.stop().await
+    })
+    .await
+}

@@ -1,0 +1,224 @@
+//! `axolotl config`: the settings that a chain would run with, and what is wrong with them.
+
+mod stage;
+
+use std::{collections::BTreeMap, path::Path, process::ExitCode};
+
+use anyhow::bail;
+use axolotl_settings::{
+    Catalogue, Finding, Launcher, Role, Source, Sources, Value, Values, catalogue::shown, plan,
+};
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+pub use self::stage::StageArgs;
+use crate::{
+    options::OutputArgs,
+    output::{self, Usage},
+    table,
+    up::SiteArgs,
+};
+
+/// The settings of this process, and what only the whole program knows about them.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Which settings exist.
+    pub catalogue: Catalogue,
+    /// What was given.
+    pub sources: Sources,
+    /// Returns the faults that a role would find in these values at its start, one line each.
+    pub faults: fn(Role, &Values) -> Vec<String>,
+}
+
+impl Settings {
+    /// Returns the faults of a role that a launcher starts, under the role's name.
+    pub fn launched_faults(&self, role: Role, values: &Values) -> Vec<String> {
+        let mut values = values.clone();
+        // The registry creates the read token, and NODE_ENV may name a file that only a node can see.
+        values.retain(|name, value| {
+            let is_elsewhere = name == "READ_TOKEN_FILE" || value.source == Source::NodeEnv;
+            !(is_elsewhere && name.ends_with("_FILE") && !Path::new(&value.text).exists())
+        });
+        if role == Role::Node {
+            let (text, source) = (
+                "http://registry".to_owned(),
+                Source::Implied("the launcher"),
+            );
+            values.insert("REGISTRY_URL".to_owned(), Value { text, source });
+        }
+        let faults = (self.faults)(role, &values).into_iter();
+        faults.map(|fault| format!("{role}: {fault}")).collect()
+    }
+}
+
+/// Prints findings that are warnings.
+///
+/// # Errors
+/// Lists the other findings, and these faults.
+pub fn report(findings: &[Finding], mut faults: Vec<String>) -> anyhow::Result<()> {
+    for finding in findings {
+        match finding.is_fatal {
+            true => faults.push(finding.to_string()),
+            false => output::note(&format!("warning: {finding}")),
+        }
+    }
+    if !faults.is_empty() {
+        bail!(Usage(format!(
+            "invalid settings:\n  {}",
+            faults.join("\n  ")
+        )));
+    }
+    Ok(())
+}
+
+/// What can be done with settings.
+#[derive(Subcommand, Clone, Debug)]
+pub enum ConfigCommand {
+    /// Show the effective settings and their sources. Secrets are hidden.
+    #[command(after_help = "Examples:
+  axolotl config show                       # what `axolotl up` would run with
+  axolotl config show --role node --all --config node.toml")]
+    Show {
+        /// Whose settings.
+        #[command(flatten)]
+        scope: ScopeArgs,
+        /// Include the settings that have their default.
+        #[arg(long)]
+        all: bool,
+    },
+    /// Check the settings without starting anything; exits 2 if a start would be refused.
+    #[command(after_help = "Example:
+  axolotl config check --config chain.toml --docker")]
+    Check(ScopeArgs),
+    /// Check the settings of the Compose file, and copy the files that they name into its volumes.
+    #[command(hide = true)]
+    Stage(StageArgs),
+}
+
+/// Whose settings are meant.
+#[derive(Args, Clone, Debug)]
+pub struct ScopeArgs {
+    /// One service that you start yourself, instead of the chain of `axolotl up`.
+    #[arg(long, conflicts_with = "docker")]
+    role: Option<Role>,
+    #[command(flatten)]
+    site: SiteArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl ConfigCommand {
+    /// Returns the chain whose remembered settings apply, if it is about one.
+    pub fn site(&self) -> Option<&SiteArgs> {
+        match self {
+            Self::Show { scope, .. } | Self::Check(scope) => {
+                scope.role.is_none().then_some(&scope.site)
+            }
+            Self::Stage(_) => None,
+        }
+    }
+}
+
+/// The values of each role, and what does not arrive.
+type Resolved = (BTreeMap<Role, Values>, Vec<Finding>);
+
+impl ScopeArgs {
+    fn resolve(&self, settings: &Settings) -> anyhow::Result<Resolved> {
+        let Settings {
+            catalogue, sources, ..
+        } = settings;
+        let Some(role) = self.role else {
+            let mut plan = self.site.plan(settings)?;
+            if self.site.launcher() == Launcher::Compose {
+                plan.flatten(catalogue);
+            }
+            let roles = [Role::Launcher].into_iter().chain(Role::SERVICES);
+            let values = roles.map(|role| (role, plan.of(role).clone())).collect();
+            return Ok((values, plan.findings));
+        };
+        let values = plan::of_service(catalogue, sources, role);
+        let findings = [sources.unknown_keys(catalogue), sources.misspelt(catalogue)].concat();
+        Ok(([(role, values)].into(), findings))
+    }
+}
+
+/// Runs a command on settings.
+///
+/// # Errors
+/// When a start would be refused.
+pub fn run(command: &ConfigCommand, settings: &Settings) -> anyhow::Result<ExitCode> {
+    match command {
+        ConfigCommand::Show { scope, all } => show(scope, *all, settings)?,
+        ConfigCommand::Check(scope) => check(scope, settings)?,
+        ConfigCommand::Stage(args) => stage::run(args, settings)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()> {
+    let (values, findings) = scope.resolve(settings)?;
+    let mut rows = Vec::new();
+    for (role, values) in &values {
+        for (name, default) in settings.catalogue.of(*role) {
+            let (value, source) = match values.get(name) {
+                Some(value) => (Some(shown(name, &value.text)), value.source.to_string()),
+                None if !all => continue,
+                None if scope.role.is_none() && scope.site.launcher().decides(*role, name) => {
+                    (None, "set by up".to_owned())
+                }
+                None => (default.map(str::to_owned), "default".to_owned()),
+            };
+            rows.push((role.name(), name, value, source));
+        }
+    }
+    if scope.output.json {
+        let row = |(role, name, value, source)| json!({ "role": role, "name": name, "value": value, "source": source });
+        output::print_json(&json!({ "settings": rows.into_iter().map(row).collect::<Vec<_>>() }))?;
+    } else if rows.is_empty() {
+        output::print("Every setting has its default; --all lists them.\n")?;
+    } else {
+        let cells = |(role, name, value, source): (&str, &str, Option<String>, String)| {
+            [
+                role.to_owned(),
+                name.to_owned(),
+                value.unwrap_or("-".to_owned()),
+                source,
+            ]
+            .map(table::plain)
+        };
+        let rows: Vec<_> = rows.into_iter().map(cells).collect();
+        output::print(&table::render(
+            ["ROLE", "SETTING", "VALUE", "SOURCE"],
+            &rows,
+            false,
+        ))?;
+    }
+    report(&findings, Vec::new())
+}
+
+fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
+    let (values, findings) = scope.resolve(settings)?;
+    let faults = values.iter().flat_map(|(role, values)| match scope.role {
+        Some(_) => (settings.faults)(*role, values),
+        None => settings.launched_faults(*role, values),
+    });
+    let faults: Vec<String> = faults.collect();
+    if scope.output.json {
+        let texts = |fatal| {
+            findings
+                .iter()
+                .filter(move |one| one.is_fatal == fatal)
+                .map(ToString::to_string)
+        };
+        let errors: Vec<String> = faults.iter().cloned().chain(texts(true)).collect();
+        let warnings: Vec<String> = texts(false).collect();
+        output::print_json(
+            &json!({ "valid": errors.is_empty(), "errors": errors, "warnings": warnings }),
+        )?;
+    }
+    report(&findings, faults)?;
+    if !scope.output.json {
+        output::print("The settings are valid.\n")?;
+    }
+    Ok(())
+}

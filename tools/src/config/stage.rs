@@ -1,0 +1,90 @@
+//! The first service of the Compose file. It stops the start if a setting is wrong, and gives each role copies of its own files:
+//! the services run as a user that cannot read the host's secrets.
+
+use std::{
+    fs,
+    os::unix::fs::chown,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, ensure};
+use axolotl_settings::{Launcher, Plan, Role, catalogue::is_input_file};
+use axolotl_storage::files::write_atomic;
+use clap::Args;
+
+use super::{Settings, report};
+use crate::{genesis::read_template, output, up::IMAGE_USER};
+
+/// Arguments of `axolotl config stage`.
+#[derive(Args, Clone, Debug)]
+pub struct StageArgs {
+    /// Directory in which the host's files are mounted, each under its setting's name in lower case.
+    from: PathBuf,
+    /// Directory with the volume of each role.
+    to: PathBuf,
+    /// The host's AXOLOTL_CONFIG.
+    #[arg(long, default_value = "")]
+    host_config: String,
+}
+
+pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
+    ensure!(
+        args.host_config.is_empty(),
+        "AXOLOTL_CONFIG has no effect: Compose reads .env only; use `axolotl up --docker --config FILE`"
+    );
+    let mut sources = settings.sources.clone();
+    sources.relocate(&args.from);
+    let plan = Plan::new(&settings.catalogue, &sources, Launcher::Compose);
+    let is_mounted = |path: &str| Path::new(path).starts_with(&args.from);
+    let faults = Role::SERVICES.into_iter().flat_map(|role| {
+        let mut values = plan.of(role).clone();
+        // Any other path is one inside the service's own container.
+        values.retain(|name, value| !is_input_file(name) || is_mounted(&value.text));
+        settings.launched_faults(role, &values)
+    });
+    report(&plan.findings, faults.collect())?;
+    if let Some(template) = plan
+        .text(Role::Registry, "GENESIS_TEMPLATE_FILE")
+        .filter(|path| is_mounted(path))
+    {
+        read_template(template.as_ref()).context("GENESIS_TEMPLATE_FILE")?;
+    }
+    for role in Role::SERVICES {
+        // The registry hands the nodes' files to the replacements that it starts.
+        let of_nodes = plan
+            .of(Role::Node)
+            .values()
+            .filter(|_| role == Role::Registry);
+        let values = plan.of(role).values().chain(of_nodes);
+        let files: Vec<&Path> = values
+            .filter(|value| is_mounted(&value.text))
+            .map(|value| value.text.as_ref())
+            .collect();
+        let volume = args.to.join(role.name());
+        fill(&volume, &files).with_context(|| volume.display().to_string())?;
+    }
+    output::print("The settings are valid.\n")
+}
+
+/// Leaves a directory with copies of exactly these files.
+fn fill(directory: &Path, files: &[&Path]) -> anyhow::Result<()> {
+    for old in fs::read_dir(directory)? {
+        let old = old?;
+        if files
+            .iter()
+            .all(|file| file.file_name() != Some(&old.file_name()))
+        {
+            fs::remove_file(old.path())?;
+        }
+    }
+    for file in files {
+        let copy = directory.join(file.file_name().unwrap_or_default());
+        let content = zeroize::Zeroizing::new(fs::read(file)?);
+        // A running service may read it at any moment.
+        if fs::read(&copy).ok().as_ref() != Some(&*content) {
+            write_atomic(&copy, &content)?;
+        }
+        chown(&copy, Some(IMAGE_USER), Some(IMAGE_USER))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,150 @@
+//! The gateway, as a client on this machine sees it.
+
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+use axolotl_common::registry_api::Notice;
+use axolotl_service::http_client::Trust;
+use reqwest::{Client, Response, Url};
+use serde::{Deserialize, Serialize};
+
+use crate::{ask_here, cause, client_of, http_client, options::RegistryArgs};
+
+const PROBE: &str = "/readyz";
+/// Longest reason that is shown: a proxy may answer with a whole page.
+const MAX_DETAIL_CHARS: usize = 500;
+
+/// Whether a gateway serves clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum GatewayState {
+    Ready,
+    /// It responds, but cannot serve calls.
+    Unready,
+    Unreachable,
+}
+
+/// The result of probing a gateway.
+#[derive(Debug, Serialize)]
+pub(crate) struct GatewayStatus {
+    pub(crate) url: String,
+    state: GatewayState,
+    /// Why it is not ready.
+    detail: Option<String>,
+    pub(crate) warnings: Vec<Notice>,
+}
+
+/// A gateway's `GET /status`.
+#[derive(Deserialize)]
+struct OwnStatus {
+    warnings: Vec<Notice>,
+}
+
+/// What a registry's settings say about the gateway.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Configured {
+    Port(u16),
+    Origin { origin: String },
+}
+
+#[derive(Deserialize)]
+struct Settings {
+    gateway: Configured,
+}
+
+impl GatewayStatus {
+    /// Probes the gateway that a registry is configured with. Returns `None` if there is none, or if it is a port of
+    /// another host, which is usually closed to this one.
+    pub(crate) async fn of(
+        registry: &RegistryArgs,
+        timeout: Duration,
+    ) -> anyhow::Result<Option<Self>> {
+        let base = registry.url().trim_end_matches('/');
+        let http = registry.client(timeout)?;
+        let request = http.get(format!("{base}/dashboard/settings.json"));
+        let settings = request.send().await?.json::<Settings>().await;
+        match (settings.map(|settings| settings.gateway), loopback(base)) {
+            (Ok(Configured::Origin { origin }), _) => Self::at(&origin, timeout).await.map(Some),
+            (Ok(Configured::Port(port)), Some(host)) => {
+                Self::local((host, port).into(), timeout).await.map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Probes a gateway of this machine, with or without TLS.
+    pub(crate) async fn local(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
+        let http = client_of(Trust::Everybody, None, timeout)?;
+        let (url, response) = ask_here(&http, address, PROBE).await;
+        Ok(Self::new(&http, url.trim_end_matches(PROBE), response).await)
+    }
+
+    /// Probes a gateway, and verifies its certificate as a client would.
+    pub(crate) async fn at(url: &str, timeout: Duration) -> anyhow::Result<Self> {
+        let url = url.trim_end_matches('/');
+        let http = http_client(timeout)?;
+        let request = http.get(format!("{url}{PROBE}"));
+        Ok(Self::new(&http, url, request.send().await).await)
+    }
+
+    async fn new(http: &Client, url: &str, response: reqwest::Result<Response>) -> Self {
+        let (state, detail) = match response {
+            Ok(response) if response.status().is_success() => (GatewayState::Ready, None),
+            Ok(mut response) => {
+                let body = response.chunk().await.ok().flatten().unwrap_or_default();
+                let body = String::from_utf8_lossy(&body);
+                let line = body.chars().take_while(|c| !c.is_control());
+                let line: String = line.take(MAX_DETAIL_CHARS).collect();
+                (
+                    GatewayState::Unready,
+                    Some(format!("{}: {line}", response.status())),
+                )
+            }
+            Err(error) => (GatewayState::Unreachable, Some(cause(&error.without_url()))),
+        };
+        let warnings = match state {
+            GatewayState::Unreachable => Vec::new(),
+            // Earlier releases lack the route.
+            _ => warnings(http, url).await.unwrap_or_default(),
+        };
+        Self {
+            url: url.to_owned(),
+            state,
+            detail,
+            warnings,
+        }
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.state == GatewayState::Ready
+    }
+}
+
+impl fmt::Display for GatewayStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let detail = self.detail.as_deref().unwrap_or_default();
+        write!(f, "Gateway {}: ", self.url)?;
+        match self.state {
+            GatewayState::Ready => f.write_str("ready"),
+            GatewayState::Unready => write!(f, "NOT READY ({detail})"),
+            GatewayState::Unreachable => write!(f, "UNREACHABLE ({detail})"),
+        }
+    }
+}
+
+async fn warnings(http: &Client, url: &str) -> reqwest::Result<Vec<Notice>> {
+    let response = http.get(format!("{url}/status")).send().await?;
+    Ok(response.json::<OwnStatus>().await?.warnings)
+}
+
+/// Returns the host of a URL, if it is a loopback address.
+fn loopback(url: &str) -> Option<IpAddr> {
+    match Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']) {
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        host => host.parse().ok().filter(IpAddr::is_loopback),
+    }
+}

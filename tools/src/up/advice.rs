@@ -1,0 +1,54 @@
+//! What an operator can do about a chain that does not start, as commands for its home. Data loss comes last.
+
+use axolotl_common::registry_api::Notice;
+
+use super::home::Home;
+
+/// Returns the remedy for a warning that waiting will not resolve.
+pub(super) fn for_obstacle(home: &Home, warning: &Notice) -> Option<String> {
+    let path = home.quoted();
+    match warning.code.as_str() {
+        "orphaned_data" | "foreign_genesis" => Some(format!(
+            "Set the empty registry aside:\n  axolotl down --home {path}\n  mv {path}/registry {path}/registry.empty\n{}",
+            lost_registry(home)
+        )),
+        "shut_down" => Some(format!(
+            "Run `axolotl down --home {path}`, then this command again."
+        )),
+        _ => None,
+    }
+}
+
+/// Returns the command that a restored registry waits for.
+pub(super) fn take_over(home: &Home) -> String {
+    format!(
+        "For this home:\n  axolotl registry take-over --data-dir {}/registry",
+        home.quoted()
+    )
+}
+
+/// Returns the options for a home that has node data and no registry.
+pub(super) fn lost_registry(home: &Home) -> String {
+    let path = home.quoted();
+    let node = home.nodes_with_chain().into_iter().next();
+    let node = node.map_or("NODE".to_owned(), |label| label.to_string());
+    format!(
+        "Put the registry's directory back, or restore its backup, then run this command again:
+  axolotl registry restore BACKUP --password-file FILE --data-dir {path}/registry
+With only the authority key:
+  axolotl registry adopt --genesis {path}/nodes/{node}/data/genesis.json --authority-key FILE --data-dir {path}/registry
+To delete the chain and all its data instead:
+  axolotl down --wipe --home {path}"
+    )
+}
+
+/// Returns the options for a chain without a quorum.
+pub(super) fn lost_quorum(home: &Home) -> String {
+    format!(
+        "Stop it, fix what {0}/nodes/*/log/node.log reports or put missing data directories back, and start it:
+  axolotl down --home {0}
+  axolotl up --home {0}
+Only if too many disks are permanently lost, accept data loss or use --from-snapshot: see docs/disasters.md.",
+        home.quoted()
+    )
+}

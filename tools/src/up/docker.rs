@@ -1,0 +1,10 @@
+//! `axolotl up --docker`: a chain of containers, from the program alone.
+//!
+//! The containers are Compose's, so that `docker compose stop node2` works on them. The Compose file and the recipe of the images
+//! are built in.
+
+mod client;
+pub(super) mod images;
+mod project;
+pub(super) mod start;
+pub(super) mod stop;

@@ -1,0 +1,123 @@
+//! `axolotl build-images`: the images of node and registry, made of this program.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::{DirBuilderExt, PermissionsExt, symlink},
+    path::{Path, PathBuf},
+    process::{Command, ExitCode},
+};
+
+use anyhow::Context;
+use axolotl_common::crypto::random_bytes;
+use clap::Args;
+use sha2::{Digest, Sha256};
+
+use super::client;
+use crate::output;
+
+const RECIPE: &str = include_str!("../../../../docker/Dockerfile.prebuilt");
+/// Label with the digest of program and recipe. Docker's own cache would first upload the whole program.
+const INPUTS: &str = "org.axolotl.inputs";
+/// This program, even if its file was replaced.
+const PROGRAM: &str = "/proc/self/exe";
+
+/// Arguments of `axolotl build-images`.
+#[derive(Args, Clone, Debug)]
+pub struct BuildImagesArgs {
+    /// Tag of both images.
+    #[arg(long, default_value = "latest")]
+    tag: String,
+}
+
+/// Builds the images that are missing or hold another program.
+///
+/// # Errors
+/// When Docker fails.
+pub fn run(args: &BuildImagesArgs) -> anyhow::Result<ExitCode> {
+    client::check_engine()?;
+    for (image, is_new) in build(&args.tag)? {
+        output::print(&match is_new {
+            true => format!("built {image}\n"),
+            false => format!("{image} is up to date\n"),
+        })?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns each image, and whether it had to be built.
+pub(super) fn build(tag: &str) -> anyhow::Result<Vec<(String, bool)>> {
+    let mut hasher = Sha256::new_with_prefix(RECIPE);
+    io::copy(&mut File::open(PROGRAM)?, &mut hasher)?;
+    let inputs = hex::encode(hasher.finalize());
+    let (mut context, mut images) = (None, Vec::new());
+    for target in ["node", "registry"] {
+        let image = format!("axolotl-{target}:{tag}");
+        let label = format!("{{{{index .Config.Labels \"{INPUTS}\"}}}}");
+        let is_current = client::docker(&["image", "inspect", "--format", &label, &image])
+            .is_ok_and(|found| found == inputs);
+        if !is_current {
+            let context = match &context {
+                Some(context) => context,
+                None => context.insert(BuildContext::new().context("preparing the images")?),
+            };
+            let mut command = Command::new("docker");
+            command.args(["build", "--quiet", "--target", target, "--tag", &image]);
+            client::output(
+                command
+                    .arg(format!("--label={INPUTS}={inputs}"))
+                    .arg(&context.0),
+            )?;
+        }
+        images.push((image, !is_current));
+    }
+    Ok(images)
+}
+
+/// A temporary directory with the recipe and the image's files.
+struct BuildContext(PathBuf);
+
+impl BuildContext {
+    fn new() -> anyhow::Result<Self> {
+        let name = format!("axolotl-images-{}", hex::encode(random_bytes::<8>()));
+        let path = std::env::temp_dir().join(name);
+        fs::DirBuilder::new().mode(0o700).create(&path)?;
+        let context = Self(path);
+        fs::write(context.0.join("Dockerfile"), RECIPE)?;
+        fs::create_dir(context.0.join("empty"))?;
+        context.add(Path::new(PROGRAM), Path::new("bin/axolotl"))?;
+        symlink("axolotl", context.0.join("files/bin/axolotl-registry"))?;
+        for library in libraries()? {
+            context.add(&library, library.strip_prefix("/")?)?;
+        }
+        Ok(context)
+    }
+
+    /// Copies a file into the image, readable by the image's user whatever the umask is.
+    fn add(&self, file: &Path, place: &Path) -> io::Result<()> {
+        let root = self.0.join("files");
+        let copy = root.join(place);
+        fs::create_dir_all(copy.parent().unwrap_or(&root))?;
+        fs::copy(file, &copy)?;
+        let mut made = copy.ancestors().take_while(|path| path.starts_with(&root));
+        made.try_for_each(|path| fs::set_permissions(path, fs::Permissions::from_mode(0o755)))
+    }
+}
+
+impl Drop for BuildContext {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Returns the shared libraries of this program and their loader. `cargo install` links dynamically.
+fn libraries() -> anyhow::Result<Vec<PathBuf>> {
+    if cfg!(target_feature = "crt-static") {
+        return Ok(Vec::new());
+    }
+    let listing = client::output(Command::new("ldd").arg(std::env::current_exe()?))?;
+    let paths = listing
+        .split_whitespace()
+        .filter(|word| word.starts_with('/'));
+    Ok(paths.map(PathBuf::from).collect())
+}

@@ -1,0 +1,333 @@
+//! Starts a chain of containers, and waits until it takes transactions.
+
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, TcpListener},
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_common::{genesis::GenesisDocument, registry_api::StatusResponse};
+use axolotl_service::http_client::Trust;
+use axolotl_settings::{
+    Plan, Role, Source,
+    catalogue::{is_input_file, is_security},
+};
+use reqwest::Client;
+use tokio::time::sleep;
+
+use super::{
+    client::{self, docker, log_tail},
+    images,
+    project::{Compose, NETWORK, Project, SERVICES},
+};
+use crate::{
+    client_of,
+    config::{Settings, report},
+    genesis::read_template,
+    output::{self, Usage},
+    status::gateway::GatewayStatus,
+    up::{
+        UpArgs,
+        chain::Chain,
+        ready::{problems_of, progress},
+        template,
+    },
+};
+
+/// Interval at which a starting chain is checked. Each check runs Docker's client.
+const POLL: Duration = Duration::from_millis(200);
+/// Timeout of one request.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Starts the chain unless it runs, and prints how to reach it.
+pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Result<()> {
+    let started = Instant::now();
+    let unsupported =
+        "--from-snapshot starts processes only; docs/disasters.md has the steps for containers";
+    ensure!(
+        args.restart.from_snapshot.is_none(),
+        Usage(unsupported.to_owned())
+    );
+    let mut plan = args.plan.clone();
+    let mut variables = plan.flatten(&settings.catalogue);
+    let faults = Role::SERVICES
+        .into_iter()
+        .flat_map(|role| settings.launched_faults(role, plan.of(role)));
+    // Compose mounts these, so the registry cannot create them.
+    let missing = variables
+        .iter()
+        .filter(|(name, path)| is_input_file(name) && !Path::new(path).exists());
+    let missing = missing.filter(|(name, _)| {
+        ["ADMIN_TOKEN_FILE", "AUTHORITY_KEY_FILE", "READ_TOKEN_FILE"].contains(&name.as_str())
+    });
+    let missing = missing.map(|(name, path)| {
+        format!("{name}={path}: no such file; `openssl rand -hex 32` prints a secret for it")
+    });
+    report(&plan.findings, faults.chain(missing).collect())?;
+
+    let project = Project::lock(&settings.sources)?;
+    let compose = Compose::new(&args.site, &project, &settings.sources)?;
+    let is_news = !(project.runs("registry")? && project.runs("gateway")?);
+    let is_kept = project.is_kept();
+    match args.template() {
+        Some(file) if is_kept => drop(read_template(file)?),
+        file => template::check(file, None)?,
+    }
+    if is_news {
+        args.site.remember(&settings.sources)?;
+        args.site.track_protection(&plan)?;
+        let services = prepare(args, &project, &compose, is_kept, &mut variables)?;
+        args.note(&format!(
+            "Starting a registry, a gateway and {} nodes …",
+            services.len() - 2
+        ));
+        let up = compose.up(settings, &variables, &services);
+        up.map_err(|error| {
+            anyhow::anyhow!("{error}\n{}", log_tail(&project.container("settings")))
+        })?;
+    } else {
+        let running = project
+            .variables("settings")
+            .or_else(|_| project.variables("registry"))?;
+        let mut unapplied = Vec::new();
+        for role in Role::SERVICES {
+            unapplied.extend(plan.unapplied(role, |name| {
+                running_value(&plan, &variables, &running, role, name)
+            }));
+        }
+        report(&unapplied, Vec::new())?;
+        args.site.remember(&settings.sources)?;
+    }
+
+    let registry = Registry::find(&project, args.timeout).await?;
+    let (status, gateway) = wait(args, &project, &registry).await?;
+    if is_kept {
+        let genesis = registry.get("/genesis").await?;
+        template::check(
+            args.template(),
+            GenesisDocument::parse(&genesis).ok().as_ref(),
+        )?;
+    }
+    for warning in status.warnings.iter().chain(&gateway.warnings) {
+        let is_unprotected = warning.code == "stale_settings"
+            && plan.of(Role::Node).keys().any(|name| is_security(name));
+        ensure!(
+            !is_unprotected,
+            "{}\nRun `axolotl down --docker`, then this command again.",
+            warning.message
+        );
+        output::note(&format!("warning: {}", warning.message));
+    }
+    let chain = Chain {
+        url: gateway.url,
+        registry_url: registry.url,
+        status,
+        is_news,
+        took: started.elapsed(),
+    };
+    chain.print(
+        args,
+        &format!(
+            "Containers  docker ps --filter label={NETWORK}={}",
+            project.network
+        ),
+    )?;
+    let (line, registry) = (compose.line(), project.container("registry"));
+    args.note(&format!(
+        "\nSee it heal:\n  {line} logs -f registry\n  {line} stop node2\n  docker exec {registry} axolotl registry scale 5\n\n\
+         Stop it with `axolotl down --docker`, or in a checkout with ./scripts/stop-auto-scaling.sh"
+    ));
+    Ok(())
+}
+
+/// Returns the value that a role of the running chain has, if it is the planned one. `wanted` and `running` are variables of the
+/// Compose file.
+fn running_value(
+    plan: &Plan,
+    wanted: &BTreeMap<String, String>,
+    running: &BTreeMap<String, String>,
+    role: Role,
+    name: &str,
+) -> Option<String> {
+    let value = plan.of(role).get(name)?;
+    let variable = match &value.source {
+        Source::Implied(origin) => origin,
+        _ if wanted.get(name) == Some(&value.text) => name,
+        _ => "NODE_ENV",
+    };
+    // The genesis is compared by its content, and what runs keeps its port.
+    let is_exempt = ["GENESIS_TEMPLATE_FILE", "GATEWAY_PORT"].contains(&name);
+    (is_exempt || wanted.get(variable) == running.get(variable)).then(|| value.text.clone())
+}
+
+/// Gets ports, socket and images ready; returns the services to start.
+fn prepare(
+    args: &UpArgs,
+    project: &Project,
+    compose: &Compose,
+    is_kept: bool,
+    variables: &mut BTreeMap<String, String>,
+) -> anyhow::Result<Vec<String>> {
+    let given = variables
+        .get("GENESIS_NODES")
+        .and_then(|text| text.parse().ok());
+    let asked = args.nodes.map(usize::from);
+    let nodes = asked.filter(|_| !is_kept).or(given).unwrap_or(SERVICES);
+    ensure!(
+        asked.is_none_or(|asked| asked == nodes),
+        "the existing chain was created with {nodes} validators. Omit --nodes, or delete it: axolotl down --docker --wipe"
+    );
+    ensure!(
+        nodes <= SERVICES,
+        Usage(format!(
+            "--docker starts at most {SERVICES} validators; then run `axolotl registry scale {nodes}`"
+        ))
+    );
+    for (service, port, setting) in [
+        ("registry", args.registry_port, "REGISTRY_PORT"),
+        ("gateway", args.port, "GATEWAY_PORT"),
+    ] {
+        ensure!(
+            project.runs(service)? || TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok(),
+            "port {port} is in use, perhaps by a chain of processes (`axolotl down`); stop that, or set {setting}"
+        );
+    }
+    if nodes != SERVICES || given.is_some() {
+        compose.keep("GENESIS_NODES", &nodes.to_string())?;
+        variables.insert("GENESIS_NODES".to_owned(), nodes.to_string());
+    }
+    if nodes == 1 {
+        compose.keep("MIN_NODES", "1")?;
+        variables.insert("MIN_NODES".to_owned(), "1".to_owned());
+    }
+    let host = args.environment.get(std::ffi::OsStr::new("DOCKER_HOST"));
+    let socket = host
+        .and_then(|host| host.to_str()?.strip_prefix("unix://"))
+        .unwrap_or("/var/run/docker.sock");
+    let socket = variables
+        .entry("DOCKER_SOCKET".to_owned())
+        .or_insert(socket.to_owned());
+    ensure!(
+        Path::new(socket).exists(),
+        "there is no socket {socket}, through which the registry starts containers; set DOCKER_SOCKET"
+    );
+    let named = ["DOCKER_IMAGE", "REGISTRY_IMAGE"].map(|setting| variables.get(setting));
+    if named.contains(&None) {
+        args.note("Building the images …");
+        images::build("latest")?;
+    }
+    for image in named
+        .into_iter()
+        .flatten()
+        .filter(|image| docker(&["image", "inspect", image]).is_err())
+    {
+        // A name without a registry is a stranger's on Docker Hub.
+        ensure!(
+            image.contains('/'),
+            "there is no image {image}; `axolotl build-images --tag TAG` builds ours"
+        );
+        args.note(&format!("Pulling {image} …"));
+        client::docker(&["pull", image])?;
+    }
+    let nodes = (1..=nodes).map(|number| format!("node{number}"));
+    Ok(["registry".to_owned(), "gateway".to_owned()]
+        .into_iter()
+        .chain(nodes)
+        .collect())
+}
+
+/// The chain's registry, with its admin token: it may want a token from readers.
+struct Registry {
+    url: String,
+    http: Client,
+}
+
+impl Registry {
+    /// Waits until the registry has made its token.
+    async fn find(project: &Project, timeout: Duration) -> anyhow::Result<Self> {
+        let (container, deadline) = (project.container("registry"), Instant::now() + timeout);
+        let token = loop {
+            check_running(project)?;
+            match docker(&["exec", &container, "axolotl-registry", "admin-token"]) {
+                Ok(token) => break token.parse()?,
+                Err(error) if Instant::now() >= deadline => return Err(error),
+                Err(_) => sleep(POLL).await,
+            }
+        };
+        Ok(Self {
+            url: format!("http://{}", project.published("registry", 9090)?),
+            http: client_of(Trust::System, Some(&token), CALL_TIMEOUT)?,
+        })
+    }
+
+    async fn get(&self, path: &str) -> anyhow::Result<Vec<u8>> {
+        let response = self.http.get(format!("{}{path}", self.url)).send().await?;
+        Ok(response.error_for_status()?.bytes().await?.into())
+    }
+
+    async fn status(&self) -> anyhow::Result<StatusResponse> {
+        serde_json::from_slice(&self.get("/status").await?).context("the registry's status")
+    }
+}
+
+fn check_running(project: &Project) -> anyhow::Result<()> {
+    let running = project.containers(&["status=running"])?;
+    for container in ["registry", "gateway"].map(|service| project.container(service)) {
+        ensure!(
+            running.contains(&container),
+            "the container {container} exited. {}",
+            log_tail(&container)
+        );
+    }
+    Ok(())
+}
+
+async fn wait(
+    args: &UpArgs,
+    project: &Project,
+    registry: &Registry,
+) -> anyhow::Result<(StatusResponse, GatewayStatus)> {
+    let (deadline, address) = (
+        Instant::now() + args.timeout,
+        project.published("gateway", 8545)?,
+    );
+    let mut shown = String::new();
+    loop {
+        check_running(project)?;
+        let mut problems = vec!["the registry is unreachable".to_owned()];
+        if let Ok(status) = registry.status().await {
+            if let Some(warning) = status
+                .warnings
+                .iter()
+                .find(|warning| warning.code == "orphaned_data")
+            {
+                bail!("{} ({})", warning.message, warning.code);
+            }
+            problems = problems_of(&status)
+                .into_iter()
+                .map(|(_, text)| text)
+                .collect();
+            if status.healthy_nodes >= status.target_nodes && status.consensus_possible {
+                let gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
+                if gateway.is_ready() {
+                    return Ok((status, gateway));
+                }
+                problems.push(gateway.to_string());
+            } else if progress(&status) != shown {
+                shown = progress(&status);
+                args.note(&format!("  {shown}"));
+            }
+        }
+        ensure!(
+            Instant::now() < deadline,
+            "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `axolotl \
+             down --docker` to stop them.",
+            humantime::format_duration(args.timeout),
+            problems.join("\n  "),
+            log_tail(&project.container("registry"))
+        );
+        sleep(POLL).await;
+    }
+}

@@ -1,0 +1,139 @@
+//! Stops a chain of containers, those that the registry started included.
+
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use axolotl_settings::Sources;
+use tokio::time::sleep;
+
+use super::{
+    client::{docker, each, list},
+    project::{NETWORK, Project},
+};
+use crate::{
+    output,
+    up::{SiteArgs, site::REMEMBERED},
+};
+
+/// Time for all nodes to exit; each takes 8 s at most.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Interval at which they are checked.
+const POLL: Duration = Duration::from_millis(100);
+
+/// Removes the chain's containers, and with `wipe` its volumes.
+pub(in crate::up) async fn run(
+    site: &SiteArgs,
+    sources: &Sources,
+    wipe: bool,
+) -> anyhow::Result<()> {
+    let project = Project::lock(sources)?;
+    let network = &project.network;
+    let mut containers = project.containers(&[])?;
+    let settings = format!("label=org.axolotl.settings-of={network}");
+    containers.extend(list(&[
+        "ps",
+        "--all",
+        "--format",
+        "{{.Names}}",
+        "--filter",
+        &settings,
+    ])?);
+    let volumes = project.volumes()?;
+    if containers.is_empty() && (!wipe || volumes.is_empty()) {
+        output::print(&format!(
+            "Nothing was running: no container of the network {network}.\n"
+        ))?;
+        warn_of_others()?;
+    } else {
+        shut_down(&project).await?;
+        // The registry may have added some meanwhile.
+        containers.extend(project.containers(&[])?);
+        containers.sort();
+        containers.dedup();
+        let present = list(&["ps", "--all", "--format", "{{.Names}}"])?;
+        containers.retain(|name| present.contains(name));
+        each(&["rm", "--force"], &containers)?;
+        // Somebody else's container may still be attached.
+        let _ = docker(&["network", "rm", network]);
+        if wipe {
+            remove_volumes(&project)?;
+        }
+        output::print("Stopped; no container is left.\n")?;
+    }
+    if wipe {
+        let directory = site.directory()?;
+        for name in REMEMBERED.into_iter().chain(["docker-compose.yml"]) {
+            axolotl_storage::files::remove_if_there(&directory.join(name))?;
+        }
+        // They stay if anything else is in them.
+        let _ = std::fs::remove_dir(&directory)
+            .and_then(|()| std::fs::remove_dir(directory.with_file_name("")));
+    } else if !volumes.is_empty() {
+        output::print(
+            "The chain is kept in volumes named axolotl_…; start it again, or delete it with --wipe.\n",
+        )?;
+    }
+    Ok(())
+}
+
+/// Stops the nodes through the registry, which would otherwise replace them.
+async fn shut_down(project: &Project) -> anyhow::Result<()> {
+    let nodes = || project.containers(&["label=org.axolotl.node", "status=running"]);
+    let registry = project.container("registry");
+    if project.runs("registry")? {
+        output::note("Stopping the nodes …");
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        match docker(&["exec", &registry, "axolotl-registry", "shutdown"]) {
+            Ok(_) => {
+                while !nodes()?.is_empty() && Instant::now() < deadline {
+                    sleep(POLL).await;
+                }
+            }
+            Err(error) => output::note(&format!("warning: {error}; stopping the nodes directly")),
+        }
+    }
+    if project.containers(&[])?.contains(&registry) {
+        docker(&["stop", "-t", "10", &registry])?;
+    }
+    each(&["stop", "-t", "8"], &nodes()?)
+}
+
+fn remove_volumes(project: &Project) -> anyhow::Result<()> {
+    let volumes = project.volumes()?;
+    let mut users = Vec::new();
+    for volume in &volumes {
+        let (filter, format) = (
+            format!("volume={volume}"),
+            format!("{{{{.Names}}}} has {volume}"),
+        );
+        users.extend(list(&[
+            "ps", "--all", "--filter", &filter, "--format", &format,
+        ])?);
+    }
+    ensure!(
+        users.is_empty(),
+        "volumes of the chain are in use; none was removed:\n  {}\nRemove those containers (docker rm -f NAME), then run this again",
+        users.join("\n  ")
+    );
+    each(&["volume", "rm"], &volumes)
+}
+
+/// Names the networks of other chains that run: one of them may have been meant.
+fn warn_of_others() -> anyhow::Result<()> {
+    let format = format!("{{{{.Label \"{NETWORK}\"}}}}");
+    let mut networks = list(&[
+        "ps",
+        "--filter",
+        &format!("label={NETWORK}"),
+        "--format",
+        &format,
+    ])?;
+    networks.sort();
+    networks.dedup();
+    for network in networks {
+        output::note(&format!(
+            "Another chain runs, and was left alone: DOCKER_NETWORK={network}"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,112 @@
+//! Starts a background process of a chain.
+
+use std::{
+    collections::HashMap,
+    ffi::{OsStr, OsString},
+    fs::File,
+    os::unix::{ffi::OsStrExt, process::CommandExt},
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use anyhow::Context;
+use tokio::process::Command;
+
+/// The image of this process. It can be executed even after its file was deleted.
+const OWN_IMAGE: &str = "/proc/self/exe";
+
+/// Environment variables.
+pub type Environment = HashMap<OsString, OsString>;
+
+/// Everything that it takes to start a process, or to restart it as it was.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Launch {
+    pub(super) program: PathBuf,
+    pub(super) arguments: Vec<String>,
+    pub(super) environment: Environment,
+    pub(super) directory: PathBuf,
+}
+
+/// Returns the path that a program was started from: Linux appends a suffix once the file is replaced or removed.
+pub(super) fn installed_path(exe: &Path) -> PathBuf {
+    let path = exe.as_os_str().as_bytes();
+    OsStr::from_bytes(path.strip_suffix(b" (deleted)").unwrap_or(path)).into()
+}
+
+impl Launch {
+    /// Describes a subcommand of this program.
+    pub(super) fn own(
+        arguments: &[&str],
+        environment: Environment,
+        directory: &Path,
+    ) -> anyhow::Result<Self> {
+        let exe = std::env::current_exe().context("the path of this program")?;
+        Ok(Self {
+            program: installed_path(&exe),
+            arguments: arguments.iter().map(ToString::to_string).collect(),
+            environment,
+            directory: directory.to_owned(),
+        })
+    }
+
+    /// Sets a variable.
+    pub(super) fn set(&mut self, name: &str, value: impl Into<OsString>) {
+        self.environment.insert(name.into(), value.into());
+    }
+
+    /// Removes a variable.
+    pub(super) fn unset(&mut self, name: &str) {
+        self.environment.remove(OsStr::new(name));
+    }
+
+    /// Returns the value of a flag, or else of its variable.
+    pub(super) fn option(&self, flag: &str, variable: &str) -> Option<OsString> {
+        let mut words = self.arguments.iter();
+        while let Some(word) = words.next() {
+            match word.split_once('=') {
+                Some((name, value)) if name == flag => return Some(value.into()),
+                None if word == flag => return words.next().map(Into::into),
+                _ => {}
+            }
+        }
+        let value = self.environment.get(OsStr::new(variable))?;
+        (!value.is_empty()).then(|| value.clone())
+    }
+
+    /// Returns the command. It runs the file that is installed now, or this process's image if that file is gone.
+    pub(super) fn command(&self) -> Command {
+        let is_gone = !self.program.exists();
+        let mut command = Command::new(if is_gone {
+            Path::new(OWN_IMAGE)
+        } else {
+            &self.program
+        });
+        command.as_std_mut().arg0(&self.program);
+        command
+            .args(&self.arguments)
+            .env_clear()
+            .envs(&self.environment)
+            .current_dir(&self.directory)
+            .stdin(Stdio::null());
+        if is_gone
+            && self
+                .option("--node-binary", "NODE_BINARY")
+                .is_some_and(|node| node == self.program)
+        {
+            command.env("NODE_BINARY", OWN_IMAGE);
+        }
+        command
+    }
+
+    /// Returns a command that appends to `log`, out of reach of this terminal's interrupts.
+    pub(super) fn background(&self, log: &Path) -> anyhow::Result<Command> {
+        let file = File::options().create(true).append(true).open(log);
+        let file = file.with_context(|| log.display().to_string())?;
+        let mut command = self.command();
+        command
+            .stdout(file.try_clone()?)
+            .stderr(file)
+            .process_group(0);
+        Ok(command)
+    }
+}

@@ -1,0 +1,215 @@
+//! Starts whichever of gateway, registry and supervisor does not run.
+
+use std::{
+    ffi::OsStr,
+    fs::{self, File},
+    io::{Read, Seek, SeekFrom},
+    net::{IpAddr, SocketAddr, TcpListener},
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, anyhow, bail};
+use axolotl_settings::{self as settings, Finding, Plan, catalogue::is_security, node_env};
+use tokio::{net::TcpStream, time::sleep};
+
+use super::{
+    UpArgs,
+    home::{Description, Home},
+    launch::Launch,
+    members::{self, HOME_VARIABLE, Member, Role},
+    stop, supervisor,
+};
+use crate::options::asked_at;
+
+/// Interval at which a starting service is checked.
+const POLL: Duration = Duration::from_millis(10);
+/// Lines of its log that are shown when a service exits.
+const LOG_LINES: usize = 15;
+
+/// The services of a home.
+#[derive(Debug)]
+pub(super) struct Services {
+    pub(super) gateway: Member,
+    pub(super) registry: Member,
+}
+
+/// Starts what is missing. The caller holds the lock of the home.
+///
+/// # Errors
+/// When a service exits at its start. Those that run are supervised even then.
+pub(super) async fn ensure(
+    home: &Home,
+    args: &UpArgs,
+    description: &Description,
+) -> anyhow::Result<Services> {
+    let runs = |role| members::find(home, role).is_some();
+    if !Role::SERVICES.into_iter().all(runs) {
+        stop::end(home, &[Role::Supervisor]).await;
+    }
+    let start = async |role, launch: Launch| match members::find(home, role) {
+        Some(running) => Ok(running),
+        None => start(home, role, &launch, args.timeout).await,
+    };
+    let services = async {
+        // The gateway first: wrong settings of it then leave no chain behind, and no node takes its port.
+        Ok(Services {
+            gateway: start(Role::Gateway, gateway(home, args, description)?).await?,
+            registry: start(Role::Registry, registry(home, args, description)?).await?,
+        })
+    };
+    let services = services.await;
+    if runs(Role::Supervisor) {
+        return services;
+    }
+    let supervised =
+        supervisor::spawn(home, &args.environment, args.liveness.liveness_timeout).await;
+    let services = services?;
+    supervised.map(|()| services)
+}
+
+/// Starts a service, and waits until it listens or the timeout has passed.
+async fn start(
+    home: &Home,
+    role: Role,
+    launch: &Launch,
+    timeout: Duration,
+) -> anyhow::Result<Member> {
+    let started = Instant::now();
+    let log_from = fs::metadata(role.log(home)).map_or(0, |log| log.len());
+    if let Some(service) = members::spawn(home, role, launch).await? {
+        while service.is_alive() {
+            if started.elapsed() >= timeout || TcpStream::connect(service.address).await.is_ok() {
+                return Ok(service);
+            }
+            sleep(POLL).await;
+        }
+    }
+    Err(exit_error(home, role, log_from))
+}
+
+/// Returns the error for a service that exited, with the last lines that it logged from this byte on.
+pub(super) fn exit_error(home: &Home, role: Role, log_from: u64) -> anyhow::Error {
+    anyhow!("the {role} exited. {}", log_tail(&role.log(home), log_from))
+}
+
+/// Quotes the last lines of a log from this byte on.
+pub(super) fn log_tail(path: &Path, log_from: u64) -> String {
+    let mut text = String::new();
+    let read = File::open(path).and_then(|mut log| {
+        log.seek(SeekFrom::Start(log_from))?;
+        log.read_to_string(&mut text)
+    });
+    let text = read.map_or_else(|error| error.to_string(), |_| text);
+    let lines: Vec<&str> = text.lines().collect();
+    let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
+    format!("Last lines of {}:\n{tail}", path.display())
+}
+
+/// Describes a subcommand that runs in the home, with the settings of a role.
+pub(super) fn in_home(
+    home: &Home,
+    args: &UpArgs,
+    role: settings::Role,
+    words: &[&str],
+) -> anyhow::Result<Launch> {
+    let mut launch = Launch::own(words, args.environment.clone(), home.path())?;
+    launch.set(HOME_VARIABLE, home.path());
+    for (name, value) in args.plan.of(role) {
+        launch.set(name, &value.text);
+    }
+    Ok(launch)
+}
+
+fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Result<Launch> {
+    let mut launch = in_home(home, args, settings::Role::Registry, &["registry", "serve"])?;
+    let of_nodes = args.plan.of(settings::Role::Node).iter();
+    launch.set(
+        "NODE_ENV",
+        node_env::join(of_nodes.map(|(name, value)| (name.as_str(), value.text.as_str()))),
+    );
+    let least = description.nodes.min(2).to_string();
+    launch.set("PORT", description.registry_port.to_string());
+    launch.set("GATEWAY_PORT", description.port.to_string());
+    launch.set("RUNTIME", "process");
+    launch.set("DATA_DIR", home.join("registry"));
+    launch.set("NODES_DIR", home.join("nodes"));
+    launch.set("NODE_BINARY", launch.program.clone());
+    launch.set("GENESIS_NODES", description.nodes.to_string());
+    launch.set("MIN_NODES", args.min_nodes.as_ref().unwrap_or(&least));
+    match args.template() {
+        Some(file) => launch.set("GENESIS_TEMPLATE_FILE", std::path::absolute(file)?),
+        None => launch.unset("GENESIS_TEMPLATE_FILE"),
+    }
+    Ok(launch)
+}
+
+fn gateway(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Result<Launch> {
+    let mut launch = in_home(home, args, settings::Role::Gateway, &["gateway"])?;
+    let registry = match members::find(home, Role::Registry) {
+        Some(running) => running.address,
+        None => SocketAddr::new(host(args, Role::Registry), description.registry_port),
+    };
+    launch.set("GATEWAY_PORT", description.port.to_string());
+    launch.set("GATEWAY_DATA_DIR", home.join("gateway"));
+    launch.set("REGISTRY_URL", format!("http://{registry}"));
+    Ok(launch)
+}
+
+/// Returns the settings that processes which run already do not have.
+pub(super) fn unapplied(plan: &Plan, running: &[Member]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for member in running {
+        let Some(role) = member.role.of_settings() else {
+            continue;
+        };
+        let Launch {
+            environment,
+            directory,
+            ..
+        } = &member.launch;
+        let value = |name: &str| {
+            let (wanted, own) = (plan.text(role, name)?, environment.get(OsStr::new(name)));
+            // The genesis is compared by its content, and what runs keeps its port. The registry warns of its nodes.
+            let is_exempt = ["GENESIS_TEMPLATE_FILE", "GATEWAY_PORT"].contains(&name)
+                || (member.role == Role::Node && !is_security(name));
+            (is_exempt || directory.join(own?) == directory.join(wanted)).then(|| wanted.to_owned())
+        };
+        for finding in plan.unapplied(role, value) {
+            if findings
+                .iter()
+                .all(|known: &Finding| known.name != finding.name)
+            {
+                findings.push(finding);
+            }
+        }
+    }
+    findings
+}
+
+fn host(args: &UpArgs, role: Role) -> IpAddr {
+    let named = role
+        .of_settings()
+        .and_then(|role| args.plan.text(role, "BIND_ADDR")?.parse().ok());
+    named.map_or(members::DEFAULT_HOST, asked_at)
+}
+
+/// Checks that the port for a new service is free; else says which chain has it.
+pub(super) fn check_port(args: &UpArgs, role: Role) -> anyhow::Result<()> {
+    let (port, setting) = match role {
+        Role::Registry => (args.registry_port, "--registry-port or REGISTRY_PORT"),
+        _ => (args.port, "--port or GATEWAY_PORT"),
+    };
+    let Err(error) = TcpListener::bind((host(args, role), port)) else {
+        return Ok(());
+    };
+    if error.kind() == std::io::ErrorKind::AddrNotAvailable {
+        return Err(error).context("BIND_ADDR is not an address of this machine");
+    }
+    let others = members::all().into_iter();
+    let others = others.filter(|other| other.role == role && other.address.port() == port);
+    let others: String = others.map(|other| format!(" ({other})")).collect();
+    bail!(
+        "port {port}: {error}{others}. Stop the process that uses it, or choose another one with {setting}"
+    )
+}

@@ -1,0 +1,150 @@
+//! Which chain a command is about, and the settings that it keeps.
+//!
+//! A chain remembers the file of its last `--config`, so that a plain `axolotl up` does not start it without its tokens. It keeps
+//! a copy for the day when that file is gone.
+
+use std::{
+    ffi::OsStr,
+    fs,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+use axolotl_settings::{Launcher, Plan, SettingsFile, Sources};
+use axolotl_storage::files::{remove_if_there, write_atomic};
+use clap::Args;
+
+use super::home::Home;
+use crate::{config::Settings, output};
+
+/// Files with the path of the settings file, its copy, and the names of the last start's security settings.
+pub(super) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
+
+/// Where a chain runs.
+#[derive(Args, Clone, Debug)]
+pub struct SiteArgs {
+    /// Directory of the chain [default: ~/.axolotl/chain].
+    #[arg(long, env = "AXOLOTL_HOME", value_name = "DIR")]
+    home: Option<PathBuf>,
+    /// A chain of Docker containers instead of processes. It runs in the background, and needs Docker Compose.
+    #[arg(long)]
+    pub(super) docker: bool,
+    /// With --docker: this Compose file, and the `.env` beside it, instead of the built-in one.
+    #[arg(long, value_name = "FILE", requires = "docker")]
+    pub(super) compose_file: Option<PathBuf>,
+}
+
+impl SiteArgs {
+    pub(super) fn home(&self) -> anyhow::Result<Home> {
+        Home::new(self.home.as_deref())
+    }
+
+    /// Whether the chain consists of containers.
+    pub fn is_docker(&self) -> bool {
+        self.docker
+    }
+
+    pub(crate) fn launcher(&self) -> Launcher {
+        match self.docker {
+            true => Launcher::Compose,
+            false => Launcher::Processes,
+        }
+    }
+
+    /// Returns the directory in which the chain keeps its settings. Containers and processes may share a home.
+    pub(super) fn directory(&self) -> anyhow::Result<PathBuf> {
+        let home = self.home()?;
+        Ok(match self.docker {
+            true => home.join("docker"),
+            false => home.path().to_owned(),
+        })
+    }
+
+    /// Returns the `.env` that Compose reads.
+    pub(super) fn env_file(&self) -> anyhow::Result<PathBuf> {
+        Ok(match &self.compose_file {
+            Some(file) => std::path::absolute(file)?.with_file_name(".env"),
+            None => self.directory()?.join(".env"),
+        })
+    }
+
+    /// Adds the files that the chain keeps to the sources: its `.env`, and unless one was named, its settings file.
+    ///
+    /// # Errors
+    /// When one cannot be read.
+    pub fn recall(&self, sources: &mut Sources) -> anyhow::Result<()> {
+        let env_file = self.env_file()?;
+        if self.docker && env_file.exists() {
+            sources.env_file = Some(SettingsFile::read(&env_file)?);
+        }
+        let directory = self.directory()?;
+        let [pointer, copy, _] = REMEMBERED.map(|name| directory.join(name));
+        if sources.config.is_some() || !pointer.exists() {
+            return Ok(());
+        }
+        let origin = fs::read(&pointer).with_context(|| pointer.display().to_string())?;
+        let origin = Path::new(OsStr::from_bytes(&origin));
+        // A pipe cannot be read again.
+        let file = if origin.is_file() { origin } else { &copy };
+        let file = SettingsFile::read_as(file, origin)?;
+        if !origin.is_file() && !file.entries.is_empty() {
+            output::note(&format!(
+                "warning: {} is gone; using its copy, {}",
+                origin.display(),
+                copy.display()
+            ));
+        }
+        sources.config = Some(file);
+        Ok(())
+    }
+
+    /// Remembers the settings file, if there is one.
+    pub(super) fn remember(&self, sources: &Sources) -> anyhow::Result<()> {
+        let Some(file) = &sources.config else {
+            return Ok(());
+        };
+        let directory = self.directory()?;
+        let [pointer, copy, _] = REMEMBERED.map(|name| directory.join(name));
+        write_atomic(&copy, file.text.as_bytes())?;
+        Ok(write_atomic(&pointer, file.path.as_os_str().as_bytes())?)
+    }
+
+    /// Warns of the security settings that the last start had and this one lacks, since variables are not remembered.
+    pub(super) fn track_protection(&self, plan: &Plan) -> anyhow::Result<()> {
+        let directory = self.directory()?;
+        let [.., file] = REMEMBERED.map(|name| directory.join(name));
+        let (before, now) = (
+            fs::read_to_string(&file).unwrap_or_default(),
+            plan.protection(),
+        );
+        for name in before.lines().filter(|name| !now.contains(name)) {
+            output::note(&format!(
+                "warning: the last start had {name}, and this one does not; to keep it, put it in a file for --config"
+            ));
+        }
+        if now.is_empty() {
+            remove_if_there(&file)?;
+            return Ok(());
+        }
+        Ok(write_atomic(
+            &file,
+            Vec::from_iter(now).join("\n").as_bytes(),
+        )?)
+    }
+
+    /// Distributes the settings to the roles.
+    pub(crate) fn plan(&self, settings: &Settings) -> anyhow::Result<Plan> {
+        let mut plan = Plan::new(&settings.catalogue, &settings.sources, self.launcher());
+        let (home, here) = (self.home()?, std::env::current_dir().unwrap_or_default());
+        // Services run in the home, so a relative path means a file there, or else one in the caller's directory.
+        plan.map_files(|path| {
+            let found = [home.path(), &here]
+                .map(|base| base.join(path))
+                .into_iter()
+                .find(|file| file.exists());
+            found.map_or(path.to_owned(), |file| file.to_string_lossy().into_owned())
+        });
+        Ok(plan)
+    }
+}

@@ -1,0 +1,144 @@
+//! The process that restarts a home's registry and gateway when they exit or hang (decision 33).
+//!
+//! It keeps nothing on disk. It reads from `/proc` how each service was started, and restarts it in the same way. `up`
+//! and `down` stop it before they start or stop a service, so only one process does that at a time.
+
+use std::{process::Stdio, time::Duration};
+
+use anyhow::{Context, ensure};
+use axolotl_service::{http_client::Trust, log_files};
+use futures::future::join_all;
+use humantime::format_duration;
+use rustix::process::Signal;
+use tokio::{
+    io::AsyncReadExt,
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::{
+    home::Home,
+    launch::{Environment, Launch},
+    liveness::{Liveness, PROBES, Probe},
+    members::{self, HOME_VARIABLE, Member, Role},
+};
+use crate::{ask_here, client_of, output};
+
+/// Interval at which a process is checked for its exit.
+const EXIT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Starts the supervisor of a home, and waits until it has found the services.
+pub(super) async fn spawn(
+    home: &Home,
+    environment: &Environment,
+    liveness_timeout: Duration,
+) -> anyhow::Result<()> {
+    let timeout = format!("--liveness-timeout={}", format_duration(liveness_timeout));
+    let mut launch = Launch::own(&["supervise", &timeout], environment.clone(), home.path())?;
+    launch.set(HOME_VARIABLE, home.path());
+    let log = Role::Supervisor.log(home);
+    let child = launch.background(&log)?.stdout(Stdio::piped()).spawn();
+    let stdout = child.context("starting the supervisor")?.stdout;
+    let greeting = stdout.expect("it is piped").read_u8().await;
+    ensure!(
+        greeting.is_ok(),
+        "the supervisor exited at its start; see {}",
+        log.display()
+    );
+    Ok(())
+}
+
+/// Supervises the services that run in a home, until none is left to restart.
+pub(super) async fn run(home: &Home, liveness_timeout: Duration) -> anyhow::Result<()> {
+    let interval = liveness_timeout / PROBES;
+    let supervisor = Supervisor {
+        home,
+        http: client_of(Trust::Everybody, None, interval)?,
+        interval,
+    };
+    let mut services = members::of(home);
+    services.retain(|member| Role::SERVICES.contains(&member.role));
+    // An interrupted `up` no longer reads this.
+    let _ = output::print("ready\n");
+    tokio::spawn(log_files::rotate_own());
+    join_all(services.into_iter().map(|one| supervisor.keep_up(one))).await;
+    Ok(())
+}
+
+struct Supervisor<'a> {
+    home: &'a Home,
+    http: reqwest::Client,
+    /// Interval and timeout of probes.
+    interval: Duration,
+}
+
+impl Supervisor<'_> {
+    async fn keep_up(&self, mut service: Member) {
+        let (role, launch) = (service.role, service.launch.clone());
+        let mut liveness = Liveness::default();
+        loop {
+            tracing::info!(pid = service.pid, "supervising the {role}");
+            tokio::select! {
+                () = exit_of(&service) => {}
+                () = self.hang_of(&service, &mut liveness) => {
+                    tracing::warn!(pid = service.pid, "the {role} does not respond; killing it");
+                    service.signal(Signal::KILL);
+                    exit_of(&service).await;
+                }
+            }
+            service = loop {
+                let delay = liveness.exited();
+                let shown = format_duration(delay);
+                tracing::warn!("the {role} exited (see {role}.log); restarting in {shown}");
+                sleep(delay).await;
+                if !self.may_restart(&service) {
+                    return;
+                }
+                let mut running = members::of(self.home).into_iter();
+                if let Some(by_hand) = running.find(|other| other.address == service.address) {
+                    break by_hand;
+                }
+                match members::spawn(self.home, role, &launch).await {
+                    Ok(Some(restarted)) => break restarted,
+                    Ok(None) => {}
+                    Err(error) => tracing::error!("cannot restart the {role}: {error:#}"),
+                }
+            };
+        }
+    }
+
+    fn may_restart(&self, service: &Member) -> bool {
+        // The `down` of an earlier release does not know this process.
+        if !self.home.path().exists() || self.home.is_stopped() {
+            tracing::info!("not restarting the {}: the chain was stopped", service.role);
+            return false;
+        }
+        // It would create a new authority key, which a restore then refuses to overwrite.
+        if service.role == Role::Registry && !self.home.has_store() {
+            tracing::error!(
+                "not restarting the registry: its store is gone; `axolotl up` explains how to restore it"
+            );
+            return false;
+        }
+        true
+    }
+
+    async fn hang_of(&self, service: &Member, liveness: &mut Liveness) {
+        while !liveness.is_hung() {
+            let next = Instant::now() + self.interval;
+            // Unlike /livez, this takes the lock on the service's state. Its status code does not matter.
+            let (_, response) = ask_here(&self.http, service.address, "/readyz").await;
+            liveness.record(match response {
+                Err(error) if error.is_timeout() => Probe::TimedOut,
+                Err(error) if error.is_connect() => Probe::NotListening,
+                _ => Probe::Responded,
+            });
+            sleep_until(next).await;
+        }
+    }
+}
+
+async fn exit_of(service: &Member) {
+    while service.is_alive() {
+        sleep(EXIT_INTERVAL).await;
+    }
+}
