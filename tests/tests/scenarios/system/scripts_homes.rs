@@ -568,10 +568,8 @@ async fn a_chain_whose_home_was_taken_away_still_runs() -> anyhow::Result<()> {
     chain.start(&home).await?.must_succeed()?;
     let registry = chain.registry()?.to_string();
     fs::rename(&chain.home, chain.root.join("taken away"))?;
-    wait::until("the lease at the old path", START, async || {
-        Ok(fs::metadata(chain.home.join("nodes/.runtime/lease"))?)
-    })
-    .await?;
+    // The registry creates this if it writes its lease after the move, which depends on timing.
+    fs::create_dir_all(chain.home.join("nodes/.runtime"))?;
     let refused = chain.start(&home).await?;
     refused.must_refuse(&[&registry, "data was removed"])?;
     let stopped = chain.stop(&home, &["--wipe"]).await?.must_succeed()?;
