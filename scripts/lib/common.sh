@@ -67,7 +67,12 @@ need_docker() {
 # Builds the program with the Cargo profile AXOLOTL_PROFILE. --workspace resolves features as a test build does, so
 # both share their artefacts.
 build_program() {
-    (cd "$repository" && cargo build --profile "${AXOLOTL_PROFILE:-release}" --workspace --bin axolotl --locked)
+    (
+        cd "$repository" || exit
+        # jemalloc's build ignores the profile's optimisation level.
+        [[ ${AXOLOTL_PROFILE:-} != dist ]] || export EXTRA_CFLAGS="-O2 -g0"
+        cargo build --profile "${AXOLOTL_PROFILE:-release}" --workspace --bin axolotl --locked
+    )
 }
 
 # Directory of the built program. AXOLOTL_BIN names one with a program built elsewhere.
