@@ -81,7 +81,16 @@ async fn thousands_of_idle_connections_keep_nobody_out() -> anyhow::Result<()> {
          {open} more files open"
     );
     ensure!(grown < CROWD_MB, "{grown:.1} MB");
-    ensure!(kept <= 2_000, "{kept} are kept");
+    ensure!(open <= 2_050, "{open} more files are open");
+    // A connection that overflowed the listen queue looks open to its client until the handshake is retransmitted.
+    until("all but 2,000 to be closed", || {
+        let kept = alive(&mut idle);
+        async move {
+            ensure!(kept <= 2_000, "{kept} are kept");
+            Ok(())
+        }
+    })
+    .await?;
     drop(idle);
     answers(&node).await?;
     node.stop(&solo.data).await?;
