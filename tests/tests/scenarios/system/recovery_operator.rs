@@ -27,7 +27,14 @@ type Refused<'a> = (Value, u16, &'a str);
 async fn refuses(cluster: &Cluster, requests: &[Refused<'_>]) -> anyhow::Result<()> {
     let token = cluster.admin_token()?;
     for (body, expected, reason) in requests {
-        let (status, why) = cluster.refused("/recover", body, Some(&token)).await?;
+        // After a stall of the machine the registry refuses everything until the next heartbeat.
+        let answer = wait::until("the registry to hear a validator", AGAIN, async || {
+            let answer = cluster.refused("/recover", body, Some(&token)).await;
+            let is_cut_off = answer.as_ref().is_ok_and(|(_, why)| why == "cut_off");
+            ensure!(!is_cut_off, "it is cut off");
+            Ok(answer)
+        });
+        let (status, why) = answer.await??;
         ensure!(
             status == *expected && why == *reason,
             "{body} was refused with {status}: {why}"
