@@ -1,6 +1,9 @@
 //! Executions that are stopped before their end.
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
 
 use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
@@ -151,4 +154,32 @@ fn a_call_ends_with_its_time() {
         &AtLook(Cell::new(100)),
     );
     assert!(matches!(ended, Err(CallError::Interrupted)), "{ended:?}");
+}
+
+#[test]
+fn root_time_is_reserved_once_for_each_key_of_a_block() {
+    #[derive(Default)]
+    struct Reserved(RefCell<Vec<u32>>);
+
+    impl TimeLimit for Reserved {
+        fn left(&self) -> Option<Duration> {
+            Some(Duration::MAX)
+        }
+
+        fn reserve(&self, keys: u32) {
+            self.0.borrow_mut().push(keys);
+        }
+    }
+
+    let contract = Address::repeat_byte(0x74);
+    let code = Bytes::from(storer());
+    let mut chain = TestChain::new(&[(contract, json!({ "balance": "0", "code": code }))]);
+    let stores = [(0, 1, 7), (0, 1, 8), (0, 2, 7), (1, 2, 8)].map(|(from, slot, value)| {
+        let input = store_input(slot, value);
+        chain.tx(from, TxKind::Call(contract), 0, input, 100_000)
+    });
+    let reserved = Reserved::default();
+    build(&chain, &mut Queue::new(stores.to_vec()), &reserved);
+    // Beside each transaction: sender, beneficiary, contract and slot; nothing; a slot; a sender.
+    assert_eq!(*reserved.0.borrow(), [5, 1, 2, 2]);
 }

@@ -6,6 +6,7 @@
 
 mod foreign;
 mod limits;
+mod root_cost;
 
 use std::{
     collections::BTreeMap,
@@ -31,8 +32,11 @@ use axolotl_txpool::{InterruptReason, SenderState, TxPool};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use self::limits::{BuildLimit, Timed};
 pub(super) use self::limits::{CheckLimit, Control};
+use self::{
+    limits::{BuildLimit, Timed},
+    root_cost::RootCost,
+};
 use super::{ChainConflict, EngineError, EngineMetrics, Refusal};
 use crate::sync::ApplyError;
 
@@ -196,6 +200,7 @@ pub(super) struct Worker {
     has_decided: bool,
     /// The roles of accounts that the pool was checked with.
     roles: Option<B256>,
+    root_cost: RootCost,
     metrics: EngineMetrics,
 }
 
@@ -230,6 +235,7 @@ impl Worker {
             heavy: BTreeMap::new(),
             has_decided: false,
             roles: None,
+            root_cost: RootCost::default(),
             metrics: EngineMetrics::default(),
         }
     }
@@ -319,7 +325,7 @@ impl Worker {
             builder: self.key,
             requests: record.into_iter().map(Into::into).collect(),
         };
-        let limit = BuildLimit::new(control, budget);
+        let limit = BuildLimit::new(control, budget, self.root_cost);
         let most = axolotl_consensus::build_budget(&self.chain.spec().genesis.axolotl().timing);
         let pool = self.txpool.best(base_fee);
         let mut source = Timed::new(pool, &self.txpool, &limit, (budget, most));
@@ -330,6 +336,7 @@ impl Worker {
             Err(ExecutionError::Interrupted) => return Ok(()), // cancelled
             Err(error) => return Err(EngineError::OwnBlock(error)),
         };
+        self.root_cost = limit.measured_root_cost();
         let built = match &successor {
             Some(successor) => built.naming(successor),
             None => built,

@@ -1,22 +1,19 @@
 //! Building and executing blocks.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, Header};
 use alloy_eips::{eip2935::HISTORY_STORAGE_ADDRESS, eip4788::BEACON_ROOTS_ADDRESS};
-use alloy_primitives::{B64, B256, Bytes, U256, keccak256};
+use alloy_primitives::{Address, B64, B256, Bytes, U256, keccak256};
 use alloy_rlp::Encodable;
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{ForkSchedule, PublicKey, limits::MIN_TRANSACTION_GAS};
-use revm::{
-    ExecuteCommitEvm, ExecuteEvm, SystemCallCommitEvm,
-    state::{Account, EvmState},
-};
+use revm::{ExecuteCommitEvm, ExecuteEvm, SystemCallCommitEvm, state::EvmState};
 
 use super::{
     BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
     database::BlockState,
-    deadline::{Evm, TimeLimit},
+    deadline::{Evm, MAX_ROOT_TIME_PER_KEY, TimeLimit},
     evm::{Refusal, block_env, cfg, evm, permit, refusal, tx_env},
     records::{Governance, check_requests, requests_of},
 };
@@ -31,9 +28,6 @@ use crate::{
     transaction::{Transaction, TransactionError, Tx},
 };
 
-/// Time that the state root takes for each account and slot that a block changes: four times what the reference machine
-/// needs when the store lies in memory (docs/benchmarks.md), because a machine may be slower, and busy.
-const ROOT_TIME_PER_KEY: Duration = Duration::from_micros(80);
 /// A transaction that changes more keys than this is left out when there is no time for its part of the root: 5 ms.
 const FREE_KEYS: usize = 64;
 
@@ -75,7 +69,7 @@ pub fn build_block(
     let mut room = spec.max_transactions_bytes();
     let mut run = Run::start(spec, (&header, rules), state, limit)?;
     let mut transactions = Vec::new();
-    run.reserves = true;
+    run.reserved = Some(BTreeSet::default());
     while run.gas_left() >= MIN_TRANSACTION_GAS {
         let Some(tx) = txs.next() else { break };
         let size = tx.encoded_len();
@@ -303,8 +297,20 @@ struct Run<'a> {
     has_permissions: bool,
     log_bytes: u64,
     receipts: Vec<Receipt>,
-    /// Whether the cost of the state root counts against the time limit: where a block is built.
-    reserves: bool,
+    /// The keys for whose part of the state root time is reserved; `None` unless a block is built.
+    reserved: Option<BTreeSet<Key>>,
+}
+
+/// An account, or one of its slots.
+type Key = (Address, Option<U256>);
+
+/// Returns the keys that a transaction changes.
+fn changed_keys(state: &EvmState) -> impl Iterator<Item = Key> {
+    let touched = state.iter().filter(|(_, account)| account.is_touched());
+    touched.flat_map(|(address, account)| {
+        let slots = account.changed_storage_slots().map(|(slot, _)| Some(*slot));
+        slots.chain([None]).map(|slot| (*address, slot))
+    })
 }
 
 impl<'a> Run<'a> {
@@ -328,7 +334,7 @@ impl<'a> Run<'a> {
             has_permissions: spec.has_permissions,
             log_bytes: 0,
             receipts: Vec::new(),
-            reserves: false,
+            reserved: None,
         })
     }
 
@@ -372,18 +378,22 @@ impl<'a> Run<'a> {
         Ok(Included::Yes)
     }
 
-    /// Reserves time for the part of the state root that a transaction causes.
-    fn reserve_root(&self, changed: &EvmState) -> Result<(), Refusal> {
-        if !self.reserves {
+    /// Reserves time for the part of the roots that a transaction causes. A key costs once, however often the block changes it.
+    fn reserve_root(&mut self, state: &EvmState) -> Result<(), Refusal> {
+        let Some(reserved) = &mut self.reserved else {
             return Ok(());
-        }
-        let slots = |account: &Account| account.storage.values().filter(|s| s.is_changed()).count();
-        let keys: usize = changed.values().map(|account| 1 + slots(account)).sum();
-        let time = ROOT_TIME_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
-        if keys > FREE_KEYS && !self.evm.ctx.chain.has(time) {
+        };
+        let new: Vec<Key> = changed_keys(state)
+            .filter(|key| !reserved.contains(key))
+            .collect();
+        let keys = u32::try_from(new.len()).unwrap_or(u32::MAX);
+        let meter = &self.evm.ctx.chain;
+        if new.len() > FREE_KEYS && !meter.has(MAX_ROOT_TIME_PER_KEY.saturating_mul(keys)) {
             return Err(Refusal::Interrupted);
         }
-        self.evm.ctx.chain.reserve(time);
+        reserved.extend(new);
+        // The transaction is itself a key, in the tries of transactions and receipts.
+        meter.reserve(keys.saturating_add(1));
         Ok(())
     }
 

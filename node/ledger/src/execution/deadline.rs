@@ -32,14 +32,18 @@ use revm::{
 
 use super::database::BlockState;
 
+/// Most time that is reserved for one key in the roots of a block: about what a key costs when its bucket has to be read from
+/// the store.
+pub const MAX_ROOT_TIME_PER_KEY: Duration = Duration::from_micros(80);
+
 /// The time that is left for an execution.
 pub trait TimeLimit {
     /// Time left; zero when the execution is to stop now, `None` when there is no limit. Asked often,
     /// so it must be cheap.
     fn left(&self) -> Option<Duration>;
 
-    /// Reserves time for computing the state root.
-    fn reserve(&self, _time: Duration) {}
+    /// Reserves time for so many more keys in the roots of a block that is built.
+    fn reserve(&self, _keys: u32) {}
 }
 
 /// No limit: what is final, locked or adopted is executed to its end, however long that takes.
@@ -93,8 +97,8 @@ impl<'a> Meter<'a> {
         self.limit.left().is_none_or(|left| left >= time)
     }
 
-    pub(super) fn reserve(&self, time: Duration) {
-        self.limit.reserve(time);
+    pub(super) fn reserve(&self, keys: u32) {
+        self.limit.reserve(keys);
     }
 
     /// Resets the meter for another transaction.

@@ -31,7 +31,7 @@ use crate::{
 
 pub use blocks::{build_block, execute_block};
 pub use calls::{call, create_access_list, estimate_gas};
-pub use deadline::{TimeLimit, Unlimited};
+pub use deadline::{MAX_ROOT_TIME_PER_KEY, TimeLimit, Unlimited};
 pub use evm::precompiles;
 pub use records::{DueRecord, Governance, RequestFault, check_request};
 pub use simulate::{

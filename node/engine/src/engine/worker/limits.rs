@@ -17,6 +17,8 @@ use alloy_primitives::B256;
 use axolotl_ledger::{SkipReason, TimeLimit, TransactionError, Tx, TxSource};
 use axolotl_txpool::{BestTransactions, InterruptReason, TxPool};
 
+use super::root_cost::RootCost;
+
 /// Share of a block's time that a transaction gets at its first attempt: one that does not end in it
 /// leaves as much for others.
 const FIRST_ATTEMPT_SHARE: u32 = 2;
@@ -85,15 +87,31 @@ pub(super) struct BuildLimit<'a> {
     block: Cell<Instant>,
     /// `None` before the first transaction: the mandatory parts of a block have no limit.
     transaction: Cell<Option<Instant>>,
+    root_cost: RootCost,
+    /// Keys in the roots of the block.
+    keys: Cell<u32>,
+    /// When the last transaction ended: the roots are computed next.
+    executed: Cell<Instant>,
 }
 
 impl<'a> BuildLimit<'a> {
-    pub(super) fn new(control: &'a Control, budget: Duration) -> Self {
+    pub(super) fn new(control: &'a Control, budget: Duration, root_cost: RootCost) -> Self {
+        let now = Instant::now();
         Self {
             control,
-            block: Cell::new(Instant::now() + budget),
+            block: Cell::new(now + budget),
             transaction: Cell::new(None),
+            root_cost,
+            keys: Cell::new(0),
+            executed: Cell::new(now),
         }
+    }
+
+    /// Returns the cost of roots, updated by those of the block that was just built.
+    pub(super) fn measured_root_cost(&self) -> RootCost {
+        let mut cost = self.root_cost;
+        cost.record(self.keys.get(), self.executed.get().elapsed());
+        cost
     }
 }
 
@@ -108,9 +126,11 @@ impl TimeLimit for BuildLimit<'_> {
         })
     }
 
-    fn reserve(&self, time: Duration) {
-        let block = self.block.get();
+    fn reserve(&self, keys: u32) {
+        let (block, time) = (self.block.get(), self.root_cost.of(keys));
         self.block.set(block.checked_sub(time).unwrap_or(block));
+        self.keys.set(self.keys.get().saturating_add(keys));
+        self.executed.set(Instant::now());
     }
 }
 
@@ -167,6 +187,7 @@ impl TxSource for Timed<'_> {
     fn next(&mut self) -> Option<Tx> {
         loop {
             let now = Instant::now();
+            self.limit.executed.set(now);
             let left = self.limit.block.get().saturating_duration_since(now);
             if left.is_zero() || self.limit.control.is_cancelled() {
                 return None;
