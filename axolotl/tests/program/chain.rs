@@ -152,7 +152,7 @@ impl Solo {
                     balance: account.balance,
                     ..SenderState::default()
                 };
-                pool.add(tx, Origin::Local, sender, 0)?;
+                pool.add(tx, Origin::Local, sender)?;
             }
             let base_fee = next_base_fee(&head.header, spec.base_fee_floor);
             let attributes = BlockAttributes {

@@ -28,7 +28,7 @@ use axolotl_txpool::{Origin, Recovered, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::{
-    engine::{base_fee_above, sender_state},
+    engine::sender_state,
     inbox_budget::{Charge, InboxBudget},
 };
 
@@ -180,9 +180,7 @@ impl Transactions {
     fn pool(&self, tx: Tx, state: &dyn FlatState) -> bool {
         let sender = sender_state(self.chain.spec(), state, tx.sender());
         let hash = tx.hash();
-        let added = self
-            .txpool
-            .add(tx, Origin::Peer, sender, base_fee_above(&self.chain));
+        let added = self.txpool.add(tx, Origin::Peer, sender);
         match &added {
             Ok(_) => self.spans.pooled(hash.0),
             Err(error) => {
@@ -359,10 +357,9 @@ impl Readmission {
         let Ok(state) = chain.state(chain.head().height()) else {
             return;
         };
-        let base_fee = base_fee_above(chain);
         for tx in std::mem::take(&mut self.later) {
             let sender = sender_state(chain.spec(), &*state, tx.sender());
-            match txpool.add(Arc::clone(&tx), Origin::Returned, sender, base_fee) {
+            match txpool.add(Arc::clone(&tx), Origin::Returned, sender) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
                 Err(error) if error.may_pass() => self.later.push(tx),
                 Err(error) => {

@@ -37,6 +37,11 @@ pub fn next_base_fee(parent: &Header, floor: u64) -> u64 {
     }
 }
 
+/// Returns the base fee at which empty blocks end that start from this one. The step of a fee of a few wei rounds to zero.
+pub fn lowest_reachable(base_fee: u64, floor: u64) -> u64 {
+    base_fee.min(floor.max(MAX_CHANGE_DENOMINATOR - 1))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,6 +68,14 @@ mod tests {
             next(1_000_000_000, 20_000_000, 11_000_000, 1),
             1_012_500_000
         );
+    }
+
+    #[test]
+    fn empty_blocks_reach_the_lowest_fee() {
+        for (start, floor) in [(0, 0), (3, 1), (8, 1), (u64::MAX, 6), (u64::MAX, 1_000)] {
+            let end = (0..400).fold(start, |fee, _| next(fee, 30_000_000, 0, floor));
+            assert_eq!(lowest_reachable(start, floor), end, "{start}, {floor}");
+        }
     }
 
     #[test]

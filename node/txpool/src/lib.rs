@@ -171,31 +171,19 @@ impl TxPool {
         self.fork.store(fork.0, Relaxed);
     }
 
-    /// Adds a transaction. `sender` is its sender's account at the head, `base_fee` that of the
-    /// next block. A transaction whose fee cap is below it is added too, and waits until the fee
+    /// Adds a transaction. `sender` is its sender's account at the head.
+    /// A transaction whose fee cap is below the base fee is added too, and waits until the fee
     /// falls. The transaction is queued for the journal when this returns, and written after
     /// [`flush`](Self::flush).
     ///
     /// # Errors
     /// The reason why the transaction was refused, with geth's message.
-    pub fn add(
-        &self,
-        tx: Tx,
-        origin: Origin,
-        sender: SenderState,
-        base_fee: u64,
-    ) -> Result<Added, TxPoolError> {
-        let added = self.admit(tx, origin, sender, base_fee);
+    pub fn add(&self, tx: Tx, origin: Origin, sender: SenderState) -> Result<Added, TxPoolError> {
+        let added = self.admit(tx, origin, sender);
         added.inspect_err(|refusal| self.counters.refused(refusal.code()))
     }
 
-    fn admit(
-        &self,
-        tx: Tx,
-        origin: Origin,
-        sender: SenderState,
-        base_fee: u64,
-    ) -> Result<Added, TxPoolError> {
+    fn admit(&self, tx: Tx, origin: Origin, sender: SenderState) -> Result<Added, TxPoolError> {
         if self.contains(&tx.hash()) {
             return Err(TxPoolError::AlreadyKnown);
         }
@@ -222,8 +210,7 @@ impl TxPool {
                     let _ = self.new.send(Arc::clone(tx));
                 }
             }
-            let is_payable = |tx: &Tx| tx.effective_tip(base_fee).is_some();
-            if !self.has_work.load(Relaxed) && added.promoted.iter().any(is_payable) {
+            if !self.has_work.load(Relaxed) {
                 self.changed.notify_one();
             }
         }

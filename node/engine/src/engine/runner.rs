@@ -21,6 +21,7 @@ use axolotl_consensus::{
     message::Payload,
     seats::SeatRules,
 };
+use axolotl_ledger::base_fee::lowest_reachable;
 use axolotl_network::{MessageToken, Network};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::TxPool;
@@ -542,9 +543,12 @@ impl Runner {
 
     /// Notifies consensus whether there is work for a block.
     async fn check_work(&mut self) -> Result<(), EngineError> {
+        // A transaction that waits only for a lower base fee counts: it is blocks that lower the fee.
+        let floor = self.chain.spec().base_fee_floor;
+        let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), floor);
         let work = self.validator.offered(since(self.start)).is_some()
             || self.chain.head().due.is_some()
-            || self.txpool.has_executable(base_fee_above(&self.chain));
+            || self.txpool.has_executable(lowest_base_fee);
         if work == self.work {
             return Ok(());
         }

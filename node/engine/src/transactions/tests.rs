@@ -107,7 +107,7 @@ fn the_journal_is_admitted_by_the_rules_of_the_next_block() {
         aside.sender(),
     );
     txpool
-        .add(Arc::clone(&aside), Origin::Peer, sender, 0)
+        .add(Arc::clone(&aside), Origin::Peer, sender)
         .unwrap();
     let limit = Duration::from_millis(150);
     assert!(txpool.set_aside(&aside.hash(), InterruptReason::ExecutionTime { limit }));

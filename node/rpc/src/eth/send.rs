@@ -13,7 +13,7 @@ use crate::{
     Answer,
     call::RpcCall,
     error::RpcError,
-    eth::{blocks::receipt, fees::next_fee},
+    eth::blocks::receipt,
     groups::Groups,
     params::{BlockParam, Count, Data, Params},
     state::account_in,
@@ -89,7 +89,6 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
     }
     let spec = rpc.chain().spec();
     let tx = txpool.decode(&hash, raw).map_err(refused)?;
-    let head = rpc.chain().head();
     let state = rpc.state(BlockParam::Latest)?;
     let account = account_in(&*state, &tx.sender())?;
     if let Some(account) = &account
@@ -110,7 +109,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         balance: account.map_or(U256::ZERO, |account| account.balance),
         role: Role::of(spec, &*state, tx.sender()).map_err(RpcError::internal)?,
     };
-    match txpool.add(Arc::clone(&tx), Origin::Local, sender, next_fee(rpc, &head)) {
+    match txpool.add(Arc::clone(&tx), Origin::Local, sender) {
         Ok(_) => {
             rpc.context.metrics.spans().pooled(hash.0);
             rpc.context.node.announce(tx);

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     Origin, TxPoolLimits,
     test_chain::{Call, GWEI},
-    tests::{BASE_FEE, TO, rich, tx, txpool},
+    tests::{TO, rich, tx, txpool},
 };
 
 /// Enough for several threads.
@@ -23,7 +23,7 @@ fn encoded(txs: &[Tx]) -> Vec<u8> {
 fn the_transactions_of_a_block_are_decoded_once() {
     let pool = txpool(TxPoolLimits::default());
     let txs = transfers();
-    pool.add(Arc::clone(&txs[3]), Origin::Peer, rich(0), BASE_FEE)
+    pool.add(Arc::clone(&txs[3]), Origin::Peer, rich(0))
         .unwrap();
     let bytes = encoded(&txs);
     let first = pool.decode_block(&bytes).unwrap().transactions;

@@ -219,8 +219,7 @@ impl Kept {
 }
 
 fn add(pool: &TxPool, tx: &Tx, origin: Origin) -> Result<(), TxPoolError> {
-    pool.add(Arc::clone(tx), origin, rich(0), BASE_FEE)
-        .map(drop)
+    pool.add(Arc::clone(tx), origin, rich(0)).map(drop)
 }
 
 fn hashes(txs: &[Tx]) -> Vec<B256> {
@@ -368,8 +367,7 @@ fn the_file_stays_within_its_bound() {
         }
         let state = rich(if stays { 0 } else { nonce });
         let tx = cheap(from, nonce);
-        pool.add(Arc::clone(&tx), Origin::Local, state, BASE_FEE)
-            .unwrap();
+        pool.add(Arc::clone(&tx), Origin::Local, state).unwrap();
         pool.flush().unwrap();
         largest = largest.max(std::fs::metadata(kept.path()).unwrap().len());
         if !stays {

@@ -1,6 +1,7 @@
 //! Directives about a recovery, on a node with its directory, log, chain and network.
 
 mod bench;
+mod work;
 
 use axolotl_common::{
     Epoch, Hash, Height, Round, VolumeId, VoteKind,

@@ -206,12 +206,9 @@ impl Replica {
             match &events[*received] {
                 Event::Transaction(tx, _) => {
                     // It may be known, replaced or final already.
-                    let _ = self.pool.add(
-                        tx.clone(),
-                        Origin::Peer,
-                        self.sender(tx.sender()),
-                        self.base_fee(),
-                    );
+                    let _ = self
+                        .pool
+                        .add(tx.clone(), Origin::Peer, self.sender(tx.sender()));
                 }
                 Event::Block(_) if is_lagging => break,
                 Event::Block(block) => self.commit(block)?,

@@ -117,6 +117,14 @@ impl Bench {
         Self::build(None, Some(self.document.clone())).await
     }
 
+    /// A node of a chain that starts with this base fee, wei.
+    pub(super) async fn with_base_fee(base_fee: u64) -> Self {
+        let axolotl = serde_json::json!({ "validators": [member(2)] });
+        let mut genesis = dev_genesis(&serde_json::from_value(axolotl).unwrap(), 1);
+        genesis["baseFeePerGas"] = format!("{base_fee:#x}").into();
+        Self::build(None, Some(GenesisDocument::from_value(genesis).unwrap())).await
+    }
+
     async fn build(named: Option<VolumeId>, document: Option<GenesisDocument>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path()).unwrap();

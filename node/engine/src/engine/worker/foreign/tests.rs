@@ -142,8 +142,7 @@ fn after_an_adoption_the_pool_checks_every_sender() {
     let waiting = block_txs(6).remove(0);
     let genesis = worker.chain.state(Height(0)).unwrap();
     let sender = sender_state(worker.chain.spec(), &*genesis, waiting.sender());
-    let base_fee = base_fee_above(&worker.chain);
-    let added = worker.txpool.add(waiting, Origin::Peer, sender, base_fee);
+    let added = worker.txpool.add(waiting, Origin::Peer, sender);
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 
     let ask = |request| peer.serve_snapshot(&request).unwrap().unwrap();

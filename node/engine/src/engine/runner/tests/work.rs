@@ -1,0 +1,37 @@
+//! When there is work for a block.
+
+use std::time::Duration;
+
+use alloy_primitives::{Address, U256};
+use axolotl_txpool::{Origin, SenderState};
+use tokio::time::timeout;
+
+use super::bench::Bench;
+use crate::{
+    engine::base_fee_above,
+    test_chain::{Call, GWEI},
+};
+
+#[tokio::test]
+async fn a_transaction_that_waits_for_a_lower_base_fee_is_work() {
+    let mut bench = Bench::with_base_fee(50_000_000_000).await;
+    let runner = &mut bench.runner;
+    runner.check_work().await.unwrap();
+    assert!(!runner.work);
+
+    let cheap = Call {
+        fee_cap: 2 * GWEI,
+        ..Call::transfer(0, 0, Address::ZERO, 1)
+    };
+    let sender = SenderState {
+        balance: U256::MAX >> 1,
+        ..SenderState::default()
+    };
+    let added = runner.txpool.add(cheap.sign(), Origin::Peer, sender);
+    assert!(added.is_ok());
+    let changed = runner.txpool.changed();
+    let is_woken = timeout(Duration::ZERO, changed.notified()).await.is_ok();
+    assert!(is_woken && !runner.txpool.has_executable(base_fee_above(&runner.chain)));
+    runner.check_work().await.unwrap();
+    assert!(runner.work);
+}
