@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use template::{Difference, GenesisTemplate, MAX_TEMPLATE_BYTES, OWN_MIN_BLOCK_INTERVAL_MS};
+pub use template::{DEFAULT_BATCH_TIMEOUT_MS, Difference, GenesisTemplate, MAX_TEMPLATE_BYTES};
 
 use crate::{
     authority::{Authorities, OfflineKeys, OfflineKeysFault},
@@ -80,7 +80,7 @@ pub enum FieldFault {
     #[error("{0} shares its id, key or volume")]
     Shared(NodeId),
     /// A time is 0 that must not be.
-    #[error("no time but roundDeltaMs and minBlockIntervalMs may be 0")]
+    #[error("no time but roundDeltaMs, minBlockIntervalMs and batchTimeoutMs may be 0")]
     ZeroTime,
     /// An idle chain would be sealed although it is alive.
     #[error("{interval_ms} is above a third of sealVetoMs ({seal_veto_ms})")]
@@ -124,6 +124,10 @@ pub struct Timing {
     /// Minimum time between the starts of two blocks: fewer and larger blocks under load. At 0 a block starts as soon
     /// as there are transactions; a busy proposer lets them gather for up to a tenth of the propose timeout.
     pub min_block_interval_ms: u64,
+    /// Pause after a block at light load; the leader shortens it as the load grows. Without effect where
+    /// `minBlockIntervalMs` is above 0. Release c010081 refuses a genesis with this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub batch_timeout_ms: Option<u64>,
     /// Timeout for the proposal in round 0.
     pub propose_ms: u64,
     /// Timeout for the remaining prevotes in round 0.
@@ -140,11 +144,22 @@ pub struct Timing {
     pub seal_veto_ms: u64,
 }
 
+impl Timing {
+    /// Returns the longest pause after a block while transactions wait.
+    pub fn pause_ms(&self) -> u64 {
+        match self.min_block_interval_ms {
+            0 => self.batch_timeout_ms.unwrap_or(0),
+            interval => interval,
+        }
+    }
+}
+
 impl Default for Timing {
     fn default() -> Self {
         Self {
             empty_block_interval_ms: 5_000,
             min_block_interval_ms: 0,
+            batch_timeout_ms: None,
             propose_ms: 600,
             prevote_ms: 300,
             precommit_ms: 300,
@@ -432,11 +447,14 @@ impl AxolotlGenesis {
                 },
             );
         }
-        if t.min_block_interval_ms > t.empty_block_interval_ms {
+        if t.pause_ms() > t.empty_block_interval_ms {
             return fault(
-                "axolotl.timing.minBlockIntervalMs",
+                match t.min_block_interval_ms {
+                    0 => "axolotl.timing.batchTimeoutMs",
+                    _ => "axolotl.timing.minBlockIntervalMs",
+                },
                 FieldFault::MinBlockInterval {
-                    interval_ms: t.min_block_interval_ms,
+                    interval_ms: t.pause_ms(),
                     empty_ms: t.empty_block_interval_ms,
                 },
             );

@@ -22,9 +22,9 @@ use crate::{
 /// Largest template, bytes: some 25,000 accounts with a balance, or 40 contracts of the largest size. Each node receives
 /// the genesis in the answer to its registration, and a registry of 256 MB holds several such answers at once.
 pub const MAX_TEMPLATE_BYTES: usize = 2 << 20;
-/// `axolotl.timing.minBlockIntervalMs` where a template has none. Clients that cache nonces for 250 ms, as ethers does,
-/// then see each transaction counted before they sign the next one, and blocks under load are fewer and larger.
-pub const OWN_MIN_BLOCK_INTERVAL_MS: u64 = 250;
+/// `axolotl.timing.batchTimeoutMs` where a template has neither that nor `minBlockIntervalMs`: at light load a chain stores at
+/// most four blocks a second.
+pub const DEFAULT_BATCH_TIMEOUT_MS: u64 = 250;
 /// Fields of the `axolotl` object that the registry adds.
 const ADDED: [(&str, &str); 2] = [
     ("validators", "axolotl.validators"),
@@ -135,9 +135,11 @@ impl GenesisTemplate {
     ) -> Result<GenesisDocument, GenesisError> {
         let mut axolotl = self.axolotl.clone();
         let timing = axolotl.entry("timing").or_insert_with(|| json!({}));
-        if let Value::Object(timing) = timing {
-            let interval = timing.entry("minBlockIntervalMs");
-            interval.or_insert(OWN_MIN_BLOCK_INTERVAL_MS.into());
+        if let Value::Object(timing) = timing
+            && !timing.contains_key("minBlockIntervalMs")
+        {
+            let timeout = timing.entry("batchTimeoutMs");
+            timeout.or_insert(DEFAULT_BATCH_TIMEOUT_MS.into());
         }
         axolotl
             .entry("maxLogBytes")
@@ -258,10 +260,8 @@ mod tests {
         let (value, axolotl) = (formed.value(), formed.axolotl());
         assert_eq!(axolotl.validators, validators());
         assert!(axolotl.authority_key.is_some());
-        assert_eq!(
-            axolotl.timing.min_block_interval_ms,
-            OWN_MIN_BLOCK_INTERVAL_MS
-        );
+        assert_eq!(axolotl.timing.min_block_interval_ms, 0);
+        assert_eq!(value["axolotl"]["timing"]["batchTimeoutMs"], 250);
         assert_eq!(value["timestamp"], "0x6955b900");
         assert_eq!(value["gasLimit"], "0x1374780");
         // Named in the document, so that no later release reads another default.
@@ -278,6 +278,30 @@ mod tests {
         assert_eq!(formed.value()["timestamp"], "0x1");
         assert_eq!(formed.axolotl().base_fee_floor, 0);
         assert_eq!(formed.axolotl().timing.min_block_interval_ms, 0);
+    }
+
+    #[test]
+    fn an_explicit_pace_is_kept_and_is_no_difference() {
+        for (timing, batch_timeout, pause) in [
+            (json!({ "minBlockIntervalMs": 0 }), None, 0),
+            (json!({ "minBlockIntervalMs": 900 }), None, 900),
+            (json!({ "batchTimeoutMs": 0 }), Some(0), 0),
+            (json!({ "batchTimeoutMs": 900 }), Some(900), 900),
+            (
+                json!({ "minBlockIntervalMs": 50, "batchTimeoutMs": 900 }),
+                Some(900),
+                50,
+            ),
+        ] {
+            let axolotl = json!({ "timing": timing });
+            let own = json!({ "config": chain_config(4242), "alloc": {}, "axolotl": axolotl });
+            let own = template(&own).unwrap();
+            let chain = form(&own).unwrap();
+            let found = &chain.axolotl().timing;
+            assert_eq!(found.batch_timeout_ms, batch_timeout, "{timing}");
+            assert_eq!(found.pause_ms(), pause, "{timing}");
+            assert!(own.differences(&chain).is_empty(), "{timing}");
+        }
     }
 
     #[test]
@@ -307,6 +331,10 @@ mod tests {
                 "axolotl.authorityKey",
             ),
             (json!({ "alloc": {} }), "config.chainId"),
+            (
+                json!({ "config": { "chainId": 1 }, "axolotl": { "timing": { "batchTimeoutMs": 5001 } } }),
+                "batchTimeoutMs`: 5001 is above emptyBlockIntervalMs",
+            ),
             (
                 json!({ "config": { "chainId": 1 }, "axolotl": { "gasFree": true } }),
                 "gasFree",

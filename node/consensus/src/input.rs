@@ -139,6 +139,8 @@ pub enum Input {
         bytes: Bytes,
         /// Number of its transactions.
         transactions: usize,
+        /// Gas that they used.
+        gas: u64,
     },
     /// Answer to [`crate::Effect::CheckBlock`].
     Checked {

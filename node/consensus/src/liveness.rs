@@ -33,9 +33,9 @@ pub(crate) fn timeout(timing: &Timing, kind: TimerKind, round: Round) -> Duratio
         TimerKind::Prevote => grown(timing.prevote_ms),
         TimerKind::Precommit => grown(timing.precommit_ms),
         TimerKind::Rebroadcast => Duration::from_millis(timing.rebroadcast_ms),
-        TimerKind::NextBlock => Duration::from_millis(timing.min_block_interval_ms),
+        TimerKind::NextBlock => Duration::from_millis(timing.pause_ms()),
         TimerKind::EmptyBlock => {
-            Duration::from_millis(timing.empty_block_interval_ms - timing.min_block_interval_ms)
+            Duration::from_millis(timing.empty_block_interval_ms - timing.pause_ms())
         }
         TimerKind::Gather => Duration::from_millis(timing.propose_ms) / GATHER_PARTS,
         TimerKind::Suspect => Duration::from_millis(timing.propose_ms) / SUSPECT_PARTS,

@@ -6,6 +6,9 @@
 //! each of its receipts, makes a block at once. A chain whose heights take longer than the distance never waits.
 //!
 //! Only the proposer waits, and no other validator needs to know: its timeouts run meanwhile.
+//!
+//! A chain with a batch timeout also pauses between heights. The proposer ends both waits once a batch of transactions should
+//! have arrived, judging by its last blocks. See docs/decisions/0038-pacing-by-load.md.
 
 use std::time::Duration;
 
@@ -19,6 +22,9 @@ use crate::{
 /// Pause between two transactions at which the distance is the longest. Beyond four thousand a second each block has
 /// more than two hundred transactions, so that its own cost no longer counts.
 const BUSY_SPACING: Duration = Duration::from_micros(250);
+/// Gas of a batch, beside which the cost of its block no longer counts: 238 transfers. It is half the gas target of the
+/// default limit, so that a load that the chain sustains does not raise the base fee.
+const BATCH_GAS: u32 = 5_000_000;
 
 /// The distance between the blocks that this node builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +36,8 @@ pub(crate) struct Pace {
     gathered: Option<Duration>,
     /// The next block is started no earlier than this after the last one.
     distance: Duration,
+    /// Time in which a batch arrives, at the rates of the last block and of the one before it.
+    batch_times: [Duration; 2],
 }
 
 impl Pace {
@@ -39,13 +47,23 @@ impl Pace {
             last: None,
             gathered: None,
             distance: Duration::ZERO,
+            batch_times: [Duration::MAX; 2],
         }
     }
 
     /// Returns the time for which the next block must wait.
     pub(crate) fn left(&self, now: Now) -> Duration {
         let due = self.last.map(|last| last + self.distance);
-        due.map_or(Duration::ZERO, |due| due.saturating_sub(now))
+        let left = due.map_or(Duration::ZERO, |due| due.saturating_sub(now));
+        left.min(self.until_batch(now))
+    }
+
+    /// Returns the time until a batch should have arrived for the next block. The faster of two blocks counts: one that is
+    /// empty because the base fee has to fall says nothing about the load.
+    pub(crate) fn until_batch(&self, now: Now) -> Duration {
+        let [last, before] = self.batch_times;
+        let elapsed = now.saturating_sub(self.last.unwrap_or(now));
+        last.min(before).saturating_sub(elapsed)
     }
 
     /// Records the start of a block.
@@ -55,11 +73,14 @@ impl Pace {
         self.distance = Duration::ZERO;
     }
 
-    /// Records how many transactions the last block has.
-    pub(crate) fn built(&mut self, transactions: usize) {
+    /// Records how many transactions the last block has, and the gas that they used.
+    pub(crate) fn built(&mut self, transactions: usize, gas: u64) {
         let Some(gathered) = self.gathered else {
             return;
         };
+        let gas = u32::try_from(gas).unwrap_or(u32::MAX);
+        let batch_time = gathered.saturating_mul(BATCH_GAS).checked_div(gas);
+        self.batch_times = [batch_time.unwrap_or(Duration::MAX), self.batch_times[0]];
         let busy = gathered.as_micros() / BUSY_SPACING.as_micros();
         let busy = u32::try_from(busy).unwrap_or(u32::MAX).max(1);
         let found = u32::try_from(transactions).unwrap_or(u32::MAX).min(busy);
@@ -70,6 +91,8 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const TRANSFER_GAS: u64 = 21_000;
 
     /// Makes blocks for ten seconds, each of them as soon as it may be started and the one before it is decided, and
     /// returns how many.
@@ -82,7 +105,8 @@ mod tests {
             now += pace.left(now);
             pace.started(now);
             let arrived = u32::try_from(now.as_micros() / spacing.as_micros()).unwrap();
-            pace.built(usize::try_from(arrived - included).unwrap());
+            let count = arrived - included;
+            pace.built(count as usize, u64::from(count) * TRANSFER_GAS);
             included = arrived;
             blocks += 1;
             now += height;
@@ -104,6 +128,55 @@ mod tests {
         assert_eq!(blocks(ms(1), ms(80)), 125);
     }
 
+    /// Runs a chain with a batch timeout of 250 ms and heights of 20 ms, and returns the transfers in each of its last blocks.
+    fn batches(per_second: u64) -> Vec<u64> {
+        let ms = Duration::from_millis;
+        let mut pace = Pace::new(&Timing::default());
+        let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, Vec::new());
+        for _ in 0..50 {
+            now += pace.until_batch(now).min(ms(250));
+            now += pace.left(now);
+            pace.started(now);
+            let count = per_second * now.as_micros() as u64 / 1_000_000 - included;
+            pace.built(count as usize, count * TRANSFER_GAS);
+            included += count;
+            blocks.push(count);
+            now += ms(20);
+        }
+        blocks.split_off(10)
+    }
+
+    #[test]
+    fn the_pause_between_heights_shrinks_as_load_grows() {
+        for (per_second, expected) in [
+            // The whole timeout.
+            (100, 27..=27),
+            // A batch, whatever the rate.
+            (1_000, 236..=240),
+            (10_000, 236..=240),
+            // No pause.
+            (20_000, 400..=400),
+        ] {
+            let blocks = batches(per_second);
+            let is_steady = blocks.iter().all(|count| expected.contains(count));
+            assert!(is_steady, "{per_second} a second: {blocks:?}");
+        }
+    }
+
+    #[test]
+    fn one_empty_block_under_a_backlog_causes_no_pause() {
+        let ms = Duration::from_millis;
+        let mut pace = Pace::new(&Timing::default());
+        for (now, transfers) in [(0, 900), (10, 900), (100, 0)] {
+            pace.started(ms(now));
+            pace.built(transfers, transfers as u64 * TRANSFER_GAS);
+        }
+        assert_eq!(pace.until_batch(ms(110)), Duration::ZERO);
+        pace.started(ms(110));
+        pace.built(0, 0);
+        assert!(pace.until_batch(ms(120)) > ms(250), "the load has ended");
+    }
+
     #[test]
     fn a_client_that_waits_for_each_receipt_is_not_slowed_down() {
         let ms = Duration::from_millis;
@@ -112,7 +185,7 @@ mod tests {
             let now = ms(8) * block;
             assert_eq!(pace.left(now), Duration::ZERO, "block {block}");
             pace.started(now);
-            pace.built(1);
+            pace.built(1, TRANSFER_GAS);
         }
     }
 
@@ -121,15 +194,15 @@ mod tests {
         let ms = Duration::from_millis;
         let mut pace = Pace::new(&Timing::default());
         pace.started(ms(0));
-        pace.built(usize::MAX);
+        pace.built(usize::MAX, 0);
         assert_eq!(pace.left(ms(0)), Duration::ZERO, "nothing is known yet");
         pace.started(ms(0));
-        pace.built(usize::MAX);
+        pace.built(usize::MAX, 0);
         assert_eq!(pace.left(ms(0)), ms(60));
         assert_eq!(pace.left(ms(59)), ms(1));
         assert_eq!(pace.left(ms(5_000)), Duration::ZERO);
         pace.started(ms(5_000));
-        pace.built(1);
+        pace.built(1, TRANSFER_GAS);
         assert!(pace.left(ms(5_000)) < ms(1));
     }
 }

@@ -39,10 +39,12 @@ pub struct TemplateArgs {
     /// Minimum gas price. With 0, gas is free: accounts without ether can send, and wallets show no fee.
     #[arg(long, default_value = "1gwei", value_name = "AMOUNT")]
     base_fee_floor: Amount,
-    /// Minimum interval between blocks. Clients that cache nonces (ethers does for 250ms) need at least their cache
-    /// time.
-    #[arg(long, default_value = "250ms", value_parser = options::time, value_name = "TIME")]
-    min_block_interval: Duration,
+    /// Pause after a block at light load; it shrinks as the load grows [default: 250ms].
+    #[arg(long, value_parser = options::time, value_name = "TIME")]
+    batch_timeout: Option<Duration>,
+    /// Fixed minimum interval between blocks, instead of --batch-timeout. It limits throughput.
+    #[arg(long, conflicts_with = "batch_timeout", value_parser = options::time, value_name = "TIME")]
+    min_block_interval: Option<Duration>,
     /// Interval between empty blocks. Above 5s it delays the recovery of a lost quorum, which waits for three intervals.
     #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
     empty_block_interval: Duration,
@@ -119,11 +121,16 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
         "quorum": args.quorum.rule(),
         "baseFeeFloor": floor,
         "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
-        "timing": {
-            "emptyBlockIntervalMs": ms(args.empty_block_interval),
-            "minBlockIntervalMs": ms(args.min_block_interval),
-        },
+        "timing": { "emptyBlockIntervalMs": ms(args.empty_block_interval) },
     });
+    for (field, time) in [
+        ("batchTimeoutMs", args.batch_timeout),
+        ("minBlockIntervalMs", args.min_block_interval),
+    ] {
+        if let Some(time) = time {
+            axolotl["timing"][field] = ms(time).into();
+        }
+    }
     let veto = ms(args.empty_block_interval).saturating_mul(3);
     if veto > Timing::default().seal_veto_ms {
         axolotl["timing"]["sealVetoMs"] = veto.into();

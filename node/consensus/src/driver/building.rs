@@ -62,7 +62,7 @@ impl Driver {
         (height, round): (Height, Round),
         block: Hash,
         bytes: Bytes,
-        transactions: usize,
+        (transactions, gas): (usize, u64),
     ) -> Result<(), FatalError> {
         let me = self.signer.me();
         let Some(current) = &mut self.current else {
@@ -72,7 +72,7 @@ impl Driver {
             return Ok(());
         }
         current.build = None;
-        self.pace.built(transactions);
+        self.pace.built(transactions, gas);
         let summary = self.summaries.of(&bytes);
         let fits = bytes.len() <= self.config.max_block_bytes
             && summary.is_some_and(|s| (s.hash, s.height, s.builder) == (block, height, me));

@@ -1,5 +1,7 @@
 //! Start, replay and end of a height.
 
+use std::time::Duration;
+
 use axolotl_common::{PublicKey, Round};
 
 use super::{Current, Driver, Phase};
@@ -115,8 +117,8 @@ impl Driver {
             banned: std::collections::BTreeSet::new(),
             check: None,
             round: None,
-            slowest: std::time::Duration::ZERO,
-            stretch: std::time::Duration::ZERO,
+            slowest: Duration::ZERO,
+            stretch: Duration::ZERO,
             heard: std::collections::BTreeMap::new(),
             fed: std::collections::BTreeSet::new(),
             building: None,
@@ -182,10 +184,9 @@ impl Driver {
         };
         let height = current.start.height;
         if matches!(current.phase, Phase::Idle) {
-            if self.config.timing.min_block_interval_ms > 0 {
-                self.set_interval(TimerKind::NextBlock);
-            } else {
-                self.start_or_rest()?;
+            match self.pause() {
+                Duration::ZERO => self.start_or_rest()?,
+                pause => self.set_timer(TimerKind::NextBlock, Round(0), pause),
             }
         }
         for message in self.future.take(height) {
@@ -194,18 +195,27 @@ impl Driver {
         Ok(())
     }
 
+    /// Returns the pause before the first round. Only the proposer shortens a batch timeout: the others start at its proposal,
+    /// so their timeouts never run while it still pauses.
+    fn pause(&self) -> Duration {
+        let timing = &self.config.timing;
+        let longest = timeout(timing, TimerKind::NextBlock, Round(0));
+        let proposes = self.proposer_of(Round(0)) == Some(self.signer.me());
+        if proposes && timing.min_block_interval_ms == 0 {
+            longest.min(self.pace.until_batch(self.now))
+        } else {
+            longest
+        }
+    }
+
     /// Starts the first round if there is something to decide, otherwise when the next empty block is due.
     fn start_or_rest(&mut self) -> Result<(), FatalError> {
         if self.work || self.passes_lead_on() {
             return self.start_if_idle();
         }
-        self.set_interval(TimerKind::EmptyBlock);
+        let after = timeout(&self.config.timing, TimerKind::EmptyBlock, Round(0));
+        self.set_timer(TimerKind::EmptyBlock, Round(0), after);
         Ok(())
-    }
-
-    fn set_interval(&mut self, kind: TimerKind) {
-        let after = timeout(&self.config.timing, kind, Round(0));
-        self.set_timer(kind, Round(0), after);
     }
 
     pub(super) fn start_if_idle(&mut self) -> Result<(), FatalError> {

@@ -220,7 +220,8 @@ impl Driver {
                 block,
                 bytes,
                 transactions,
-            } => self.built((height, round), block, bytes, transactions),
+                gas,
+            } => self.built((height, round), block, bytes, (transactions, gas)),
             Input::Checked {
                 height,
                 round,

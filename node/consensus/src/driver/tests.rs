@@ -115,6 +115,7 @@ impl Loopback {
                         block: hash,
                         bytes,
                         transactions: 0,
+                        gas: 0,
                     };
                     self.queue.push_back((node, built));
                 }
@@ -354,6 +355,27 @@ fn blocks_keep_their_distance() {
 }
 
 #[test]
+fn only_the_proposer_shortens_a_batch_timeout() {
+    let ms = Duration::from_millis;
+    for (min_interval_ms, leader, expected) in [(0, 1, 40), (0, 2, 250), (100, 1, 100)] {
+        let (mut driver, set) = at_height_five();
+        driver.config.timing.batch_timeout_ms = Some(250);
+        driver.config.timing.min_block_interval_ms = min_interval_ms;
+        // Two batches in 100 ms.
+        driver.pace.started(ms(0));
+        driver.pace.started(ms(100));
+        driver.pace.built(10, 10_000_000);
+        let leader = Some(key(leader).public());
+        let effects = driver.step(ms(110), Input::Begin(start(6, &set, leader)));
+        let pause = Effect::SetTimer {
+            id: driver.timer_id(TimerKind::NextBlock, Round(0)),
+            after: ms(expected),
+        };
+        assert!(effects.contains(&pause), "{pause:?}: {effects:?}");
+    }
+}
+
+#[test]
 fn a_busy_proposer_lets_transactions_gather() {
     let ms = Duration::from_millis;
     let (mut driver, set) = at_height_five();
@@ -374,6 +396,7 @@ fn a_busy_proposer_lets_transactions_gather() {
             block: hash,
             bytes,
             transactions: 20,
+            gas: 420_000,
         };
         driver.step(now, built);
     }
@@ -448,6 +471,7 @@ fn an_idle_chain_waits_for_a_reason() {
         block: hash,
         bytes,
         transactions: 0,
+        gas: 0,
     };
     assert!(driver.step(Now::ZERO, late).is_empty(), "{effects:?}");
 }

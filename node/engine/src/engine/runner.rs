@@ -291,6 +291,7 @@ impl Runner {
                 block,
                 bytes,
                 transactions,
+                gas,
             } => {
                 self.input(Input::Built {
                     height,
@@ -298,6 +299,7 @@ impl Runner {
                     block,
                     bytes,
                     transactions,
+                    gas,
                 })
                 .await
             }

@@ -157,6 +157,8 @@ pub(super) enum Done {
         bytes: Bytes,
         /// Number of its transactions.
         transactions: usize,
+        /// Gas that they used.
+        gas: u64,
     },
     /// A block was executed, or not to its end.
     Checked {
@@ -343,7 +345,7 @@ impl Worker {
         };
         let heavy = source.heavy;
         let (block, bytes) = (Hash(built.hash.0), built.bytes.clone().0);
-        let transactions = built.block.transactions.len();
+        let (transactions, gas) = (built.block.transactions.len(), built.block.header.gas_used);
         let included = |hash: &B256| built.block.transactions.iter().any(|tx| tx.hash() == *hash);
         if let Some(heavy) = heavy.filter(included) {
             self.heavy.insert(built.hash, heavy);
@@ -355,6 +357,7 @@ impl Worker {
             block,
             bytes,
             transactions,
+            gas,
         });
         Ok(())
     }

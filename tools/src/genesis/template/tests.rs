@@ -45,3 +45,22 @@ fn what_no_flag_says_is_asked_for() {
         assert!(error.contains(why), "{answers:?}: {error}");
     }
 }
+
+#[test]
+fn only_a_pace_that_was_asked_for_is_written() {
+    let timing = |flags: &[&str]| {
+        let template = asked(&[&["--dev"], flags].concat(), &["4242", ""]);
+        template.map(|template| template["axolotl"]["timing"].clone())
+    };
+    let idle = "emptyBlockIntervalMs";
+    assert_eq!(timing(&[]).unwrap(), json!({ idle: 5_000 }));
+    assert_eq!(
+        timing(&["--batch-timeout=1s"]).unwrap(),
+        json!({ idle: 5_000, "batchTimeoutMs": 1_000 })
+    );
+    assert_eq!(
+        timing(&["--min-block-interval=0s"]).unwrap(),
+        json!({ idle: 5_000, "minBlockIntervalMs": 0 })
+    );
+    assert!(timing(&["--batch-timeout=1s", "--min-block-interval=1s"]).is_err());
+}

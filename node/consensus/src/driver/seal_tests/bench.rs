@@ -313,6 +313,7 @@ pub(super) fn all_inputs() -> Vec<Input> {
             block: hash,
             bytes: block(1).1,
             transactions: 1,
+            gas: 21_000,
         },
     ];
     for kind in [

@@ -207,6 +207,7 @@ impl World {
                     block,
                     bytes,
                     transactions,
+                    gas: transactions as u64 * 21_000,
                 }
             }
             What::Check {
