@@ -109,6 +109,11 @@ impl Call {
         Ok(params)
     }
 
+    /// Returns the account whose nonce the call reads, if it reads one.
+    pub(crate) fn nonce_account(&self) -> Option<Address> {
+        matches!(routing(&self.method), Some(Routing::Nonce)).then(|| param(&self.params, 0))?
+    }
+
     /// Reads the parameters.
     pub(crate) fn params<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         json::from_slice(self.params.as_bytes())
@@ -212,6 +217,15 @@ impl Calls {
             Ok(Body::Single(call)) => Self::One(read(call).into()),
             Ok(Body::Batch(calls)) => Self::Batch(calls.into_iter().map(read).collect()),
             Err(_) => Self::Unreadable,
+        }
+    }
+
+    /// Returns the calls that could be read.
+    pub(crate) fn as_slice(&self) -> &[Call] {
+        match self {
+            Self::One(call) => std::slice::from_ref(call),
+            Self::Batch(calls) => calls,
+            Self::Unreadable => &[],
         }
     }
 }

@@ -92,8 +92,8 @@ pub struct GatewayArgs {
     /// File with the registry's read token.
     #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE")]
     pub read_token_file: Option<OsString>,
-    /// Minimum delay between submitting a transaction here and seeing its receipt. Without it, clients that cache
-    /// nonces (ethers does for 250ms) would reuse one. `0s` disables the delay.
+    /// How long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has expired. With
+    /// `0s`, receipts are neither held back nor waited for.
     #[arg(
         long,
         env = "RECEIPT_DELAY",

@@ -37,6 +37,7 @@ use crate::{
     config::{DevAccounts, GatewayArgs},
     dev::{Accounts, Signer},
     pending::{PendingFeed, PoolFilter},
+    receipts::Receipts,
     relay::{Relay, Route},
     reply::{Refused, Reply},
     source::RemoteChain,
@@ -69,6 +70,7 @@ pub(crate) struct Caller {
     pub(crate) client: Option<IpAddr>,
     /// The connection's subscriptions, where there can be any.
     pub(crate) subscriber: Option<Subscriber>,
+    pub(crate) may_cache_nonces: bool,
 }
 
 /// Everything that requests share.
@@ -88,7 +90,7 @@ pub(crate) struct Shared {
     filters: Filters<PoolFilter>,
     subscriptions: Subscriptions,
     accounts: Accounts,
-    receipt_delay: Duration,
+    receipts: Receipts,
     dev_accounts: DevAccounts,
 }
 
@@ -131,6 +133,7 @@ impl Gateway {
             ping_interval: PING_INTERVAL,
             closing: closing.clone(),
         });
+        let blocks = BlockReader::new(relay.clone(), notifications);
         let shared = Arc::new(Shared {
             origins: args.rpc_cors.clone(),
             access: args.access(),
@@ -138,14 +141,14 @@ impl Gateway {
             sockets,
             // The rest is left to HTTP.
             websockets: SocketPlaces::new(total / 4 * 3),
-            blocks: BlockReader::new(relay.clone(), notifications),
+            receipts: Receipts::new(Arc::clone(&blocks), args.receipt_delay),
+            blocks,
             pending: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             warnings: watch::Sender::default(),
             closing,
             filters: Filters::default(),
             subscriptions: Subscriptions::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
             accounts: Accounts::default(),
-            receipt_delay: args.receipt_delay,
             dev_accounts: args.dev_accounts,
             connections,
         });
@@ -194,7 +197,11 @@ impl Gateway {
     }
 
     async fn answer_body(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
-        match Calls::read(&body) {
+        let calls = Calls::read(&body);
+        if caller.may_cache_nonces {
+            self.receipts.note_nonce_reads(calls.as_slice());
+        }
+        match calls {
             // A node may find a method in it.
             Calls::Unreadable if !self.access.methods.is_all() => {
                 Reply::error(None, ErrorKind::InvalidRequest, "invalid request")
@@ -286,7 +293,8 @@ impl Gateway {
                 return Box::pin(submit::send_and_wait(relay, call, sent, &seen, heads)).await;
             }
             Kind::Receipt(hash) => {
-                return Ok(submit::receipt(relay, call, hash, self.receipt_delay, &seen).await);
+                let (receipts, may_cache) = (&self.receipts, caller.may_cache_nonces);
+                return Ok(receipts.answer(relay, call, hash, may_cache, &seen).await);
             }
             Kind::Filter(kind) => {
                 let params = call.positional()?;

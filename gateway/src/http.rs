@@ -27,6 +27,7 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use crate::{
     gateway::{BODY_TIMEOUT, Caller, Gateway, MAX_BODY_BYTES},
+    nonce_cache,
     reply::Reply,
     websocket::Socket,
 };
@@ -197,6 +198,7 @@ async fn answer(
     }
     let by_client = seen(request.headers());
     let newest = gateway.newest(by_client);
+    let may_cache_nonces = nonce_cache::may_cache(request.headers());
     let gateway = gateway.for_request(request.extensions().get());
     let body = match read_body(&gateway, request, MAX_BODY_BYTES).await {
         Ok(body) => body,
@@ -205,6 +207,7 @@ async fn answer(
     let caller = Caller {
         client: connection.as_ref().map(|connection| connection.address()),
         subscriber: None,
+        may_cache_nonces,
     };
     let _busy = connection.map(|Extension(connection)| connection.busy());
     // The bytes stay charged until the last node that is asked has them.

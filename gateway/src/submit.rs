@@ -1,8 +1,7 @@
-//! Submits transactions, and waits for their receipts.
+//! Submits transactions.
 
 use std::time::{Duration, Instant};
 
-use alloy_primitives::B256;
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     error::RpcError,
@@ -11,10 +10,7 @@ use axolotl_jsonrpc::{
 };
 use bytes::Bytes;
 use serde_json::json;
-use tokio::{
-    sync::watch,
-    time::{sleep, sleep_until, timeout_at},
-};
+use tokio::{sync::watch, time::timeout_at};
 
 use crate::{
     call::{Call, Sent, request},
@@ -22,11 +18,6 @@ use crate::{
     reply::{Refused, Reply, quantity},
 };
 
-/// A receipt that is asked for soon after its transaction is waited for until the transaction has this age: clients that
-/// are answered "not yet" ask again only after seconds (ethers: 4 s).
-const RECEIPT_WAIT: Duration = Duration::from_secs(1);
-/// Interval at which a node is asked for such a receipt.
-const RECEIPT_POLL: Duration = Duration::from_millis(25);
 /// How long `eth_sendRawTransactionSync` waits by default, as at a node with default settings.
 const SYNC_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// The longest wait that a client can ask for: a node's time for a whole request.
@@ -132,29 +123,5 @@ pub(crate) async fn send_and_wait(
             return Err(RpcError::not_mined(sent.hash, time).into());
         }
         let _ = timeout_at(deadline.into(), heads.changed()).await;
-    }
-}
-
-/// Answers `eth_getTransactionReceipt`, no sooner than `delay` after the transaction was sent here.
-pub(crate) async fn receipt(
-    relay: &Relay,
-    call: &Call,
-    hash: &B256,
-    delay: Duration,
-    seen: &HeadMark,
-) -> Reply {
-    let sent_at = relay
-        .sent()
-        .sent_at(Instant::now(), hash)
-        .filter(|_| !delay.is_zero());
-    if let Some(at) = sent_at.filter(|at| at.elapsed() < delay) {
-        sleep_until((at + delay).into()).await;
-    }
-    loop {
-        let reply = relay.relay(&call.text, &Route::Read, seen).await;
-        if !reply.is_null() || sent_at.is_none_or(|at| at.elapsed() >= RECEIPT_WAIT) {
-            return reply;
-        }
-        sleep(RECEIPT_POLL).await;
     }
 }

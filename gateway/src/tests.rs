@@ -2,6 +2,7 @@
 
 mod hostile;
 mod one_node;
+mod receipts;
 mod registry;
 mod websocket;
 
@@ -51,8 +52,10 @@ struct Chain {
     loses_answer: bool,
     /// Transactions that the filter for them has reported.
     polled: usize,
-    /// Times that a receipt is asked for in vain.
-    receipt_after: u32,
+    /// Height from which on there are receipts.
+    receipts_from: u64,
+    /// Times that a receipt was asked for.
+    receipt_reads: usize,
     has_address_index: bool,
     /// Has just joined, and lacks old blocks.
     lacks_blocks: bool,
@@ -203,9 +206,8 @@ async fn answer(
             json!({ "blockNumber": format!("{:#x}", chain.mined_at.unwrap()) })
         }
         "eth_getTransactionReceipt" => {
-            let is_there = chain.receipt_after == 0;
-            chain.receipt_after = chain.receipt_after.saturating_sub(1);
-            json!(is_there.then_some("a receipt"))
+            chain.receipt_reads += 1;
+            json!((chain.height >= chain.receipts_from).then_some("a receipt"))
         }
         "axolotl_getTransactionsByAddress" => {
             if !chain.has_address_index {
@@ -454,18 +456,9 @@ async fn transactions_go_where_others_get_them() {
 }
 
 #[tokio::test]
-async fn a_receipt_is_waited_for_and_a_filter_outlives_its_node() {
+async fn a_filter_outlives_its_node() {
     let nodes = [Node::start(4), Node::start(4)];
     let client = Client::before(&[&nodes[0], &nodes[1]]).await;
-    let hash = client.send().await;
-    for node in &nodes {
-        node.chain().receipt_after = 1;
-    }
-    let receipt = client
-        .call("eth_getTransactionReceipt", json!([hash]))
-        .await;
-    assert_eq!(receipt, "a receipt");
-
     let filter = client
         .call("eth_newFilter", json!([{ "address": [] }]))
         .await;

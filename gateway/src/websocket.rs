@@ -39,6 +39,8 @@ impl Backend for Socket {
         let caller = Caller {
             client: Some(self.client),
             subscriber: Some(subscriber),
+            // The handshake does not tell ethers from viem.
+            may_cache_nonces: true,
         };
         let seen = self.gateway.newest(self.seen);
         let reply = self.gateway.answer(body, caller, seen).await;

@@ -1,0 +1,124 @@
+//! Tracks which clients may hold a cached nonce.
+//!
+//! ethers reuses the answer to `eth_getTransactionCount` for 250 ms. A script that gets its receipt sooner signs its next
+//! transaction with the same nonce, so its receipt is held back until that answer has expired.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    time::{Duration, Instant},
+};
+
+use alloy_primitives::Address;
+use axum::http::{
+    HeaderMap,
+    header::{ACCEPT_ENCODING, USER_AGENT},
+};
+
+/// Most reads that are remembered: 65,000 a second, at the default delay.
+const MAX_READS: usize = 16_384;
+
+/// Returns whether the client that sent these headers may cache nonces. An unknown one may.
+pub(crate) fn may_cache(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT);
+    match agent.and_then(|agent| agent.to_str().ok()) {
+        // Node.js's `fetch`, which viem uses. ethers can be made to use it too, and then sets this encoding.
+        Some("node" | "undici") => headers
+            .get(ACCEPT_ENCODING)
+            .is_some_and(|encoding| encoding == "gzip"),
+        Some(agent) => !agent.starts_with("web3.py/"),
+        None => true,
+    }
+}
+
+/// Recent reads of nonces.
+#[derive(Debug)]
+pub(crate) struct NonceReads {
+    ttl: Duration,
+    last: HashMap<Address, Instant>,
+    order: VecDeque<(Instant, Address)>,
+    /// Time of the newest read that was dropped. It stands in for all of them, so an overflow delays receipts rather than
+    /// showing them early.
+    dropped: Option<Instant>,
+}
+
+impl NonceReads {
+    /// Returns a table for clients that cache a nonce this long.
+    pub(crate) fn new(ttl: Duration) -> Self {
+        Self {
+            ttl,
+            last: HashMap::new(),
+            order: VecDeque::new(),
+            dropped: None,
+        }
+    }
+
+    /// Records a read of an account's nonce.
+    pub(crate) fn insert(&mut self, now: Instant, account: Address) {
+        self.last.insert(account, now);
+        self.order.push_back((now, account));
+        while let Some(&(at, oldest)) = self.order.front()
+            && (at + self.ttl <= now || self.order.len() > MAX_READS)
+        {
+            self.order.pop_front();
+            if self.last.get(&oldest) == Some(&at) {
+                self.last.remove(&oldest);
+                self.dropped = Some(at);
+            }
+        }
+    }
+
+    /// Returns how much longer a client may reuse a nonce of this account.
+    pub(crate) fn cached_for(&self, now: Instant, account: &Address) -> Duration {
+        let read = self.last.get(account).copied().or(self.dropped);
+        read.map_or(Duration::ZERO, |at| {
+            (at + self.ttl).saturating_duration_since(now)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_clients_count_as_cacheless() {
+        let web3 = "web3.py/7.13.0/web3.providers.rpc.rpc.HTTPProvider";
+        for (agent, encoding, expected) in [
+            (None, "gzip", true),
+            (Some("Mozilla/5.0"), "gzip, deflate, br", true),
+            (Some("node"), "gzip", true),
+            (Some("node-fetch"), "gzip, deflate", true),
+            (Some("node"), "gzip, deflate", false),
+            (Some("undici"), "br, gzip, deflate", false),
+            (Some(web3), "gzip, deflate", false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.extend(agent.map(|agent| (USER_AGENT, agent.parse().unwrap())));
+            headers.insert(ACCEPT_ENCODING, encoding.parse().unwrap());
+            assert_eq!(may_cache(&headers), expected, "{agent:?}, {encoding}");
+        }
+    }
+
+    #[test]
+    fn a_nonce_is_cached_from_its_last_read_even_beyond_the_bound() {
+        let (start, ms) = (Instant::now(), Duration::from_millis);
+        let (alice, bob) = (Address::repeat_byte(1), Address::repeat_byte(2));
+        let mut reads = NonceReads::new(ms(250));
+        reads.insert(start, alice);
+        reads.insert(start + ms(200), alice);
+        assert_eq!(reads.cached_for(start + ms(210), &bob), ms(0));
+        reads.insert(start + ms(300), bob);
+        assert_eq!(reads.cached_for(start + ms(300), &alice), ms(150));
+
+        for number in 0..2 * MAX_READS as u64 {
+            let account = Address::left_padding_from(&number.to_be_bytes());
+            reads.insert(start + ms(300), account);
+        }
+        assert_eq!(
+            (reads.order.len(), reads.last.len()),
+            (MAX_READS, MAX_READS)
+        );
+        assert_eq!(reads.cached_for(start + ms(400), &bob), ms(150));
+        assert_eq!(reads.cached_for(start + ms(550), &bob), ms(0));
+    }
+}
