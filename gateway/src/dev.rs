@@ -21,7 +21,8 @@ use crate::{
     relay::{Relay, Route},
     reply::{Refused, Reply},
     signable::{Unsignable, check, type_of},
-    submit, typed_data,
+    submit::Submission,
+    typed_data,
 };
 
 /// The phrase from which development tools derive their accounts.
@@ -170,7 +171,8 @@ impl Signer<'_> {
             "eth_sendRawTransaction",
             &json!([raw]),
         );
-        submit::send(self.relay, id, &text, &sent, &self.relay.nodes.shown()).await
+        let submission = Submission::new(self.relay, id, &text, &sent);
+        submission.send(&self.relay.nodes.shown()).await
     }
 
     /// Fills in what a transaction lacks, as wallets do. Returns its sender, too.

@@ -31,6 +31,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    batch,
     blocks::BlockReader,
     call::{Call, Calls, Kind},
     client::Client,
@@ -41,7 +42,7 @@ use crate::{
     relay::{Relay, Route},
     reply::{Refused, Reply},
     source::RemoteChain,
-    submit,
+    submit::{self, Submission},
     warnings::Warning,
 };
 
@@ -207,7 +208,7 @@ impl Gateway {
                 Reply::error(None, ErrorKind::InvalidRequest, "invalid request")
             }
             Calls::Unreadable => self.relay.relay(&body, &Route::Read, &seen).await,
-            Calls::One(call) => self.answer_one(*call, &caller, seen).await,
+            Calls::One(call) => self.answer_one(&call, &caller, seen).await,
             Calls::Batch(calls) => {
                 let is_recent =
                     |hash: &B256| self.relay.sent().sent_at(Instant::now(), hash).is_some();
@@ -224,7 +225,7 @@ impl Gateway {
                 }
                 if calls.iter().all(|call| call.id.is_none()) {
                     for call in calls {
-                        self.answer_one(call, &caller, seen).await;
+                        self.answer_one(&call, &caller, seen).await;
                     }
                     return Reply::nothing();
                 }
@@ -235,26 +236,31 @@ impl Gateway {
                     1
                 };
                 let gateway = self.clone();
-                let replies = futures::stream::iter(calls).map(move |call| {
+                let runs = batch::runs(calls, |call| self.access.methods.allow(&call.method));
+                let replies = futures::stream::iter(runs).map(move |run| {
                     let (gateway, caller) = (gateway.clone(), caller.clone());
-                    // A member sees what those before it were shown.
-                    async move {
-                        gateway
-                            .answer_one(call, &caller, gateway.newest(Some(seen)))
-                            .await
-                    }
+                    async move { gateway.answer_run(&run, &caller, seen).await }
                 });
+                let replies = replies.buffered(at_once).flat_map(futures::stream::iter);
                 // The head header precedes the body, so it covers only members that have run.
-                Reply::batch(replies.buffered(at_once).boxed())
-                    .prefetch()
-                    .await
+                Reply::batch(replies.boxed()).prefetch().await
             }
         }
     }
 
-    async fn answer_one(&self, call: Call, caller: &Caller, seen: HeadMark) -> Reply {
+    /// Answers one of [`batch::runs`].
+    async fn answer_run(&self, run: &[Call], caller: &Caller, seen: HeadMark) -> Vec<Reply> {
+        // A member sees what those before it were shown.
+        let seen = self.newest(Some(seen));
+        match run {
+            [call] => vec![self.answer_one(call, caller, seen).await],
+            _ => Box::pin(batch::send(&self.relay, run, &seen)).await,
+        }
+    }
+
+    async fn answer_one(&self, call: &Call, caller: &Caller, seen: HeadMark) -> Reply {
         let id = call.id.as_deref();
-        let reply = self.perform(&call, caller, seen).await;
+        let reply = self.perform(call, caller, seen).await;
         reply
             .unwrap_or_else(|refused| Reply::refused(id, &refused))
             .addressed_to(id)
@@ -287,7 +293,10 @@ impl Gateway {
             Kind::Pool => node_of(relay.sent().last_sender(Instant::now())),
             Kind::Transaction(hash) => node_of(relay.sent().sender(Instant::now(), hash)),
             Kind::Invalid(error) => return Err(error.clone().into()),
-            Kind::Send(sent) => return Ok(submit::send(relay, id, &call.text, sent, &seen).await),
+            Kind::Send(sent) => {
+                let submission = Submission::new(relay, id, &call.text, sent);
+                return Ok(submission.send(&seen).await);
+            }
             Kind::SendAndWait(sent) => {
                 let heads = self.blocks.follow_head();
                 return Box::pin(submit::send_and_wait(relay, call, sent, &seen, heads)).await;

@@ -5,7 +5,8 @@
 //! ```text
 //! process, http, websocket, watch           entry points; `watch` polls registry and nodes
 //! gateway                                   dispatches each call
-//! dev, submit, source, blocks, pending      signer, sends, and the sources of `axolotl_jsonrpc`
+//! submit, batch, receipts, nonce_cache      sends and their receipts
+//! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! relay                                     routing and failover
 //! client, nodes, sent, pin                  one call to one node; what is known of nodes, transactions and chain
 //! ```
@@ -27,6 +28,7 @@
 //! The gateway keeps no state that a second one would need: several may stand behind one address, where the head that a
 //! client has seen travels with it, as a header or cookie.
 
+mod batch;
 mod blocks;
 mod call;
 mod client;

@@ -111,6 +111,11 @@ impl Relay {
         self.sent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Waits until other nodes have what a failed one accepted.
+    pub(crate) async fn rescued(&self) {
+        drop(self.rescue.lock().await);
+    }
+
     /// Passes a body on; `seen` is the newest head that its client was shown.
     pub(crate) async fn relay(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Reply {
         self.relay_to(body, route, seen).await.reply
@@ -126,8 +131,7 @@ impl Relay {
                 Route::Read | Route::ByAddress | Route::Once => self.nodes.for_reads(seen),
                 Route::Batch => self.nodes.for_batches(seen),
                 Route::Account(account) | Route::Send(account) => {
-                    // What a failed node accepted is known elsewhere first.
-                    drop(self.rescue.lock().await);
+                    self.rescued().await;
                     self.nodes.for_account(account)
                 }
             };
@@ -141,8 +145,7 @@ impl Relay {
                         if is_left_to_others(&reply, route)
                             || may_be_elsewhere(&reply, route, &node, nodes.as_slice()) =>
                     {
-                        may_have_arrived |=
-                            reply.refusal().is_some_and(|why| why.reason() == JOURNAL);
+                        may_have_arrived |= is_unconfirmed(&reply);
                         if *route == Route::Read {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
@@ -217,7 +220,7 @@ impl Relay {
     }
 
     /// Calls a node on a route. `may_have_arrived` is set if the body may have taken effect without a confirmation.
-    async fn attempt(
+    pub(crate) async fn attempt(
         &self,
         node: &Arc<Node>,
         body: &Bytes,
@@ -241,7 +244,7 @@ impl Relay {
 
     /// Sends a node those recent transactions of an account that other nodes accepted: gossip may be slower than the
     /// client. Returns the node's reply if it is behind or busy.
-    async fn catch_up(
+    pub(crate) async fn catch_up(
         &self,
         node: &Arc<Node>,
         account: &Address,
@@ -347,8 +350,13 @@ fn is_behind(reply: &Reply) -> bool {
     reply.status == StatusCode::SERVICE_UNAVAILABLE
 }
 
+/// Whether the node may have pooled a transaction, but could not journal it.
+pub(crate) fn is_unconfirmed(reply: &Reply) -> bool {
+    reply.refusal().is_some_and(|why| why.reason() == JOURNAL)
+}
+
 /// Whether another node may give a better answer.
-fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
+pub(crate) fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
     if is_behind(reply) {
         return true;
     }

@@ -367,6 +367,20 @@ impl Reply {
         }
     }
 
+    /// Returns the members of a small answer to a batch.
+    pub(crate) fn split(&self) -> Option<Vec<Self>> {
+        let Content::Whole(text) = &self.content else {
+            return None;
+        };
+        let members: Vec<&RawValue> = json::from_slice(text).ok()?;
+        let member = |member: &RawValue| Self {
+            status: self.status,
+            head: self.head,
+            content: Content::Whole(text.slice_ref(member.get().as_bytes())),
+        };
+        Some(members.into_iter().map(member).collect())
+    }
+
     /// Returns the answer's text, if it is small.
     pub(crate) fn text(&self) -> Option<&[u8]> {
         match &self.content {

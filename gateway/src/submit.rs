@@ -23,54 +23,90 @@ const SYNC_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// The longest wait that a client can ask for: a node's time for a whole request.
 const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sends a transaction to the node of its sender, or to the next one that takes it. Of several calls with the same
-/// transaction only the first succeeds: a client counts each success as one payment. The node must have reached
-/// `seen`, or it would check balance and nonce against an older state than the client has read.
-pub(crate) async fn send(
-    relay: &Relay,
-    id: Option<&str>,
-    text: &Bytes,
-    sent: &Sent,
-    seen: &HeadMark,
-) -> Reply {
-    let route = Route::Send(sent.sender);
-    let height = relay
-        .nodes
-        .all()
-        .iter()
-        .map(|node| node.head().height())
-        .max();
-    let was_sent = relay.sent().sent_at(Instant::now(), &sent.hash).is_some();
-    let Relayed {
-        reply,
-        node,
-        may_have_arrived,
-    } = relay.relay_to(text, &route, seen).await;
-    let Some(node) = node.filter(|_| reply.status.is_success()) else {
-        return reply;
-    };
-    let refusal = reply.refusal();
-    if let Some(refusal) = &refusal {
-        let is_own_duplicate = may_have_arrived
-            && !was_sent
-            && (refusal.reason() == ALREADY_KNOWN || height_of(relay, sent).await > height);
-        if !is_own_duplicate {
-            return reply;
+/// One call that submits a transaction. Of several calls with the same transaction only the first succeeds: a client counts
+/// each success as one payment.
+pub(crate) struct Submission<'a> {
+    relay: &'a Relay,
+    id: Option<&'a str>,
+    pub(crate) text: &'a Bytes,
+    pub(crate) sent: &'a Sent,
+    /// The highest block before the first attempt.
+    height: Option<u64>,
+    /// Whether an earlier call had sent the transaction.
+    was_sent: bool,
+}
+
+impl<'a> Submission<'a> {
+    /// Begins a submission, before any node is called.
+    pub(crate) fn new(
+        relay: &'a Relay,
+        id: Option<&'a str>,
+        text: &'a Bytes,
+        sent: &'a Sent,
+    ) -> Self {
+        let nodes = relay.nodes.all();
+        let height = nodes.iter().map(|node| node.head().height()).max();
+        let was_sent = relay.sent().sent_at(Instant::now(), &sent.hash).is_some();
+        Self {
+            relay,
+            id,
+            text,
+            sent,
+            height,
+            was_sent,
         }
     }
-    let (mut table, now) = (relay.sent(), Instant::now());
-    match (table.node(now, &sent.hash), refusal) {
-        // A concurrent call has succeeded.
-        (Some(_), Some(_)) => reply,
-        // Gossip had not reached this node. The first one accepts a transaction again only after dropping it.
-        (Some(first), None) if first != &*node.place.name => {
-            let known = RpcError::server("already known".into()).because(ALREADY_KNOWN);
-            Reply::refused(id, &known.into())
+
+    /// Sends the transaction to the node of its sender, or to the next one that takes it. The node must have reached `seen`,
+    /// or it would check balance and nonce against an older state than the client has read.
+    pub(crate) async fn send(&self, seen: &HeadMark) -> Reply {
+        self.send_again(seen, false).await
+    }
+
+    /// As [`Self::send`], after an attempt that may have taken effect without a confirmation.
+    pub(crate) async fn send_again(&self, seen: &HeadMark, may_have_arrived: bool) -> Reply {
+        let route = Route::Send(self.sent.sender);
+        let mut relayed = self.relay.relay_to(self.text, &route, seen).await;
+        relayed.may_have_arrived |= may_have_arrived;
+        self.settle(relayed).await
+    }
+
+    /// Turns a node's answer into the client's, and remembers an accepted transaction.
+    pub(crate) async fn settle(&self, relayed: Relayed) -> Reply {
+        let Relayed {
+            reply,
+            node,
+            may_have_arrived,
+        } = relayed;
+        let (relay, id, sent) = (self.relay, self.id, self.sent);
+        let Some(node) = node.filter(|_| reply.status.is_success()) else {
+            return reply;
+        };
+        let refusal = reply.refusal();
+        if let Some(refusal) = &refusal {
+            let is_own_duplicate = may_have_arrived
+                && !self.was_sent
+                && (refusal.reason() == ALREADY_KNOWN
+                    || height_of(relay, sent).await > self.height);
+            if !is_own_duplicate {
+                return reply;
+            }
         }
-        (_, refusal) => {
-            // A slice would keep the whole request charged to the budget of bodies.
-            table.insert(now, sent, &node.place.name, Bytes::copy_from_slice(text));
-            refusal.map_or(reply, |_| Reply::result(id, &json!(sent.hash)))
+        let (mut table, now) = (relay.sent(), Instant::now());
+        match (table.node(now, &sent.hash), refusal) {
+            // A concurrent call has succeeded.
+            (Some(_), Some(_)) => reply,
+            // Gossip had not reached this node. The first one accepts a transaction again only after dropping it.
+            (Some(first), None) if first != &*node.place.name => {
+                let known = RpcError::server("already known".into()).because(ALREADY_KNOWN);
+                Reply::refused(id, &known.into())
+            }
+            (_, refusal) => {
+                // A slice would keep the whole request charged to the budget of bodies.
+                let text = Bytes::copy_from_slice(self.text);
+                table.insert(now, sent, &node.place.name, text);
+                refusal.map_or(reply, |_| Reply::result(id, &json!(sent.hash)))
+            }
         }
     }
 }
@@ -107,9 +143,8 @@ pub(crate) async fn send_and_wait(
     };
     let (id, deadline) = (call.id.as_deref().unwrap_or("null"), Instant::now() + time);
     let text = request(id, "eth_sendRawTransaction", &json!([raw]));
-    send(relay, Some(id), &text, sent, seen)
-        .await
-        .successful()?;
+    let submission = Submission::new(relay, Some(id), &text, sent);
+    submission.send(seen).await.successful()?;
     let read = request(id, "eth_getTransactionReceipt", &json!([sent.hash]));
     loop {
         let head = *heads.borrow_and_update();

@@ -1,5 +1,6 @@
 //! The gateway before nodes that fail on purpose.
 
+mod batches;
 mod hostile;
 mod one_node;
 mod receipts;
@@ -71,6 +72,12 @@ struct Chain {
     is_busy: bool,
     /// Height of the block that holds all transactions in `pool`, once they are mined.
     mined_at: Option<u64>,
+    /// Sizes of the batches that it got.
+    batches: Vec<usize>,
+    /// Refuses every batch as too large.
+    refuses_batches: bool,
+    /// Has set this transaction aside.
+    set_aside: Option<B256>,
 }
 
 /// A node that answers what the gateway asks.
@@ -106,7 +113,7 @@ impl Node {
             ..Chain::default()
         }));
         let routes = Router::new()
-            .route("/", post(answer))
+            .route("/", post(answer_body))
             .with_state(chain.clone());
         let (address, stop, serving) = serve(routes);
         Self {
@@ -135,11 +142,29 @@ fn not_held() -> Value {
     json!({ "code": -32000, "message": "not here", "data": { "reason": "block_not_held" } })
 }
 
-async fn answer(
+async fn answer_body(
     State(chain): State<Arc<Mutex<Chain>>>,
     headers: HeaderMap,
-    Json(call): Json<Value>,
+    Json(body): Json<Value>,
 ) -> Response {
+    let Value::Array(calls) = body else {
+        return answer(&chain, &headers, &body);
+    };
+    chain.lock().unwrap().batches.push(calls.len());
+    if chain.lock().unwrap().refuses_batches {
+        let error = json!({ "code": -32600, "message": "batch too large" });
+        return Json(json!({ "jsonrpc": "2.0", "id": null, "error": error })).into_response();
+    }
+    let mut answers: Vec<Value> = Vec::new();
+    for call in calls {
+        let one = answer(&chain, &headers, &call);
+        let text = axum::body::to_bytes(one.into_body(), usize::MAX).await;
+        answers.push(serde_json::from_slice(&text.unwrap()).unwrap());
+    }
+    Json(answers).into_response()
+}
+
+fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
     let mut chain = chain.lock().unwrap();
     let shown = headers.get("authorization");
     chain.token = shown.and_then(|shown| Some(shown.to_str().ok()?.to_owned()));
@@ -180,6 +205,7 @@ async fn answer(
             match chain.pool.contains(&hash) {
                 true if chain.mined_at.is_some() => error = refusal("nonce too low"),
                 true => error = refusal("already known"),
+                false if chain.set_aside == Some(hash) => error = refusal("set aside"),
                 false => chain.pool.push(hash),
             }
             if std::mem::take(&mut chain.loses_answer) {

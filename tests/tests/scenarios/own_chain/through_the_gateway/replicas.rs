@@ -176,7 +176,8 @@ impl Replica {
                         .into_response(),
                 );
             }
-            call["method"] == "eth_sendRawTransaction" && consume(&mut network.lost_answers)
+            let first = call.get(0).unwrap_or(&call);
+            first["method"] == "eth_sendRawTransaction" && consume(&mut network.lost_answers)
         };
         let answer = http
             .post(&self.url)

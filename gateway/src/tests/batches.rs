@@ -1,0 +1,120 @@
+//! Batches of transactions.
+
+use super::*;
+
+/// Signs a transfer for each development account and nonce. Returns their hashes, and the batch that sends them.
+async fn transfers(client: &Client, senders: &[(usize, u64)]) -> (Vec<B256>, Vec<Value>) {
+    let accounts = client.call("eth_accounts", json!([])).await;
+    let (mut hashes, mut calls) = (Vec::new(), Vec::new());
+    for (id, (account, nonce)) in senders.iter().enumerate() {
+        let (from, nonce) = (&accounts[*account], format!("{nonce:#x}"));
+        let transfer = json!([{ "from": from, "to": from, "nonce": nonce }]);
+        let signed = client.call("eth_signTransaction", transfer).await;
+        hashes.push(serde_json::from_value(signed["tx"]["hash"].clone()).unwrap());
+        let (method, params) = ("eth_sendRawTransaction", [&signed["raw"]]);
+        calls.push(json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params }));
+    }
+    (hashes, calls)
+}
+
+/// Sends a batch. Returns the result or the error message of each call, whose ids must come back in order.
+async fn outcomes(client: &Client, calls: &[Value]) -> Value {
+    let answers = client.post(&json!(calls)).await;
+    let answers = answers.as_array().unwrap();
+    let ids = |all: &[Value]| all.iter().map(|one| one["id"].clone()).collect::<Vec<_>>();
+    assert_eq!(ids(answers), ids(calls));
+    let outcome = |answer: &Value| {
+        let result = answer.get("result");
+        result.unwrap_or(&answer["error"]["message"]).clone()
+    };
+    answers.iter().map(outcome).collect()
+}
+
+#[tokio::test]
+async fn each_node_gets_one_request_with_its_senders_in_order() {
+    let nodes = [Node::start(1), Node::start(1), Node::start(1)];
+    let client = Client::before(&nodes.each_ref()).await;
+    let senders: Vec<_> = (0..40).map(|i| (i % 10, i as u64 / 10)).collect();
+    let (hashes, calls) = transfers(&client, &senders).await;
+    assert_eq!(outcomes(&client, &calls).await, json!(hashes));
+    let mut pooled = 0;
+    for node in &nodes {
+        let chain = node.chain();
+        let place = |hash| hashes.iter().position(|sent| sent == hash).unwrap();
+        assert!(chain.pool.iter().map(place).is_sorted());
+        assert!(chain.batches.len() <= 1, "{:?}", chain.batches);
+        assert_eq!(chain.batches.iter().sum::<usize>(), chain.pool.len());
+        pooled += chain.pool.len();
+    }
+    assert_eq!(pooled, hashes.len());
+}
+
+#[tokio::test]
+async fn a_read_in_a_batch_sees_the_transactions_before_it() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let senders: Vec<_> = (0..132).map(|nonce| (0, nonce)).collect();
+    let (_, mut calls) = transfers(&client, &senders).await;
+    let read = json!({ "jsonrpc": "2.0", "id": "read", "method": "txpool_status" });
+    calls.insert(130, read);
+    assert_eq!(outcomes(&client, &calls).await[130], 130);
+    assert_eq!(node.chain().batches, [128, 2, 2]);
+}
+
+#[tokio::test]
+async fn a_duplicate_succeeds_once_whatever_becomes_of_the_batch() {
+    for (loses_answer, refuses_batches) in [(false, false), (true, false), (false, true)] {
+        let node = Node::start(1);
+        let client = Client::before(&[&node]).await;
+        let (hashes, calls) = transfers(&client, &[(0, 0), (0, 1), (0, 0)]).await;
+        node.chain().loses_answer = loses_answer;
+        node.chain().refuses_batches = refuses_batches;
+        let expected = json!([hashes[0], hashes[1], "already known"]);
+        assert_eq!(outcomes(&client, &calls).await, expected);
+        assert_eq!(node.chain().pool, hashes[..2]);
+        assert_eq!(node.chain().batches, [2]);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_batch_turns_no_refusal_into_a_success() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (hashes, calls) = transfers(&client, &[(0, 0), (0, 1)]).await;
+    node.chain().refuses_batches = true;
+    node.chain().pool.push(hashes[0]);
+    let expected = json!(["already known", hashes[1]]);
+    assert_eq!(outcomes(&client, &calls).await, expected);
+}
+
+#[tokio::test]
+async fn what_one_node_sets_aside_goes_to_another() {
+    for refusing in 0..2 {
+        let nodes = [Node::start(1), Node::start(1)];
+        let client = Client::before(&nodes.each_ref()).await;
+        let senders: Vec<_> = (0..3).map(|nonce| (0, nonce)).collect();
+        let (hashes, calls) = transfers(&client, &senders).await;
+        let sender = client.call("eth_accounts", json!([])).await[0].clone();
+        let sender = serde_json::from_value(sender).unwrap();
+        let first = client.gateway.relay.nodes.for_account(&sender).remove(0);
+        let is_first = |node: &&Node| first.place.urls[0].contains(&node.address.to_string());
+        nodes.iter().find(is_first).unwrap().chain().set_aside = Some(hashes[refusing]);
+        assert_eq!(outcomes(&client, &calls).await, json!(hashes));
+        let other = nodes.iter().find(|node| !is_first(node)).unwrap();
+        assert!(other.chain().pool.contains(&hashes[refusing]));
+    }
+}
+
+#[tokio::test]
+async fn a_batch_is_resubmitted_when_its_node_fails() {
+    let nodes = [Node::start(1), Node::start(1)];
+    let client = Client::before(&nodes.each_ref()).await;
+    let (hashes, calls) = transfers(&client, &[(0, 0), (0, 1), (0, 2), (0, 3)]).await;
+    assert_eq!(outcomes(&client, &calls[..2]).await, json!(hashes[..2]));
+    let [one, two] = nodes;
+    let is_other = one.chain().pool.is_empty();
+    let (took, other) = if is_other { (two, one) } else { (one, two) };
+    took.fail().await;
+    assert_eq!(outcomes(&client, &calls[2..]).await, json!(hashes[2..]));
+    assert_eq!(other.chain().pool, hashes);
+}
