@@ -15,8 +15,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{client::Client, config::GatewayArgs, gateway::Gateway, http, pin::Pin, watch::Watch};
 
-/// Threads: a request costs some 100 µs, and nothing here blocks.
-const THREADS: usize = 2;
+/// Fewest threads: recovering the senders of a large batch keeps one busy for tens of milliseconds.
+const MIN_THREADS: usize = 2;
 /// Longest idle time between requests, and time for the head of one: as long as a node has for an answer.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest time in which a client reads nothing of its answer, as at a node.
@@ -29,8 +29,9 @@ pub fn run(args: GatewayArgs) -> ExitCode {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     let _ = setrlimit(Resource::Nofile, files);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(THREADS)
+        .worker_threads(cores.max(MIN_THREADS))
         .enable_all()
         .build();
     let ended = runtime
