@@ -94,6 +94,8 @@ pub struct BlockSummary {
     pub timestamp: u64,
     /// Base fee, wei per gas.
     pub base_fee: u128,
+    /// Gas that its transactions used.
+    pub gas_used: u64,
     /// Validator that built the block; `None` for the genesis.
     pub builder: Option<PublicKey>,
     /// State root after the block.
@@ -456,6 +458,7 @@ impl From<Block> for BlockSummary {
             parent: header.parent_hash,
             timestamp: header.timestamp,
             base_fee: header.base_fee_per_gas.unwrap_or_default().into(),
+            gas_used: header.gas_used,
             builder: builder.filter(|_| header.number > 0).map(PublicKey),
             state_root: header.state_root,
             transactions: block.transactions.hashes().collect(),

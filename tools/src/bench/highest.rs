@@ -21,9 +21,7 @@ use crate::{
     table,
 };
 
-/// A rate is sustained when [`IN_TIME`] of all transactions are final within this time, milliseconds.
-const IN_TIME_MS: f64 = 200.0;
-/// See [`IN_TIME_MS`].
+/// A rate is sustained when this share of all transactions is final within `--max-p99`.
 const IN_TIME: f64 = 0.99;
 /// Below this share in time, a rate is not tried once more.
 const OVERLOADED: f64 = 0.9;
@@ -40,7 +38,7 @@ const OVERLOADS: [f64; 3] = [1.5, 2.0, 3.0];
 pub struct Step {
     /// Transactions per second.
     pub rate: f64,
-    /// Share of them that was final within 200 ms.
+    /// Share of them that was final within `--max-p99`.
     pub in_time: f64,
     /// Final per second.
     pub finalised_per_s: f64,
@@ -57,6 +55,8 @@ pub struct Step {
 pub struct Highest {
     /// Transactions per second; `None` when not even one was final in time.
     pub rate: Option<f64>,
+    /// The time within which 99 % had to be final, milliseconds.
+    pub max_p99_ms: f64,
     /// The rate over the signature limit.
     pub of_signature_limit: Option<f64>,
     /// All runs, in their order.
@@ -67,7 +67,7 @@ pub struct Highest {
     pub report: Option<Report>,
 }
 
-/// Finds the highest rate at which 99 of 100 transactions are final within 200 ms.
+/// Finds the highest rate at which 99 of 100 transactions are final within `--max-p99`.
 ///
 /// # Errors
 /// As [`run`].
@@ -80,6 +80,7 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
     let mut system = System::prepare(args).await?;
     let limit = system.limit.transactions_per_s;
     let mut search = Search::new(args.rate.unwrap_or(limit * FIRST_RATE).round());
+    let max_p99_ms = args.max_p99.as_secs_f64() * 1e3;
     let mut interrupt = Interrupt::new();
     let (mut steps, mut best) = (Vec::new(), None);
     let started = Instant::now();
@@ -91,7 +92,7 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
         if report.interrupted {
             break;
         }
-        let step = Step::new(rate, &report);
+        let step = Step::new(rate, &report, max_p99_ms);
         let in_time = step.in_time;
         search.record(match in_time {
             share if share >= IN_TIME => Outcome::Sustained,
@@ -105,7 +106,7 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
         let each = started.elapsed() / u32::try_from(steps.len()).unwrap_or(u32::MAX);
         let left = each * u32::try_from(search.steps_left()).unwrap_or(u32::MAX);
         output::note(&format!(
-            "step {}: {rate:.0} per second, {:.1} % final within {IN_TIME_MS:.0} ms; about {} s left",
+            "step {}: {rate:.0} per second, {:.1} % final within {max_p99_ms:.0} ms; about {} s left",
             steps.len(),
             in_time * 100.0,
             left.as_secs()
@@ -126,7 +127,7 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
             kept_under_overload = None;
             break;
         }
-        steps.push(Step::new(rate, &report));
+        steps.push(Step::new(rate, &report, max_p99_ms));
         let largest = steps.iter().map(|step| step.finalised_per_s);
         let largest = largest.fold(f64::MIN_POSITIVE, f64::max);
         kept_under_overload = Some(report.finalised_per_s / largest);
@@ -137,6 +138,7 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
     }
     Ok(Highest {
         rate,
+        max_p99_ms,
         kept_under_overload,
         of_signature_limit: rate.map(|rate| rate / limit),
         steps,
@@ -145,11 +147,11 @@ pub async fn find_max(args: &LoadArgs) -> anyhow::Result<Highest> {
 }
 
 impl Step {
-    fn new(rate: f64, report: &Report) -> Self {
+    fn new(rate: f64, report: &Report, max_p99_ms: f64) -> Self {
         let nodes = report.processes.iter().filter(|process| process.is_node());
         Self {
             rate,
-            in_time: report.in_time(IN_TIME_MS),
+            in_time: report.in_time(max_p99_ms),
             finalised_per_s: report.finalised_per_s,
             unfinished: report.unfinished.count(),
             final_ms: report.final_ms,
@@ -179,7 +181,7 @@ impl Highest {
         let headings = [
             "OFFERED/S",
             "FINAL/S",
-            "IN 200 MS",
+            "IN TIME",
             "P50, MS",
             "P99, MS",
             "NOT FINAL",
@@ -192,13 +194,16 @@ impl Highest {
                 kept * 100.0
             );
         }
+        let limit = self.max_p99_ms;
         match (self.rate, self.of_signature_limit, &self.report) {
             (Some(rate), Some(ratio), Some(report)) => format!(
-                "Highest rate with 99 % final within 200 ms: {rate:.0} per second, {ratio:.2} of the signature limit\n\n\
+                "Highest rate with 99 % final within {limit:.0} ms: {rate:.0} per second, {ratio:.2} of the signature limit\n\n\
                  {steps}\nAt that rate:\n{}",
                 report.text()
             ),
-            _ => format!("No rate was found at which 99 % are final within 200 ms\n\n{steps}"),
+            _ => {
+                format!("No rate was found at which 99 % are final within {limit:.0} ms\n\n{steps}")
+            }
         }
     }
 

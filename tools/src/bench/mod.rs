@@ -93,7 +93,7 @@ pub enum BenchCommand {
 /// Arguments of a load.
 #[derive(Args, Clone, Debug)]
 pub struct LoadArgs {
-    /// What each transaction does: transfer, erc20, erc20-hot, swap or create; docs/benchmarks.md describes them.
+    /// What each transaction does: transfer, transfer-random, erc20, erc20-hot, swap or create; docs/benchmarks.md describes them.
     #[arg(
         long,
         value_enum,
@@ -115,16 +115,19 @@ pub struct LoadArgs {
     /// How long to submit transactions.
     #[arg(long, default_value = "10s", value_parser = options::time, value_name = "TIME")]
     pub duration: Duration,
-    /// Find the highest rate with a p99 time to finality within 200 ms, using runs of --duration that start at --rate.
+    /// Find the highest rate with a p99 time to finality within --max-p99, using runs of --duration that start at --rate.
     #[arg(long, conflicts_with = "in_flight")]
     pub find_max: bool,
+    /// The p99 time to finality that --find-max allows.
+    #[arg(long, default_value = "200ms", value_parser = options::time, value_name = "TIME", requires = "find_max")]
+    pub max_p99: Duration,
     /// After --find-max, offer 1.5, 2 and 3 times the highest rate, to measure throughput under overload.
     #[arg(long, requires = "find_max")]
     pub overload: bool,
     /// Number of senders in an open loop; by default half the rate, from 10 to 1000.
     #[arg(long, value_parser = options::count, value_name = "N", conflicts_with = "in_flight")]
     pub senders: Option<NonZeroUsize>,
-    /// Accounts that receive the tokens of the workload erc20.
+    /// Number of recipients of the workloads erc20 and transfer-random.
     #[arg(long, default_value = "10000", value_parser = options::count, value_name = "N")]
     pub holders: NonZeroUsize,
     /// Transactions per HTTP request; they are due at the same time.

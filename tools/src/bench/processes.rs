@@ -5,7 +5,10 @@ use std::time::{Duration, Instant};
 use axolotl_common::registry_api::{RuntimeInfo, StatusResponse};
 use axolotl_service::proc_fs;
 use procfs::ticks_per_second;
+use reqwest::Url;
 use serde::Serialize;
+
+use crate::up;
 
 /// Interval at which memory is sampled.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -13,7 +16,7 @@ pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Resources that one process used during the run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ProcessUse {
-    /// Label of the node, `registry`, or `bench`.
+    /// Label of the node, `registry`, `gateway` or `bench`.
     pub name: String,
     /// Process id.
     pub pid: u32,
@@ -27,12 +30,14 @@ pub struct ProcessUse {
 
 /// Name of the registry among the processes.
 const REGISTRY: &str = "registry";
+/// Name of the gateway.
+const GATEWAY: &str = "gateway";
 /// Name of the bench itself.
 pub(super) const BENCH: &str = "bench";
 
 impl ProcessUse {
     pub(super) fn is_node(&self) -> bool {
-        ![REGISTRY, BENCH].contains(&self.name.as_str())
+        ![REGISTRY, GATEWAY, BENCH].contains(&self.name.as_str())
     }
 }
 
@@ -58,6 +63,16 @@ pub(super) fn registry_of(nodes: &[(String, u32)]) -> Option<(String, u32)> {
     let mut registries = parents
         .filter(|pid| proc_fs::running(*pid).is_some_and(|stat| stat.comm.starts_with(PROGRAM)));
     registries.next().map(|pid| (REGISTRY.to_owned(), pid))
+}
+
+/// Returns the gateway on this machine that serves one of these URLs.
+pub(super) fn gateway_among(urls: &[String]) -> Option<(String, u32)> {
+    let mut addresses = urls
+        .iter()
+        .filter_map(|url| Url::parse(url).ok()?.socket_addrs(|| None).ok())
+        .flatten();
+    let pid = addresses.find_map(up::gateway_at)?;
+    Some((GATEWAY.to_owned(), pid))
 }
 
 struct Watched {

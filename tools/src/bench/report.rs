@@ -66,6 +66,8 @@ pub struct Report {
     pub offered_per_s: f64,
     /// Goodput: final while transactions were handed in, per second.
     pub finalised_per_s: f64,
+    /// The same in millions of gas per second.
+    pub mgas_per_s: f64,
     /// What this machine could check.
     pub signature_limit: SignatureLimit,
     /// Goodput over the signature limit.
@@ -91,7 +93,7 @@ pub struct Report {
     pub receipts_bad: usize,
     /// Requests that were refused, by reason.
     pub refusals: BTreeMap<String, usize>,
-    /// CPU and memory of registry and nodes that run on this machine, and of the bench.
+    /// CPU and memory of registry, nodes and the gateway in use, if they run on this machine, and of the bench.
     pub processes: Vec<ProcessUse>,
     /// For the plot, and for the share that was final in time.
     #[serde(skip)]
@@ -186,8 +188,8 @@ impl Report {
             (
                 "Final",
                 format!(
-                    "{} ({:.1} finalised per second while they were offered)",
-                    self.finalised, self.finalised_per_s
+                    "{} ({:.1} finalised per second while they were offered, {:.1} Mgas/s)",
+                    self.finalised, self.finalised_per_s, self.mgas_per_s
                 ),
             ),
             ("Signature limit", self.limit_text()),

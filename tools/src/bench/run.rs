@@ -53,7 +53,7 @@ pub(super) struct System {
     endpoints: Vec<Endpoint>,
     nodes: Vec<JsonRpc>,
     chain_id: u64,
-    /// Registry and nodes that run on this machine, and the bench.
+    /// Registry, gateway and nodes that run on this machine, and the bench.
     processes: Vec<(String, u32)>,
     pub(super) limit: SignatureLimit,
     treasury: Treasury,
@@ -122,6 +122,7 @@ impl System {
         let mut processes = processes::of_nodes(status.as_ref().ok());
         let limit = SignatureLimit::measure(processes.len()).await?;
         processes.extend(processes::registry_of(&processes));
+        processes.extend(processes::gateway_among(&args.rpc));
         processes.push((processes::BENCH.to_owned(), std::process::id()));
 
         let progress = output::spinner(&format!("chain {chain_id}: preparing the workload"));
@@ -283,6 +284,7 @@ impl System {
             unfinished,
             offered_per_s: book.offered as f64 / seconds,
             finalised_per_s,
+            mgas_per_s: finalised_per_s * blocks.gas_per_transaction() / 1e6,
             signature_limit: self.limit,
             of_signature_limit: finalised_per_s / self.limit.transactions_per_s,
             accepted_ms: book.until_accepted.percentiles(),

@@ -30,6 +30,17 @@ pub(super) struct Blocks {
     pub(super) count: usize,
     /// Most transactions of the run in one.
     pub(super) transactions_max: usize,
+    /// Transactions in them, of any sender.
+    transactions: usize,
+    /// Gas that those used.
+    gas: u64,
+}
+
+impl Blocks {
+    /// Returns the mean gas of a transaction.
+    pub(super) fn gas_per_transaction(&self) -> f64 {
+        self.gas as f64 / self.transactions.max(1) as f64
+    }
 }
 
 /// Returns genesis and epoch of the chain, for the marks of its heads. Of a node of another kind they are zeros: such a
@@ -81,6 +92,8 @@ pub(super) async fn follow(
             let indices: Vec<usize> = indices.collect();
             load.include(&indices);
             blocks.count += 1;
+            blocks.transactions += block.transactions.len();
+            blocks.gas = blocks.gas.saturating_add(block.gas_used);
             blocks.transactions_max = blocks.transactions_max.max(indices.len());
             next += 1;
         }

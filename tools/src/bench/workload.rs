@@ -1,10 +1,11 @@
 //! Workloads: what the transactions of a run do, and the contracts that they need.
 
 use alloy_primitives::{Address, Bytes, U256};
+use axolotl_common::crypto::random_bytes;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use super::{contracts, treasury::Action};
+use super::{contracts, fill, treasury::Action};
 
 /// What the transactions of a run do.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -12,6 +13,8 @@ use super::{contracts, treasury::Action};
 pub enum Workload {
     /// Ether to another sender.
     Transfer,
+    /// Ether to a random one of the accounts that `bench fill` creates: see --holders.
+    TransferRandom,
     /// ERC-20 tokens to a rotating set of accounts: see --holders.
     Erc20,
     /// ERC-20 tokens, all to one account.
@@ -48,6 +51,9 @@ const SWAPPED: u64 = 1 << 20;
 #[derive(Clone, Debug)]
 pub(super) enum Scene {
     Transfer,
+    TransferRandom {
+        recipients: usize,
+    },
     Erc20 {
         token: Address,
         holders: usize,
@@ -93,6 +99,9 @@ impl Scene {
         let create_token = || Action::create(contracts::token(), CREATE_GAS);
         Ok(match workload {
             Workload::Transfer => Self::Transfer,
+            Workload::TransferRandom => Self::TransferRandom {
+                recipients: holders,
+            },
             Workload::Create => Self::Create {
                 code: contracts::token(),
             },
@@ -136,7 +145,9 @@ impl Scene {
     /// Returns what gives the senders of a run the tokens that they will pay with.
     pub(super) fn equipment(&self, senders: &[Address]) -> Vec<Action> {
         let (token, spender) = match self {
-            Self::Transfer | Self::Create { .. } => return Vec::new(),
+            Self::Transfer | Self::TransferRandom { .. } | Self::Create { .. } => {
+                return Vec::new();
+            }
             Self::Erc20 { token, .. } => (*token, Address::ZERO),
             Self::Swap { token, router } => (*token, *router),
         };
@@ -149,6 +160,10 @@ impl Scene {
             Self::Transfer => {
                 let next = senders[(index + 1) % senders.len()];
                 Action::transfer(next, U256::ONE)
+            }
+            Self::TransferRandom { recipients } => {
+                let number = usize::from_le_bytes(random_bytes()) % recipients;
+                Action::transfer(fill::account(number), U256::ONE)
             }
             Self::Erc20 { token, holders } => {
                 let to = holder(index % holders).into_word();

@@ -223,6 +223,12 @@ pub(super) fn all() -> Vec<Member> {
     all
 }
 
+/// Returns the process id of the gateway that is reached at this address, if it runs on this machine.
+pub(crate) fn gateway_at(address: SocketAddr) -> Option<u32> {
+    let is_it = |member: &Member| member.role == Role::Gateway && member.address == address;
+    all().into_iter().find(is_it).map(|member| member.pid)
+}
+
 /// Returns the processes of a home.
 pub(super) fn of(home: &Home) -> Vec<Member> {
     let holders = holders(home);

@@ -67,12 +67,27 @@ async fn bench(cluster: &Cluster, arguments: &str) -> anyhow::Result<Report> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn batches_through_the_gateway_become_final_and_its_cpu_is_reported() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(4).await?;
+    let gateway = cluster.start_gateway().await?;
+    let load = format!(
+        "--rpc {} --rate 200 --batch 20 --duration 1s",
+        gateway.url()
+    );
+    let report = bench(&cluster, &load).await?;
+    let names: Vec<&str> = report.processes.iter().map(|p| &*p.name).collect();
+    ensure!(names.contains(&"gateway"), "{names:?}");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_workload_becomes_final() -> anyhow::Result<()> {
     let cluster = Cluster::start(4).await?;
     let seconds = rounds(2, 30);
     for load in [
         "--rate 10",
         "--rate 200 --batch 10",
+        "--workload transfer-random --holders 1000000 --rate 100",
         "--workload erc20 --holders 300 --rate 100 --reads 0.5",
         "--workload erc20-hot --rate 100",
         "--workload swap --in-flight 20 --batch 4 --reads 0.5",
@@ -84,6 +99,12 @@ async fn every_workload_becomes_final() -> anyhow::Result<()> {
             ensure!(names.contains(&name), "no {name} in {names:?}");
         }
         ensure!(report.signature_limit.nodes == 4, "{report:?}");
+        let gas_each = report.mgas_per_s * 1e6 / report.finalised_per_s;
+        let is_transfer = !load.contains("--workload") || load.contains("transfer");
+        ensure!(
+            (gas_each.round() == 21_000.0) == is_transfer,
+            "{load}: {gas_each} gas each"
+        );
         if load.contains("--reads") {
             let reads = report.reads.context("there were no reads")?;
             ensure!(

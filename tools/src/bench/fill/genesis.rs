@@ -25,7 +25,7 @@ fn address(kind: u8, number: usize) -> Address {
 }
 
 /// Returns one of the accounts with a balance.
-pub(super) fn account(number: usize) -> Address {
+pub(in crate::bench) fn account(number: usize) -> Address {
     address(0xfa, number)
 }
 

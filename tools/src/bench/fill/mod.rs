@@ -37,6 +37,7 @@ use axolotl_storage::{
 use clap::Args;
 use serde_json::json;
 
+pub(super) use self::genesis::account;
 pub use self::writer::BlockWriter;
 use super::treasury::Action;
 use crate::{

@@ -146,6 +146,13 @@ async fn every_workload_does_what_it_says_within_its_gas() {
         }
         match scene {
             Scene::Transfer => {}
+            Scene::TransferRandom { recipients } => {
+                let filled: Vec<_> = (0..recipients).map(fill::account).collect();
+                let to = |index| *scene.action(&[sender], index).to.to().unwrap();
+                let paid: Vec<_> = (0..50).map(to).collect();
+                assert!(paid.iter().all(|account| filled.contains(account)));
+                assert!(paid.iter().any(|account| *account != paid[0]));
+            }
             Scene::Erc20 { token, holders } => {
                 assert_eq!(holders, if *workload == Workload::Erc20 { 300 } else { 1 });
                 assert_eq!(bed.balance(token, sender), TOKENS - 3);
