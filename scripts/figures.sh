@@ -9,6 +9,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib/fleet.sh"
 # shellcheck source=scripts/lib/speed.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/speed.sh"
+# shellcheck source=scripts/lib/compare.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/compare.sh"
 
 usage() {
     cat <<'TEXT'
@@ -17,8 +19,10 @@ Usage: ./scripts/figures.sh [PART]...
 Measures what docs/benchmarks.md shows, on new chains of local validators that are removed
 afterwards, and prints each command with its result. Where a figure has a baseline in the same run,
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
-everything but memory, speed, steady, scale, simulated, distance, methods and releases.
+everything but compare, memory, speed, steady, scale, simulated, distance, methods and releases.
 
+  compare     throughput of the default template, at a node and through the gateway, and CPU of gateway and validators, beside
+              those of another release in alternating runs; 15 minutes
   load        latency, CPU and memory at 0, 10, 1000 and 2000 transfers per second; 4 minutes
   highest     the highest sustained rate of each workload, over the signature limit and over that of
               transfers; 15 minutes
@@ -53,9 +57,10 @@ everything but memory, speed, steady, scale, simulated, distance, methods and re
               one, and on to one with a newer protocol; 5 minutes, and an estimated 20 to build the two others
 
 Environment:
+  FIGURES_BASELINE  the program that `compare` measures beside this one
   FIGURES_DURATION  seconds of `memory` and `steady` (default: 3600), of each step of `highest` (10) and `speed` (5), or of each
                     load of `scale` and `methods` (15), of `subscribers`, `traces`, `metrics`, `dashboards` and `reads` (30), of
-                    `serving` (4), or of `releases` (60)
+                    `serving` (4), of `compare` (4), or of `releases` (60)
   FIGURES_RATE      transfers per second of `memory` and `releases` (default: 500), of `serving` (20), or of `steady` (measured)
   FIGURES_PREVIOUS, FIGURES_NEXT
                     programs of `releases` that are built already; both or none
@@ -64,7 +69,7 @@ Environment:
   FIGURES_CHAINS    chains of `growth`: blocks, a colon, and accounts with as many slots (default: 10000:10000 100000:100000
                     10000:1000000 1000000:1000000)
   FIGURES_ROUNDS    validators that `growth` ends on each chain, chains of `speed`, copies of `serving`, and starts of
-                    `gateway` (default: 5)
+                    `gateway` (default: 5); rounds of `compare` (3)
   FIGURES_PLOT      file for the plot of `speed` (default: docs/highest-rate.svg)
   FIGURES_STATE     accounts of `serving`, and slots (default: 3000000)
   REGISTRY_PORT     port of the registry (default: 9090)
@@ -432,7 +437,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        speed | steady | scale | simulated | distance | methods | reads | releases) ;;
+        compare | speed | steady | scale | simulated | distance | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2
