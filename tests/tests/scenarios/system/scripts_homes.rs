@@ -566,11 +566,19 @@ async fn a_chain_whose_home_was_taken_away_still_runs() -> anyhow::Result<()> {
     let chain = Chain::prepare()?;
     let home = chain.plain();
     chain.start(&home).await?.must_succeed()?;
-    let registry = chain.registry()?.to_string();
+    let pid = chain.registry()?;
+    let registry = pid.to_string();
+    wait::until("the lease", START, async || {
+        Ok(fs::metadata(chain.home.join("nodes/.runtime/lease"))?)
+    })
+    .await?;
+    // Paused, or a write to its store after the move could make it exit.
+    processes::signal(pid, processes::Signal::STOP)?;
     fs::rename(&chain.home, chain.root.join("taken away"))?;
     // The registry creates this if it writes its lease after the move, which depends on timing.
     fs::create_dir_all(chain.home.join("nodes/.runtime"))?;
     let refused = chain.start(&home).await?;
+    processes::signal(pid, processes::Signal::CONT)?;
     refused.must_refuse(&[&registry, "data was removed"])?;
     let stopped = chain.stop(&home, &["--wipe"]).await?.must_succeed()?;
     ensure!(!stopped.contains("Nothing was running"), "{stopped}");
