@@ -51,8 +51,8 @@
 //!
 //! # Deviations
 //! Sync does not pass through the core: the runner verifies certificates, stores blocks, and sends `Begin`. A node
-//! that receives votes for a height that it decided answers with the certificate ([`message::Payload::Decided`]), so
-//! that an idle chain leaves no node behind.
+//! that still receives votes for a height long after it decided it answers with the certificate
+//! ([`message::Payload::Decided`]), so that an idle chain leaves no node behind.
 
 pub mod agent;
 mod amnesia;

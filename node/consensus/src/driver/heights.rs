@@ -127,6 +127,7 @@ impl Driver {
             phase: Phase::Held(records),
             votes: false,
             start,
+            entered: now,
             committee,
             core,
         });

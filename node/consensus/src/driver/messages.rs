@@ -33,6 +33,7 @@ impl Driver {
             }
         }
         match standing {
+            Standing::Past if self.has_just_entered(now) => {}
             Standing::LowerEpoch | Standing::Past => self.answer_latecomer(now),
             Standing::NewerEpoch => self.newer_epoch(now, message.height()),
             Standing::Future => {
@@ -178,6 +179,14 @@ impl Driver {
             self.last_epoch_sync = Some(now);
             self.out.push(Effect::Behind { height_seen });
         }
+    }
+
+    /// Returns whether votes of lower heights may still be in flight. The last vote of most heights arrives after the
+    /// quorum's; a validator that is stuck repeats its vote after twice this time.
+    fn has_just_entered(&self, now: Now) -> bool {
+        let pause = timeout(&self.config.timing, TimerKind::Rebroadcast, Round(0));
+        let current = self.current.as_ref();
+        current.is_some_and(|current| now.saturating_sub(current.entered) < pause / 2)
     }
 
     /// Sends the certificate, rate-limited, to a node that still votes on a decided height.

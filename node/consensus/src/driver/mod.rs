@@ -84,6 +84,8 @@ enum Phase {
 /// The height being decided.
 struct Current {
     start: HeightStart,
+    /// When this node entered the height.
+    entered: Now,
     committee: Committee,
     core: Core,
     phase: Phase,

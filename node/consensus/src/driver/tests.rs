@@ -509,6 +509,38 @@ fn later_heights_and_newer_epochs_start_a_sync() {
 }
 
 #[test]
+fn only_a_validator_that_is_stuck_gets_the_certificate() {
+    let ms = Duration::from_millis;
+    let (mut driver, set) = at_height_five();
+    let last_certificate = Some(CommitCertificate {
+        epoch: Epoch(3),
+        height: Height(5),
+        round: Round(0),
+        block: Hash([1; 32]),
+        signatures: Vec::new(),
+    });
+    let next = HeightStart {
+        last_certificate,
+        ..start(6, &set, None)
+    };
+    driver.step(ms(1_000), Input::Begin(next));
+    for (now, is_answered) in [
+        (1_001, false),
+        (1_349, false),
+        (1_700, true),
+        (1_800, false),
+    ] {
+        let effects = driver.step(ms(now), Input::Message(vote(3, 5, 0, 4)));
+        let answers = effects.iter().any(|effect| {
+            matches!(effect, Effect::Broadcast(sent) if matches!(sent.payload, Payload::Decided(_)))
+        });
+        assert_eq!(answers, is_answered, "at {now} ms: {effects:?}");
+        let last = driver.last_votes().find(|v| v.validator == key(4).public());
+        assert_eq!(last.unwrap().at, ms(now), "it counts as attendance");
+    }
+}
+
+#[test]
 fn a_replay_sends_the_same_votes_in_other_copies() {
     let (mut driver, set) = at_height_five();
     let (message, hash, _) = proposal(0, 2, 2, 5);
