@@ -239,6 +239,8 @@ pub struct Network {
     pub(crate) commands: mpsc::Sender<Command>,
     /// Messages with transactions, so that votes do not wait behind them.
     pub(crate) transactions: mpsc::Sender<Command>,
+    /// Verdicts that send nothing. They do not wake the service, which takes them with its next event or tick.
+    pub(crate) verdicts: mpsc::Sender<Command>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerInfo>>>,
     pub(crate) addresses: watch::Receiver<Vec<String>>,
     pub(crate) max_consensus_bytes: usize,
@@ -339,7 +341,11 @@ impl Network {
 
     /// Accepts a message: it is relayed to further peers, unless its author reached all of them.
     pub fn accept(&self, token: MessageToken) {
-        let _ = self.offer(Command::Judge(token, Verdict::Accept), "verdict");
+        let queue = match token.is_direct {
+            true => &self.verdicts,
+            false => &self.commands,
+        };
+        let _ = self.put(queue, Command::Judge(token, Verdict::Accept), "verdict");
     }
 
     /// Accepts a message of consensus that its author may have sent to this node only, whatever it claims: it is relayed
@@ -355,7 +361,8 @@ impl Network {
     /// Ignores a message that is valid but not useful (too old, of an unknown epoch): it is not
     /// relayed, and no peer is charged.
     pub fn ignore(&self, token: MessageToken) {
-        let _ = self.offer(Command::Judge(token, Verdict::Ignore), "verdict");
+        let verdict = Command::Judge(token, Verdict::Ignore);
+        let _ = self.put(&self.verdicts, verdict, "verdict");
     }
 
     /// Rejects an invalid message: it is not relayed, and the peer that relayed it is charged.

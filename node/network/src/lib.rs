@@ -164,6 +164,7 @@ impl Network {
         let library_metrics = libp2p::metrics::Metrics::new(registry);
         let (commands, command_receiver) = mpsc::channel(limits::COMMAND_QUEUE);
         let (transactions, transaction_receiver) = mpsc::channel(limits::TRANSACTION_QUEUE);
+        let (verdicts, verdict_receiver) = mpsc::channel(limits::COMMAND_QUEUE);
         let (peers_sender, peers) = watch::channel(Arc::new(Vec::new()));
         let known = advertised.iter().chain([&first]);
         let known = known.map(|address| format!("{address}/p2p/{}", swarm.local_peer_id()));
@@ -184,6 +185,7 @@ impl Network {
             commands: command_receiver,
             own_commands: commands.downgrade(),
             transactions: transaction_receiver,
+            verdicts: verdict_receiver,
             events,
             peers: peers::Peers::new(
                 key,
@@ -205,6 +207,7 @@ impl Network {
             key,
             commands,
             transactions,
+            verdicts,
             peers,
             addresses,
             max_consensus_bytes: behaviour::max_consensus_bytes(config.max_block_bytes),

@@ -58,6 +58,8 @@ pub(crate) struct Parts {
     pub(crate) own_commands: mpsc::WeakSender<Command>,
     /// Messages with transactions.
     pub(crate) transactions: mpsc::Receiver<Command>,
+    /// Verdicts that send nothing. Never awaited: each would wake this thread.
+    pub(crate) verdicts: mpsc::Receiver<Command>,
     pub(crate) events: EventSender,
     pub(crate) peers: Peers,
     pub(crate) peers_sender: watch::Sender<Arc<Vec<PeerInfo>>>,
@@ -112,6 +114,9 @@ impl Service {
                 Some(command) = self.parts.transactions.recv() => self.on_command(command),
                 event = self.parts.swarm.select_next_some() => self.on_event(event),
                 _ = tick.tick() => self.on_tick(Instant::now()),
+            }
+            while let Ok(verdict) = self.parts.verdicts.try_recv() {
+                self.on_command(verdict);
             }
             self.publish_peers();
         }

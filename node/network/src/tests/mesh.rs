@@ -147,6 +147,25 @@ async fn votes_are_relayed_where_their_author_does_not_reach_everybody() {
     assert_eq!((from, &bytes[..]), (b.key(), &b"contested"[..]));
 }
 
+/// The verdict on a direct message does not wake the service, but must reach gossip: only accepted messages are offered.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_accepted_direct_message_is_offered_to_a_peer_that_lacks_it() {
+    let a = Node::start(1).await;
+    let (mut b, mut c) = (Node::start(2).await, Node::start(3).await);
+    a.allow(&[&b]).await;
+    b.allow(&[&a, &c]).await;
+    c.allow(&[&b]).await;
+    b.expect_connected(&[a.key(), c.key()]).await;
+    a.expect_connected(&[b.key()]).await;
+    c.expect_connected(&[b.key()]).await;
+    a.network.publish_vote(b"direct".to_vec()).unwrap();
+    let (_, _, token) = b.expect_consensus().await;
+    assert!(token.is_direct);
+    b.network.accept(token);
+    let (from, bytes, _) = c.expect_consensus().await;
+    assert_eq!((from, &bytes[..]), (b.key(), &b"direct"[..]));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_largest_messages_pass() {
     let mut nodes = mesh(&[1, 2]).await;
