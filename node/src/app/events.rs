@@ -163,18 +163,16 @@ impl BlockSource for SyncedChain {
 
 /// Notifies sync of each new head, and of the heights in consensus messages.
 pub(super) async fn follow(chain: Chain, engine: Engine, sync: SyncHandle) -> anyhow::Result<()> {
-    let (mut heads, mut status) = (chain.subscribe(), engine.status());
+    let (mut heads, mut behind) = (chain.subscribe(), engine.behind());
     loop {
         tokio::select! {
             changed = heads.changed() => {
                 changed?;
                 sync.committed(heads.borrow_and_update().height());
             }
-            changed = status.changed() => {
+            changed = behind.changed() => {
                 changed?;
-                if let Some(behind) = status.borrow_and_update().behind {
-                    sync.behind(behind);
-                }
+                sync.behind(*behind.borrow_and_update());
             }
         }
     }

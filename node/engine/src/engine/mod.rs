@@ -177,8 +177,6 @@ pub struct EngineStatus {
     pub last_decided: Option<Instant>,
     /// Whether the amnesia check waits for peers to report this node's votes.
     pub asks_for_votes: bool,
-    /// A height above this node's, seen in an authenticated message.
-    pub behind: Option<Height>,
 }
 
 /// A planned record that waits for a block.
@@ -270,6 +268,7 @@ pub struct Engine {
     chain: Chain,
     book: StatusBook,
     status: watch::Receiver<EngineStatus>,
+    behind: watch::Receiver<Height>,
     /// The runtime of the consensus thread, once that has started.
     thread: Arc<OnceLock<Handle>>,
 }
@@ -297,6 +296,7 @@ impl Engine {
         )
         .measured_by(parts.metrics.clone());
         let (runner, status) = Runner::new(parts, jobs.clone())?;
+        let behind = runner.behind.subscribe();
         spawn("worker", move || worker.run(job_queue))?;
         let thread = Arc::new(OnceLock::new());
         let published = Arc::clone(&thread);
@@ -326,6 +326,7 @@ impl Engine {
                 chain,
                 book,
                 status,
+                behind,
                 thread,
             },
             end,
@@ -547,6 +548,12 @@ impl Engine {
     /// Subscribes to the state of consensus.
     pub fn status(&self) -> watch::Receiver<EngineStatus> {
         self.status.clone()
+    }
+
+    /// Subscribes to the highest height at which consensus found others ahead. Unlike the status, which changes several
+    /// times in each height, it wakes nobody on a node that keeps up.
+    pub fn behind(&self) -> watch::Receiver<Height> {
+        self.behind.clone()
     }
 }
 

@@ -84,6 +84,8 @@ pub(super) struct Runner {
     leaving: Option<oneshot::Sender<()>>,
     book: StatusBook,
     status: watch::Sender<EngineStatus>,
+    /// The highest height at which others were seen ahead.
+    pub(super) behind: watch::Sender<Height>,
 }
 
 /// Messages of consensus whose effects are performed together.
@@ -145,7 +147,6 @@ impl Runner {
             asks_for_votes: false,
             work_since: None,
             last_decided: None,
-            behind: None,
         });
         let runner = Self {
             validator: Validator::new(config, agent),
@@ -172,6 +173,7 @@ impl Runner {
             leaving: None,
             book: parts.book,
             status,
+            behind: watch::Sender::new(Height(0)),
         };
         Ok((runner, watched))
     }
@@ -381,7 +383,6 @@ impl Runner {
             status.round = Round(0);
             status.epoch = epoch;
             status.is_validator = is_validator;
-            status.behind = status.behind.filter(|behind| *behind > height);
         });
     }
 

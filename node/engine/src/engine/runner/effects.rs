@@ -113,8 +113,8 @@ impl Runner {
                 Effect::Commit { certificate, bytes } => {
                     self.job(Job::Commit { certificate, bytes }).await?;
                 }
-                Effect::Behind { height_seen } => self.status.send_modify(|status| {
-                    status.behind = status.behind.max(Some(height_seen));
+                Effect::Behind { height_seen } => self.behind.send_modify(|behind| {
+                    *behind = height_seen.max(*behind);
                 }),
                 Effect::Misbehaviour(evidence) => {
                     let validator = *evidence.validator();
