@@ -212,6 +212,12 @@ impl Attendance {
         last.is_some_and(|last| last.missing_since.is_none())
     }
 
+    /// Returns whether a vote of every other validator has arrived for one of the [`LATE_HEIGHTS`] below this height.
+    pub(crate) fn is_complete_below(&self, height: Height) -> bool {
+        let mut others = self.votes.values().filter(|last| last.validator != self.me);
+        others.all(|last| last.height.0.saturating_add(LATE_HEIGHTS) >= height.0)
+    }
+
     pub(crate) fn last_votes(&self) -> impl Iterator<Item = &LastVote> {
         self.votes.values()
     }

@@ -60,6 +60,7 @@ mod attendance;
 mod bodies;
 mod budget;
 mod context;
+mod deferred_relays;
 mod driver;
 mod effect;
 mod epoch;
@@ -89,6 +90,7 @@ use axolotl_common::mutant;
 
 pub use attendance::{LastSigned, LastVote};
 pub use budget::build_budget;
+pub use deferred_relays::DeferredRelays;
 pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
 pub use effect::{Effect, FatalError, ProposalFault, in_one_turn};
 pub use input::{BlockSummary, Config, HeightStart, Input, Now, TimerId, TimerKind, Verdict};

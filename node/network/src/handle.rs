@@ -21,8 +21,9 @@ use super::{
     Fault, NetworkError, PeerStatus, PublishError, RequestError, SyncBlock,
     codec::{SyncRequest, SyncResponse, encode_transactions, split_transactions},
     limits::{
-        LOCKED_TIMEOUT, MAX_RECORD_MESSAGE_BYTES, MAX_SYNC_BLOCKS, MAX_SYNC_ITEM_BYTES,
-        MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_PER_MESSAGE, SYNC_TIMEOUT,
+        LOCKED_TIMEOUT, MAX_DIRECT_RELAY_BYTES, MAX_RECORD_MESSAGE_BYTES, MAX_SYNC_BLOCKS,
+        MAX_SYNC_ITEM_BYTES, MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_PER_MESSAGE,
+        SYNC_TIMEOUT,
     },
     metrics::Metrics,
 };
@@ -205,7 +206,7 @@ pub struct PeerInfo {
 #[derive(Debug)]
 pub(crate) enum Command {
     PublishConsensus(Vec<u8>),
-    PublishVote(Vec<u8>),
+    PublishDirectly(Vec<u8>),
     PublishTransactions(Vec<u8>),
     PublishRecord(Vec<u8>),
     SendTransactions(PublicKey, Vec<Bytes>),
@@ -269,12 +270,25 @@ impl Network {
         self.offer(Command::PublishConsensus(bytes), "consensus_out")
     }
 
-    /// Gossips a vote: like [`Network::publish_consensus`], but nobody relays it while this node reaches every peer.
+    /// Gossips a vote or a proposal: like [`Network::publish_consensus`], but a short one is not relayed while this node
+    /// reaches every peer.
     ///
     /// # Errors
-    /// When the network's queue is full or the network has ended.
-    pub fn publish_vote(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
-        self.offer(Command::PublishVote(bytes), "consensus_out")
+    /// As [`Network::publish_consensus`].
+    pub fn publish_directly(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
+        match self.is_short(&bytes) {
+            true => self.offer(Command::PublishDirectly(bytes), "consensus_out"),
+            false => self.publish_consensus(bytes),
+        }
+    }
+
+    /// Returns whether a received message came on the direct topic, and is short enough to be kept for a later relay.
+    pub fn is_short_and_direct(&self, token: &MessageToken, bytes: &[u8]) -> bool {
+        token.is_direct && self.is_short(bytes)
+    }
+
+    fn is_short(&self, bytes: &[u8]) -> bool {
+        bytes.len() <= MAX_DIRECT_RELAY_BYTES / self.peers.borrow().len().max(1)
     }
 
     /// Gossips a planned epoch record. Never waits. The same bytes are sent once in 5 s only: a

@@ -10,8 +10,8 @@
 //!   the status exchange is done and a pong came within 5 s.
 //! - Gossip has three topics per chain, `axolotl/<chain id>/<genesis>/consensus`, `…/tx` and `…/record`. Messages are
 //!   unsigned (votes and blocks carry their own signatures) and go straight to every peer; they are
-//!   passed on to others only after [`Network::accept`]. Votes and transactions go to `…/consensus/direct` and
-//!   `…/tx/direct` while every peer is connected: nobody relays these.
+//!   passed on to others only after [`Network::accept`]. Votes, short proposals and transactions go to
+//!   `…/consensus/direct` and `…/tx/direct` while every peer is connected: gossip does not relay these.
 //! - `/axolotl/status/1` and `/axolotl/sync/1` are request and response; `/axolotl/tx/1` brings transactions to
 //!   one peer. [`codec`] has the formats.
 //! - Everything that a peer can make grow is bounded by a constant of [`limits`]. What a peer sends is

@@ -29,6 +29,9 @@ pub const GOSSIP_SEND_TIMEOUT: Duration = Duration::from_secs(4);
 /// A node that receives a longer gossip message asks its other peers not to send it, too. For a batch of transactions,
 /// which nobody relays at once, that would be two messages for each one; the blocks of a busy chain are longer.
 pub const GOSSIP_UNWANTED_BYTES: usize = 4 << 10;
+/// Most bytes that a node sends when it relays a message of the direct topic, which goes to every peer and not only to the
+/// mesh. A longer proposal uses the relayed topic: one vote for nil would otherwise make every node send the block to all.
+pub const MAX_DIRECT_RELAY_BYTES: usize = 128 << 10;
 /// Most messages that a node lists to a peer at once, in case it lacks one: 12 KB of identifiers. The library closes a stream
 /// with more than 16 KB of such control data, and by default sends up to seven times as much. A busy chain has a thousand votes
 /// a second; those that a list leaves out are sent again by their authors.

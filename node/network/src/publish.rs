@@ -5,8 +5,8 @@ use libp2p::gossipsub;
 use super::{identity::public_key, service::Service};
 
 impl Service {
-    /// Publishes a vote: on the direct topic, if it reaches everybody.
-    pub(super) fn publish_vote(&mut self, bytes: Vec<u8>) {
+    /// Publishes a vote or a proposal: on the direct topic, if it reaches everybody.
+    pub(super) fn publish_directly(&mut self, bytes: Vec<u8>) {
         let topics = &self.parts.topics;
         let (direct, relayed) = (topics.consensus_direct.hash(), topics.consensus.hash());
         let topic = self.choose(direct, relayed);

@@ -133,7 +133,7 @@ impl Service {
                 let topic = self.parts.topics.consensus.hash();
                 self.publish(topic, bytes, "consensus");
             }
-            Command::PublishVote(bytes) => self.publish_vote(bytes),
+            Command::PublishDirectly(bytes) => self.publish_directly(bytes),
             Command::PublishTransactions(bytes) => self.publish_transactions(bytes),
             Command::PublishRecord(bytes) => {
                 let topic = self.parts.topics.records.hash();

@@ -1,6 +1,6 @@
 //! Admission of messages.
 
-use axolotl_common::Hash;
+use axolotl_common::{Hash, Round};
 use bytes::Bytes;
 
 use super::{
@@ -67,6 +67,18 @@ impl Driver {
             current.bodies.get(&block).is_some() && proposed.is_none_or(|known| *known == [block])
         };
         vote.height == current.start.height && vote.block.is_some_and(is_only)
+    }
+
+    /// Returns whether a message can do without relays if its author reaches every peer: a vote, or the first proposal of a
+    /// height while every validator votes. One that does not may be left out by the proposer.
+    pub fn may_send_directly(&self, message: &Message) -> bool {
+        match &message.payload {
+            Payload::Vote(_) => true,
+            Payload::Proposal { .. } => {
+                message.round() == Round(0) && self.attendance.is_complete_below(message.height())
+            }
+            Payload::Polka(_) | Payload::Round(_) | Payload::Decided(_) => false,
+        }
     }
 
     /// Returns the standing of a message, and whether it is authentic; see [`is_authenticated`].

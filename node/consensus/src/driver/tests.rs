@@ -1,6 +1,7 @@
 //! Small tables of steps. What needs time, loss and crashes is in `tests/simulation.rs`.
 
 mod floods;
+mod relaying;
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -15,7 +15,8 @@ use std::{
 use axolotl_chain::{Chain, Head};
 use axolotl_common::{Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS};
 use axolotl_consensus::{
-    Admission, BlockSummary, Config, Effect, Input, LogRecord, Message, Relays, Terms, Validator,
+    Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogRecord, Message, Relays,
+    Terms, Validator,
     agent::{AgentConfig, Notice, Ticket, Unfitness},
     in_one_turn,
     message::Payload,
@@ -53,6 +54,7 @@ const ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Runner {
     validator: Validator,
     relays: Relays,
+    deferred: DeferredRelays,
     log: ConsensusLog,
     network: Network,
     chain: Chain,
@@ -151,6 +153,7 @@ impl Runner {
         let runner = Self {
             validator: Validator::new(config, agent),
             relays,
+            deferred: DeferredRelays::default(),
             log: parts.log,
             network: parts.network,
             chain: parts.chain,
@@ -518,9 +521,19 @@ impl Runner {
             }
         };
         let (now, height) = (since(self.start), self.height());
-        match self.validator.judge(&message) {
+        let admission = self.validator.judge(&message);
+        match admission {
+            Admission::Accept => self.relay_contradicted(&message),
+            Admission::Ignore(_) if message.height() < height => self.relay_contradicted(&message),
+            Admission::Ignore(_) | Admission::Reject(_) => {}
+        }
+        match admission {
             Admission::Accept if self.relays.is_due(now, height, &message) => {
-                if self.validator.driver().is_expected(&message) {
+                let driver = self.validator.driver();
+                let may_wait = self.network.is_short_and_direct(&token, bytes);
+                if driver.is_expected(&message)
+                    || (may_wait && self.deferred.defer(driver, &message))
+                {
                     self.network.accept(token);
                 } else {
                     self.network.accept_and_relay(token, bytes);

@@ -88,7 +88,7 @@ async fn gossip_goes_on_however_many_votes_pass() {
         pace.tick().await;
         for vote in first..first + 20 {
             let bytes = vote.to_le_bytes().to_vec();
-            nodes[0].network.publish_vote(bytes).unwrap();
+            nodes[0].network.publish_directly(bytes).unwrap();
         }
         for _ in 0..20 {
             let (_, _, token) = nodes[1].expect_consensus().await;
@@ -131,7 +131,9 @@ async fn votes_are_relayed_where_their_author_does_not_reach_everybody() {
     b.expect_connected(&[a.key(), c.key()]).await;
     a.expect_connected(&[b.key()]).await;
     c.expect_connected(&[b.key()]).await;
-    a.network.publish_vote(b"one is missing".to_vec()).unwrap();
+    a.network
+        .publish_directly(b"one is missing".to_vec())
+        .unwrap();
     let (_, bytes, token) = b.expect_consensus().await;
     assert_eq!(&bytes[..], b"one is missing");
     b.network.accept(token);
@@ -139,7 +141,7 @@ async fn votes_are_relayed_where_their_author_does_not_reach_everybody() {
     assert_eq!((from, &bytes[..]), (b.key(), &b"one is missing"[..]));
     // Now it takes the second node for everybody, and the second one knows better.
     a.allow(&[&b]).await;
-    a.network.publish_vote(b"contested".to_vec()).unwrap();
+    a.network.publish_directly(b"contested".to_vec()).unwrap();
     let (_, bytes, token) = b.expect_consensus().await;
     assert!(token.is_direct);
     b.network.accept_and_relay(token, &bytes);
@@ -158,12 +160,25 @@ async fn an_accepted_direct_message_is_offered_to_a_peer_that_lacks_it() {
     b.expect_connected(&[a.key(), c.key()]).await;
     a.expect_connected(&[b.key()]).await;
     c.expect_connected(&[b.key()]).await;
-    a.network.publish_vote(b"direct".to_vec()).unwrap();
+    a.network.publish_directly(b"direct".to_vec()).unwrap();
     let (_, _, token) = b.expect_consensus().await;
     assert!(token.is_direct);
     b.network.accept(token);
     let (from, bytes, _) = c.expect_consensus().await;
     assert_eq!((from, &bytes[..]), (b.key(), &b"direct"[..]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_what_is_cheap_to_relay_to_all_goes_directly() {
+    let mut nodes = mesh(&[1, 2, 3]).await;
+    let most = limits::MAX_DIRECT_RELAY_BYTES / 2;
+    for (length, is_direct) in [(most, true), (most + 1, false)] {
+        nodes[0].network.publish_directly(vec![7; length]).unwrap();
+        let (_, bytes, token) = nodes[1].expect_consensus().await;
+        assert_eq!((bytes.len(), token.is_direct), (length, is_direct));
+        let may_wait = nodes[1].network.is_short_and_direct(&token, &bytes);
+        assert_eq!(may_wait, is_direct);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

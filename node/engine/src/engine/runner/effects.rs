@@ -7,7 +7,7 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_common::{Height, PublicKey, Round, membership::MAX_MEMBERS};
-use axolotl_consensus::{Effect, LastVote, LogEntry, Message, message::Payload};
+use axolotl_consensus::{Effect, LastVote, LogEntry, Message};
 use axolotl_ledger::block::encode_record;
 
 use super::Runner;
@@ -165,14 +165,24 @@ impl Runner {
     }
 
     /// Gossip is best effort: consensus sends its votes again.
-    fn broadcast(&self, message: &Message) {
+    fn broadcast(&mut self, message: &Message) {
         let bytes = message.encode();
-        let sent = match &message.payload {
-            Payload::Vote(_) => self.network.publish_vote(bytes),
-            _ => self.network.publish_consensus(bytes),
+        let sent = match self.validator.driver().may_send_directly(message) {
+            true => self.network.publish_directly(bytes),
+            false => self.network.publish_consensus(bytes),
         };
         if let Err(error) = sent {
             tracing::warn!(%error, height = %message.height(), "cannot send a consensus message");
+        }
+        self.relay_contradicted(message);
+    }
+
+    /// Relays the deferred messages with which this one disagrees.
+    pub(super) fn relay_contradicted(&mut self, message: &Message) {
+        for due in self.deferred.observe(self.validator.driver(), message) {
+            if let Err(error) = self.network.publish_consensus(due.encode()) {
+                tracing::debug!(%error, height = %due.height(), "a consensus message was not relayed");
+            }
         }
     }
 
