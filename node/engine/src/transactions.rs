@@ -43,9 +43,13 @@ const INBOX_BYTES: usize = 2 * MAX_QUEUED_TRANSACTION_BYTES;
 const DECODED_TOGETHER: usize = 16;
 /// Transactions that one batch gathers.
 const BATCH_COUNT_MAX: usize = 512;
-/// Least time between two batches. A message costs each node more than the transfers in it, so that under load
-/// they are gathered; a sixth of a busy chain's block time delays none by more than one block.
-const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// Least time between two batches. A client that waits for each receipt does not send more often.
+const BATCH_INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// Time between the batches of a busy node. A message costs each peer as much as three transfers; half of a busy chain's
+/// block time delays no transaction by more than one block.
+const BATCH_INTERVAL_MAX: Duration = Duration::from_millis(30);
+/// Pause between two transactions of clients at which a node is busy: a batch then has a dozen.
+const BUSY_SPACING: Duration = Duration::from_micros(2_500);
 /// Batches from peers that may wait to be relayed; further ones are not. More wait only when blocks are long in
 /// coming or the pool fills, and then second copies are the first thing to save.
 const HELD_MAX: usize = 64;
@@ -455,7 +459,7 @@ async fn send(handle: Transactions, mut outbox: mpsc::Receiver<Tx>) {
     let mut reminders = tokio::time::interval(REMINDER_INTERVAL);
     reminders.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut waiting = Vec::new();
-    let mut next_batch = Instant::now();
+    let (mut last_batch, mut next_batch) = (Instant::now(), Instant::now());
     loop {
         tokio::select! {
             count = outbox.recv_many(&mut waiting, BATCH_COUNT_MAX) => {
@@ -472,11 +476,22 @@ async fn send(handle: Transactions, mut outbox: mpsc::Receiver<Tx>) {
                 }
                 let raws: Vec<Bytes> = waiting.drain(..).map(|tx| tx.raw().clone()).collect();
                 sent(handle.network.publish_transactions(&raws));
-                next_batch = Instant::now() + BATCH_INTERVAL;
+                let now = Instant::now();
+                next_batch = now + batch_interval(raws.len(), now - last_batch);
+                last_batch = now;
             }
             _ = reminders.tick() => remind(&handle, &mut progress),
         }
     }
+}
+
+/// Returns the pause after a batch of `count` transactions that gathered for so long. It grows with their rate.
+fn batch_interval(count: usize, gathered: Duration) -> Duration {
+    let when_busy = BUSY_SPACING.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
+    let load = when_busy.div_duration_f64(gathered.max(BATCH_INTERVAL_MIN));
+    BATCH_INTERVAL_MAX
+        .mul_f64(load.min(1.0))
+        .max(BATCH_INTERVAL_MIN)
 }
 
 /// Sends transactions that blocks pass over to the leader and the next one.

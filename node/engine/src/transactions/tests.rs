@@ -76,6 +76,26 @@ async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
 }
 
 #[test]
+fn batches_are_further_apart_under_load() {
+    let ms = Duration::from_millis;
+    for (count, gathered, expected) in [
+        // One client, idle or waiting for each receipt.
+        (1, 5_000, 10),
+        (1, 10, 10),
+        (1, 0, 10),
+        // A burst on an idle node.
+        (300, 5_000, 10),
+        // 200, 400 and 17,000 a second.
+        (4, 20, 15),
+        (12, 30, 30),
+        (BATCH_COUNT_MAX, 30, 30),
+    ] {
+        let interval = batch_interval(count, ms(gathered));
+        assert_eq!(interval, ms(expected), "{count} in {gathered} ms");
+    }
+}
+
+#[test]
 fn the_journal_is_admitted_by_the_rules_of_the_next_block() {
     let directory = tempfile::tempdir().unwrap();
     let chain = open(directory.path(), StorageOptions::default());
