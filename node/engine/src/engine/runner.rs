@@ -535,6 +535,9 @@ impl Runner {
                     || (may_wait && self.deferred.defer(driver, &message))
                 {
                     self.network.accept(token);
+                } else if may_wait {
+                    self.network.accept(token);
+                    self.relay(message.clone());
                 } else {
                     self.network.accept_and_relay(token, bytes);
                 }

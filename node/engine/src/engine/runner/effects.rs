@@ -6,8 +6,8 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_common::{Height, PublicKey, Round, membership::MAX_MEMBERS};
-use axolotl_consensus::{Effect, LastVote, LogEntry, Message};
+use axolotl_common::{Height, PublicKey, Round, crypto::random_bytes, membership::MAX_MEMBERS};
+use axolotl_consensus::{Effect, LastVote, LogEntry, Message, message::Payload};
 use axolotl_ledger::block::encode_record;
 
 use super::Runner;
@@ -180,9 +180,19 @@ impl Runner {
     /// Relays the deferred messages with which this one disagrees.
     pub(super) fn relay_contradicted(&mut self, message: &Message) {
         for due in self.deferred.observe(self.validator.driver(), message) {
-            if let Err(error) = self.network.publish_consensus(due.encode()) {
-                tracing::debug!(%error, height = %due.height(), "a consensus message was not relayed");
-            }
+            self.relay(due);
+        }
+    }
+
+    /// Sends a short message of the direct topic to every peer.
+    pub(super) fn relay(&self, mut message: Message) {
+        // Gossip refuses bytes that it has seen, so a proposer could block their relay by sending them on both topics. Votes
+        // keep their number: there are too many for every node's copy to reach every engine.
+        if matches!(message.payload, Payload::Proposal { .. }) {
+            message.copy = u64::from_le_bytes(random_bytes());
+        }
+        if let Err(error) = self.network.publish_consensus(message.encode()) {
+            tracing::debug!(%error, height = %message.height(), "a consensus message was not relayed");
         }
     }
 
