@@ -166,21 +166,21 @@ fn two_proposals_are_exposed_also_when_the_quorum_has_moved_on() {
 fn a_vote_for_another_block_is_exposed_also_when_it_comes_first() {
     let mut gossip = Gossip::new(1);
     let liar = key(2).public();
-    let vote = crate::message::Vote {
-        epoch: Epoch(0),
-        height: Height(1),
-        round: Round(0),
-        kind: VoteKind::Prevote,
-        block: Some(Hash([7; 32])),
-        validator: liar,
-    };
-    let payload = Payload::Vote(Signer::new(chain(), key(2)).sign_vote(vote).unwrap());
-    gossip.step(VICTIM, Input::Message(Message { copy: 0, payload }));
+    let (proposed, _) = block(Height(1), key(1).public(), 0);
+    for (node, block) in [(0, proposed), (2, proposed), (VICTIM, Hash([7; 32]))] {
+        let vote = crate::message::Vote {
+            epoch: Epoch(0),
+            height: Height(1),
+            round: Round(0),
+            kind: VoteKind::Prevote,
+            block: Some(block),
+            validator: liar,
+        };
+        let payload = Payload::Vote(Signer::new(chain(), key(2)).sign_vote(vote).unwrap());
+        gossip.step(node, Input::Message(Message { copy: 0, payload }));
+    }
     assert_eq!(gossip.relayed, []);
-    gossip.run(|node, message| {
-        let is_hidden = node == VICTIM && message.author() == Some(&liar);
-        (!is_hidden).then_some(message)
-    });
+    gossip.run(|_, message| (message.author() != Some(&liar)).then_some(message));
     assert_eq!(gossip.accusations, [(0, liar), (2, liar)].into());
 }
 
