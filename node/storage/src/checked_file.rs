@@ -14,6 +14,9 @@
 //! behind each block, a write would touch two. After a crash a block and its checksum may not fit together, but then no
 //! commit names the block: redb writes blocks to free places, syncs, and only then writes the header.
 //!
+//! Writes are collected and sorted, so that neighbouring blocks take one system call. All of them reach the file before its
+//! header or length changes, and before a sync.
+//!
 //! A file that is shorter than its header says has lost its end: redb syncs a longer file before the header names it, and
 //! shortens a file after the header. redb checks this only in a file that it closed. After a crash it would take the length
 //! as it finds it, and panic over the pages that are missing.
@@ -21,15 +24,20 @@
 //! A store that was found damaged loses its header, so that the next open fails at once instead of at the next read of the
 //! damaged block: the store is derived data and is built again then.
 
+mod checksums;
+
 use std::{
+    collections::BTreeMap,
     fs::{File, OpenOptions},
-    io,
+    io, mem,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::Path,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
 };
 
 use redb::StorageBackend;
+
+use self::checksums::Checksums;
 
 /// Block of redb: all its reads and writes but those of the header are of whole blocks.
 const BLOCK_BYTES: usize = 4_096;
@@ -38,6 +46,10 @@ const CHECKSUM_BYTES: usize = 4;
 const GROUP_BLOCKS: u64 = (BLOCK_BYTES / CHECKSUM_BYTES) as u64;
 /// Bytes that a disk writes at once.
 const SECTOR_BYTES: usize = 512;
+/// Most blocks that wait to be written: 4 MiB, as much as redb hands over at once, in no useful order.
+const MAX_UNWRITTEN: usize = 1_024;
+/// Most blocks in one write.
+const MAX_RUN: usize = 32;
 
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +67,11 @@ pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
 pub(crate) struct CheckedFile {
     file: File,
     found: FoundDamage,
+    /// Held by whoever adds to `unwritten` or writes it out, which is done under a read lock so that readers go on.
+    writer: Mutex<()>,
+    /// Blocks that are not in the file yet, by number.
+    unwritten: RwLock<BTreeMap<u64, Box<[u8]>>>,
+    checksums: Mutex<Checksums>,
 }
 
 impl CheckedFile {
@@ -68,6 +85,9 @@ impl CheckedFile {
         Ok(Self {
             file: options.open(path)?,
             found: FoundDamage::default(),
+            writer: Mutex::default(),
+            unwritten: RwLock::default(),
+            checksums: Mutex::default(),
         })
     }
 
@@ -90,11 +110,74 @@ impl CheckedFile {
     }
 
     fn read_block(&self, block: u64, out: &mut [u8]) -> io::Result<()> {
+        let unwritten = self
+            .unwritten
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(data) = unwritten.get(&block) {
+            out.copy_from_slice(data);
+            return Ok(());
+        }
+        drop(unwritten);
         let (place, sum_place) = places(block);
         let mut sum = [0; CHECKSUM_BYTES];
-        let read = self.file.read_exact_at(out, place);
-        let read = read.and_then(|()| self.file.read_exact_at(&mut sum, sum_place));
+        let read = self.file.read_exact_at(out, place).and_then(|()| {
+            sum = lock(&self.checksums).get(&self.file, sum_place)?;
+            Ok(())
+        });
         self.check(block, place, read, out, &sum)
+    }
+
+    fn write_block(&self, block: u64, data: &[u8]) -> io::Result<()> {
+        let writer = lock(&self.writer);
+        let unwritten = || {
+            self.unwritten
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        let is_full = unwritten().len() >= MAX_UNWRITTEN;
+        if is_full {
+            self.write_out(&writer)?;
+        }
+        unwritten().insert(block, data.into());
+        Ok(())
+    }
+
+    /// Writes the blocks that wait. After an error they all still wait.
+    fn write_out(&self, _writer: &MutexGuard<'_, ()>) -> io::Result<()> {
+        let unwritten = self
+            .unwritten
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        let blocks: Vec<(u64, &[u8])> = unwritten.iter().map(|(n, data)| (*n, &**data)).collect();
+        let neighbours =
+            blocks.chunk_by(|a, b| places(a.0).0 + BLOCK_BYTES as u64 == places(b.0).0);
+        let mut joined = Vec::new();
+        for run in neighbours.flat_map(|neighbours| neighbours.chunks(MAX_RUN)) {
+            joined.clear();
+            run.iter()
+                .for_each(|(_, data)| joined.extend_from_slice(data));
+            self.file.write_all_at(&joined, places(run[0].0).0)?;
+            for (block, data) in run {
+                let sum = checksum(*block, data);
+                lock(&self.checksums).set(&self.file, places(*block).1, sum)?;
+            }
+        }
+        drop(unwritten);
+        let written = mem::take(
+            &mut *self
+                .unwritten
+                .write()
+                .unwrap_or_else(PoisonError::into_inner),
+        );
+        drop(written);
+        Ok(())
+    }
+
+    /// Hands everything that was written so far to the system.
+    fn flush(&self) -> io::Result<()> {
+        self.write_out(&lock(&self.writer))?;
+        lock(&self.checksums).flush(&self.file)
     }
 
     /// Notes damage when a read ended before its end, or data do not have their checksum.
@@ -125,6 +208,10 @@ impl CheckedFile {
     fn drop_header(&self) -> io::Result<()> {
         self.file.write_all_at(&[0; SECTOR_BYTES], 0)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns whether redb wrote a file without this backend: it has redb's magic number, and zeros for the header's checksum.
@@ -203,6 +290,7 @@ impl StorageBackend for CheckedFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.flush()?;
         let last = (len / BLOCK_BYTES as u64).saturating_sub(1);
         self.file.set_len(match last {
             0 => len,
@@ -211,11 +299,13 @@ impl StorageBackend for CheckedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.flush()?;
         self.file.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         if is_header(offset, data.len()) {
+            self.flush()?;
             let mut sector = [0; SECTOR_BYTES];
             sector[..data.len()].copy_from_slice(data);
             let (data, sum) = sector.split_at_mut(SECTOR_BYTES - CHECKSUM_BYTES);
@@ -227,12 +317,8 @@ impl StorageBackend for CheckedFile {
                 None => Ok(()),
             };
         }
-        for (block, data) in blocks(offset, data.len())?.zip(data.chunks_exact(BLOCK_BYTES)) {
-            let (place, sum_place) = places(block);
-            self.file.write_all_at(data, place)?;
-            self.file.write_all_at(&checksum(block, data), sum_place)?;
-        }
-        Ok(())
+        let mut blocks = blocks(offset, data.len())?.zip(data.chunks_exact(BLOCK_BYTES));
+        blocks.try_for_each(|(block, data)| self.write_block(block, data))
     }
 }
 
@@ -270,6 +356,35 @@ mod tests {
         assert!(file.read(7 * block, &mut read).is_err());
         assert!(file.found.get().is_some());
         assert!(file.read(0, &mut [0; 6]).is_err(), "the header is gone");
+    }
+
+    #[test]
+    fn a_block_is_read_as_it_was_written_last_and_is_in_the_file_after_a_sync() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || CheckedFile::open(&dir.path().join("file")).unwrap();
+        // Neighbours across the end of a group, then one block in each of more groups than memory holds.
+        let scattered = (3..600).map(|group| group * GROUP_BLOCKS);
+        let blocks: Vec<u64> = (900..2_100).rev().chain(scattered).collect();
+        let data = |block: u64, pass: u64| (block + pass).to_le_bytes().repeat(BLOCK_BYTES / 8);
+        let check = |file: &CheckedFile, pass| {
+            let mut read = vec![0; BLOCK_BYTES];
+            for block in &blocks {
+                file.read(block * BLOCK_BYTES as u64, &mut read).unwrap();
+                assert!(read == data(*block, pass), "block {block}, pass {pass}");
+            }
+        };
+        let file = open();
+        file.set_len(600 * GROUP_BLOCKS * BLOCK_BYTES as u64)
+            .unwrap();
+        for pass in 0..2 {
+            for block in &blocks {
+                file.write(block * BLOCK_BYTES as u64, &data(*block, pass))
+                    .unwrap();
+            }
+            check(&file, pass);
+        }
+        file.sync_data().unwrap();
+        check(&open(), 1);
     }
 
     #[test]
