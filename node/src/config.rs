@@ -8,6 +8,7 @@ pub(crate) mod checks;
 mod fault;
 mod history;
 mod line;
+mod memory;
 mod rpc;
 mod traces;
 
@@ -39,6 +40,7 @@ pub use line::{Line, unknown_variables};
 pub use traces::TraceSettings;
 
 use history::{BlocksKept, StateKept};
+use memory::MemoryBudget;
 
 /// A value as it was given, with the result of parsing it.
 #[derive(Clone, Debug)]
@@ -183,6 +185,10 @@ pub struct NodeArgs {
     /// do. If enabled later, indexing starts at the current block.
     #[arg(long, env = "ADDRESS_INDEX")]
     address_index: Option<Given<bool>>,
+    /// Memory that the node plans for, such as `2g`; caches of a large state use what exceeds 320 MiB. If unset, the limit
+    /// of its container, or `512m`.
+    #[arg(long, env = "MEMORY_BUDGET")]
+    memory_budget: Option<Given<MemoryBudget>>,
     /// Maximum number of transactions in the pool.
     #[arg(long, env = "MEMPOOL_MAX_TRANSACTIONS", default_value = "20000")]
     mempool_max_transactions: Given<usize>,
@@ -313,6 +319,8 @@ pub struct Config {
     pub state_history: StateHistory,
     /// Whether transactions are found by address.
     pub address_index: bool,
+    /// Memory that the node plans for, bytes.
+    pub memory_budget: u64,
     /// Most transactions in the pool.
     pub mempool_max_transactions: usize,
     /// Most transactions of one sender in the pool.
@@ -407,6 +415,10 @@ impl NodeArgs {
         let address_index = address_index
             .filter(|given| !given.text.is_empty())
             .map(|given| faults.expect("ADDRESS_INDEX", given, a_truth));
+        let memory_budget = match &self.memory_budget {
+            Some(given) if !given.text.is_empty() => faults.take("MEMORY_BUDGET", given),
+            _ => Some(MemoryBudget::of_this_process()),
+        };
         let (all, each) = (&self.mempool_max_transactions, &self.mempool_max_per_sender);
         let pool_max = faults.expect("MEMPOOL_MAX_TRANSACTIONS", all, a_count);
         let pool_sender = faults.expect("MEMPOOL_MAX_PER_SENDER", each, a_count);
@@ -553,6 +565,7 @@ impl NodeArgs {
                     Some(given) => given?,
                     None => role?.0 == Role::Observer,
                 },
+                memory_budget: memory_budget?.0,
                 mempool_max_transactions: pool_max?,
                 mempool_max_per_sender: pool_sender?,
                 traces,

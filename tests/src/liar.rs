@@ -24,7 +24,7 @@ use axolotl_consensus::{
     proposer_order,
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, Governance, MemoryState, SkipReason, Transaction, Tx,
+    Block, BlockAttributes, ChainSpec, Cores, Governance, MemoryState, SkipReason, Transaction, Tx,
     TxSource, Unlimited, block::successor_of, build_block,
 };
 use axolotl_network::{Network, NetworkConfig, NetworkEvents, PeerStatus};
@@ -295,6 +295,7 @@ impl Liar {
             attributes,
             &mut NoTransactions,
             &Unlimited,
+            Cores::ONE,
         )?;
         let mut header = built.block.header.clone();
         header.state_root = B256::from(random_bytes());

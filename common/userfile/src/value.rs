@@ -28,3 +28,40 @@ pub fn number(text: &str) -> Result<u64, &'static str> {
 pub fn hex_digits(text: &str) -> Option<&str> {
     text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))
 }
+
+/// Parses a size as Docker writes it: a number and b, k, m or g.
+pub fn size(text: &str) -> Option<u64> {
+    let text = text.trim();
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" | "kb" | "ki" | "kib" => 1 << 10,
+        "m" | "mb" | "mi" | "mib" => 1 << 20,
+        "g" | "gb" | "gi" | "gib" => 1 << 30,
+        "t" | "tb" | "ti" | "tib" => 1 << 40,
+        _ => return None,
+    };
+    digits.trim_end().parse::<u64>().ok()?.checked_mul(unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_as_docker_writes_them() {
+        let cases = [
+            ("512m", Some(512 << 20)),
+            ("2G", Some(2 << 30)),
+            ("2 GiB", Some(2 << 30)),
+            ("100", Some(100)),
+            ("1.5g", None),
+            ("m", None),
+            ("512x", None),
+            ("99999999999g", None),
+        ];
+        for (text, bytes) in cases {
+            assert_eq!(size(text), bytes, "{text}");
+        }
+    }
+}

@@ -25,21 +25,21 @@ pub(super) struct Checkpointer {
     height: u64,
     /// A node that joins needs a newer one.
     is_wanted: bool,
-    /// Changes after which the next one is due, bytes.
-    due_bytes: usize,
+    /// Share of the overlay after which one is due, percent.
+    due_percent: usize,
 }
 
 impl Checkpointer {
-    /// A checkpoint is there at `height`; the next ones are due after `overlay_bytes` of changes, or up to a quarter
-    /// less: all validators apply the same blocks, and while all of them write a checkpoint, no quorum is fast.
-    pub(super) fn new(height: u64, overlay_bytes: usize) -> Self {
+    /// A checkpoint is there at `height`. The next ones are due up to a quarter before the overlay is full: all validators apply
+    /// the same blocks, and while all of them write a checkpoint, no quorum is fast.
+    pub(super) fn new(height: u64) -> Self {
         let random = usize::from_le_bytes(random_bytes());
         Self {
             running: None,
             last: Instant::now(),
             height,
             is_wanted: false,
-            due_bytes: overlay_bytes - random % (overlay_bytes / 4).max(1),
+            due_percent: 100 - random % 25,
         }
     }
 
@@ -84,20 +84,25 @@ impl Drop for Checkpointer {
 }
 
 impl Inner {
+    /// Returns how many bytes of changes may lie over the last checkpoint.
+    pub(super) fn overlay_bytes(&self) -> usize {
+        self.options.overlay_bytes(self.layers.base().leaves())
+    }
+
     /// Starts a checkpoint when one is due and every applied block is published.
     pub(super) fn checkpoint_if_due(&self) -> Result<(), StorageError> {
         let mut checkpointer = lock(&self.checkpointer);
-        let size = self.layers.size();
+        let (size, overlay_bytes) = (self.layers.size(), self.overlay_bytes());
         let due = size.blocks > 0
             && (checkpointer.is_wanted
                 || size.blocks >= self.options.checkpoint_blocks
-                || size.bytes >= checkpointer.due_bytes
+                || size.bytes >= overlay_bytes / 100 * checkpointer.due_percent
                 || checkpointer.last.elapsed() >= self.options.checkpoint_interval);
         let ended = checkpointer.running.is_some() && checkpointer.finished();
         if !due && !ended {
             return Ok(());
         }
-        if !checkpointer.finished() && size.bytes < 2 * self.options.overlay_bytes {
+        if !checkpointer.finished() && size.bytes < 2 * overlay_bytes {
             return Ok(());
         }
         let began = Instant::now();

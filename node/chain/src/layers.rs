@@ -26,6 +26,8 @@ use axolotl_storage::state_store::{
     Base, Changed, LogTerm, Past, Pending, Reverse, StateStore, StoreError, TxPlace, diff_bytes,
 };
 
+use super::trie_cache::CachedBase;
+
 /// Most memory for the branches that blocks replaced, bytes: proofs of the last seconds of a busy chain, and of the last
 /// hours of a quiet one, need no computation.
 const OLD_BRANCHES_BYTES: usize = 8 << 20;
@@ -44,8 +46,8 @@ struct Inner {
     count: u64,
     active: Pending,
     frozen: Option<Arc<Pending>>,
-    base: Arc<Base>,
-    /// Reverse differences of the blocks above `base`; the tip's is the last.
+    stored: Arc<CachedBase>,
+    /// Reverse differences of the blocks above the checkpoint; the tip's is the last.
     history: VecDeque<Arc<Reverse>>,
     /// Branches before the newest blocks; those before the tip are the last.
     branches: VecDeque<OldBranches>,
@@ -53,6 +55,10 @@ struct Inner {
 }
 
 impl Inner {
+    fn base(&self) -> &Arc<Base> {
+        &self.stored.base
+    }
+
     /// Returns how many of the entries of the newest blocks are of blocks up to `height`; `None` when entries of blocks above
     /// it are missing.
     fn above<T>(&self, height: u64, newest: &VecDeque<T>) -> Option<usize> {
@@ -77,13 +83,13 @@ impl Inner {
 
     /// The state at a block below the last checkpoint; `None` for one that is not below it.
     fn past(&self, height: u64) -> Result<Option<Past>, StateError> {
-        if height >= self.base.height() {
+        if height >= self.base().height() {
             return Ok(None);
         }
-        if height < self.base.oldest() {
+        if height < self.base().oldest() {
             return Err(not_kept(height));
         }
-        Ok(Some(Past::new(Arc::clone(&self.base), height)))
+        Ok(Some(Past::new(Arc::clone(self.base()), height)))
     }
 }
 
@@ -109,16 +115,17 @@ pub(super) struct Layers {
     inner: RwLock<Inner>,
     /// Held from taking a view of the store until it is the base, so that no older view takes the place of a newer one.
     views: Mutex<()>,
+    cache_bytes: usize,
 }
 
 impl Layers {
-    pub(super) fn new(store: StateStore, base: Base) -> Self {
+    pub(super) fn new(store: StateStore, base: Base, cache_bytes: usize) -> Self {
         let inner = Inner {
             tip: base.height(),
             count: 0,
             active: Pending::default(),
             frozen: None,
-            base: Arc::new(base),
+            stored: Arc::new(CachedBase::new(base, cache_bytes)),
             history: VecDeque::new(),
             branches: VecDeque::new(),
             branches_bytes: 0,
@@ -127,6 +134,7 @@ impl Layers {
             store: RwLock::new(Arc::new(store)),
             inner: RwLock::new(inner),
             views: Mutex::default(),
+            cache_bytes,
         }
     }
 
@@ -142,7 +150,7 @@ impl Layers {
 
     /// Replaces everything by the state in another store. No checkpoint may be under way.
     pub(super) fn replace(&self, store: StateStore, base: Base) {
-        let new = Self::new(store, base);
+        let new = Self::new(store, base, self.cache_bytes);
         let (store, inner) = (new.store.into_inner(), new.inner.into_inner());
         let mut current = self.write();
         let old = (
@@ -156,13 +164,14 @@ impl Layers {
         drop(old);
     }
 
-    /// Takes a view of the last checkpoint again: index entries were added to it.
+    /// Takes a view of the last checkpoint again: index entries or the genesis were added to it.
     pub(super) fn refresh(&self, base: Base) {
         let mut inner = self.write();
-        if inner.base.height() != base.height() {
+        if inner.base().height() != base.height() {
             return;
         }
-        let old = std::mem::replace(&mut inner.base, Arc::new(base));
+        let stored = Arc::new(CachedBase::new(base, self.cache_bytes));
+        let old = std::mem::replace(&mut inner.stored, stored);
         drop(inner);
         drop(old);
     }
@@ -177,12 +186,12 @@ impl Layers {
 
     /// Oldest height whose state is there.
     pub(super) fn oldest(&self) -> u64 {
-        self.read().base.oldest()
+        self.read().base().oldest()
     }
 
     /// The state at the last checkpoint.
     pub(super) fn base(&self) -> Arc<Base> {
-        Arc::clone(&self.read().base)
+        Arc::clone(self.read().base())
     }
 
     pub(super) fn size(&self) -> Size {
@@ -263,14 +272,21 @@ impl Layers {
 
     /// Replaces the frozen changes by `base` after the checkpoint was written.
     pub(super) fn thaw(&self, base: Base) {
+        let height = base.height();
+        let (before, frozen) = {
+            let inner = self.read();
+            (Arc::clone(&inner.stored), inner.frozen.clone())
+        };
+        let frozen = frozen.expect("a checkpoint is written of frozen changes");
+        let stored = Arc::new(before.followed_by(base, &frozen.diff));
         let mut inner = self.write();
         let above = inner.history.iter();
-        let written = above.take_while(|reverse| reverse.height <= base.height());
+        let written = above.take_while(|reverse| reverse.height <= height);
         let written = written.count();
         let old = (
             inner.frozen.take(),
             inner.history.drain(..written).collect::<Vec<_>>(),
-            std::mem::replace(&mut inner.base, Arc::new(base)),
+            std::mem::replace(&mut inner.stored, stored),
         );
         drop(inner);
         drop(old);
@@ -284,7 +300,7 @@ impl Layers {
         {
             return Ok(Some(*found));
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(inner.base());
         drop(inner);
         base.transaction(hash)
     }
@@ -294,7 +310,7 @@ impl Layers {
         if let Some(found) = inner.layers().find_map(|layer| layer.blocks.get(hash)) {
             return Ok(Some(*found));
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(inner.base());
         drop(inner);
         base.block(hash)
     }
@@ -304,7 +320,7 @@ impl Layers {
         let inner = self.read();
         let above = inner.layers().rev().flat_map(|layer| &layer.epochs);
         let mut above: Vec<u64> = above.copied().collect();
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(inner.base());
         drop(inner);
         let mut found = base.epoch_blocks(0, usize::MAX)?;
         found.append(&mut above);
@@ -323,7 +339,7 @@ impl Layers {
             let found = layer.logs.get(&term).into_iter().flatten();
             above.extend(found.filter(|height| heights.contains(*height)));
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(inner.base());
         drop(inner);
         let mut found = Vec::new();
         base.blocks_with_logs(term, heights, &mut |height| found.push(height))?;
@@ -340,13 +356,13 @@ impl Layers {
         most: usize,
     ) -> Result<Option<(u64, Vec<TxPlace>)>, StoreError> {
         let inner = self.read();
-        let Some(from) = inner.base.addresses_from() else {
+        let Some(from) = inner.base().addresses_from() else {
             return Ok(None);
         };
         let above = inner.layers();
         let above = above.flat_map(|layer| layer.transactions_of(address, places.clone()));
         let mut found: Vec<TxPlace> = above.take(most).collect();
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(inner.base());
         drop(inner);
         found.append(&mut base.transactions_of(address, places, most - found.len())?);
         Ok(Some((from, found)))
@@ -360,7 +376,7 @@ impl Layers {
         most: usize,
     ) -> Result<Option<ChangedSince>, StateError> {
         let inner = self.read();
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(inner.base());
         let up_to = |reverse: &&Arc<Reverse>| reverse.height <= height;
         let above = inner.history.iter().take_while(up_to);
         let mut changes: Vec<Changed> = above.map(|reverse| Changed::of(reverse)).collect();
@@ -409,7 +425,7 @@ impl FlatState for StateAt {
                 return Ok(*account);
             }
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(&inner.stored);
         drop(inner);
         base.account(key)
     }
@@ -431,7 +447,7 @@ impl FlatState for StateAt {
                 return Ok(value);
             }
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(&inner.stored);
         drop(inner);
         base.storage(account, slot)
     }
@@ -444,7 +460,7 @@ impl FlatState for StateAt {
                 return Ok(Some(code.clone()));
             }
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(&inner.stored);
         drop(inner);
         base.code(hash)
     }
@@ -470,7 +486,7 @@ impl FlatState for StateAt {
         for diff in inner.reverse(self.height)?.rev() {
             changes.accounts.extend(diff.accounts.range(lo..=hi));
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(&inner.stored);
         drop(inner);
         Overlay::new(&*base, &changes).accounts_from(lo, hi, f)
     }
@@ -500,7 +516,7 @@ impl FlatState for StateAt {
             add(&layer.diff);
         }
         inner.reverse(self.height)?.rev().for_each(&mut add);
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(&inner.stored);
         drop(inner);
         let changes = StateDiff {
             storage: BTreeMap::from([(*account, slots)]),
@@ -523,7 +539,7 @@ impl FlatState for StateAt {
                 return Ok(branch.clone());
             }
         }
-        let base = Arc::clone(&inner.base);
+        let base = Arc::clone(&inner.stored);
         drop(inner);
         base.branch(key)
     }

@@ -54,6 +54,7 @@ mod snapshot_file;
 mod succession;
 #[cfg(test)]
 mod tests;
+mod trie_cache;
 mod types;
 mod write;
 
@@ -73,8 +74,8 @@ use std::{
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{CommitCertificate, ForkSchedule, Height};
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, StateError,
-    TimeLimit, TxSource, build_block, fork_schedule,
+    Block, BlockAttributes, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, StateError,
+    TimeLimit, TxSource, build_block, complete_block, fork_schedule,
 };
 use axolotl_storage::block_log::{BlockLog, BlockRecord};
 use tokio::sync::watch;
@@ -119,6 +120,7 @@ struct Inner {
     /// The data directory.
     dir: PathBuf,
     options: StorageOptions,
+    cores: Cores,
     layers: Arc<Layers>,
     /// Whether the store is empty: the state of a peer is awaited.
     lacks_state: AtomicBool,
@@ -154,12 +156,17 @@ impl Inner {
         self.lacks_state.store(false, Ordering::Release);
     }
 
-    /// Refuses to execute on a state that is not there: whatever follows from it would be wrong.
-    fn check_state(&self) -> Result<(), StateError> {
-        match self.lacks_state() {
-            true => Err(StateError(StateUnavailable::Missing.to_string())),
-            false => Ok(()),
+    /// Runs an execution on the tip, which does not move meanwhile. Refuses if there is no state: the result would be wrong.
+    fn on_tip(
+        &self,
+        execute: impl FnOnce(&Head, &dyn FlatState) -> Result<ExecutedBlock, ExecutionError>,
+    ) -> Result<ExecutedBlock, ExecutionError> {
+        if self.lacks_state() {
+            return Err(StateError(StateUnavailable::Missing.to_string()).into());
         }
+        let _tip_stays = self.tip_lock.read().unwrap_or_else(PoisonError::into_inner);
+        let tip = self.tip().head;
+        execute(&tip, &self.state_at(tip.header.number))
     }
 }
 
@@ -245,24 +252,19 @@ impl Chain {
         txs: &mut dyn TxSource,
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        self.inner.check_state()?;
-        let _tip_stays = self
-            .inner
-            .tip_lock
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
-        let tip = self.tip();
-        let state = self.inner.state_at(tip.header.number);
-        build_block(
-            &self.inner.spec,
-            &tip.header,
-            tip.hash,
-            &state,
-            tip.governance(),
-            attributes,
-            txs,
-            limit,
-        )
+        self.inner.on_tip(|tip, state| {
+            build_block(
+                &self.inner.spec,
+                &tip.header,
+                tip.hash,
+                state,
+                tip.governance(),
+                attributes,
+                txs,
+                limit,
+                self.inner.cores,
+            )
+        })
     }
 
     /// Executes a block on top of the tip and checks all that follows from it.
@@ -274,13 +276,31 @@ impl Chain {
         block: Block,
         limit: &dyn TimeLimit,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        self.inner.check_state()?;
-        let _tip_stays = self
-            .inner
-            .tip_lock
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
-        self.inner.execute(block, limit)
+        self.inner.on_tip(|_, _| self.inner.execute(block, limit))
+    }
+
+    /// Executes the draft of a block on top of the tip, and fills in what follows from it.
+    ///
+    /// # Errors
+    /// See [`complete_block`].
+    pub fn complete(
+        &self,
+        draft: Block,
+        limit: &dyn TimeLimit,
+    ) -> Result<ExecutedBlock, ExecutionError> {
+        self.inner.on_tip(|tip, state| {
+            let (spec, cores) = (&self.inner.spec, self.inner.cores);
+            complete_block(
+                spec,
+                &tip.header,
+                tip.hash,
+                state,
+                tip.governance(),
+                draft,
+                limit,
+                cores,
+            )
+        })
     }
 
     /// Applies a block that was built or executed on the tip, and writes it to the block log. It is

@@ -10,7 +10,8 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::{
-    Block, BlockError, ChainSpec, ExecutionError, Transaction, Tx, Unlimited, state::stored_root,
+    Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Tx, Unlimited,
+    state::stored_root,
 };
 use axolotl_storage::{
     block_log::{
@@ -188,7 +189,7 @@ fn open_over(
     } else {
         base
     };
-    let layers = Arc::new(Layers::new(store, base));
+    let layers = Arc::new(Layers::new(store, base, options.trie_cache_bytes));
     let state = StateAt {
         layers: Arc::clone(&layers),
         height: height.0,
@@ -213,10 +214,11 @@ fn open_over(
         tip_lock: RwLock::default(),
         head: watch::Sender::new(Arc::clone(&tip.head)),
         tip: RwLock::new(tip),
+        cores: Cores::available(),
         cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
         served: Mutex::default(),
         oldest_moves: Mutex::default(),
-        checkpointer: Mutex::new(Checkpointer::new(height.0, options.overlay_bytes)),
+        checkpointer: Mutex::new(Checkpointer::new(height.0)),
         records: Mutex::new(RecordStore::open(&dir.join("epochs"))?),
         staging: Mutex::new(Staging::open(&dir.join("staged"))?),
         damaged: watch::Sender::default(),
@@ -386,9 +388,7 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
         // The log was synced when it was opened.
         take_up_records(inner)?;
         let size = inner.layers.size();
-        if size.bytes >= inner.options.overlay_bytes
-            || size.blocks >= inner.options.checkpoint_blocks
-        {
+        if size.bytes >= inner.overlay_bytes() || size.blocks >= inner.options.checkpoint_blocks {
             inner.checkpoint_now()?;
         }
         height = height.next();

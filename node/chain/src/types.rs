@@ -13,6 +13,15 @@ use axolotl_storage::{block_log::BLOCK_LOG_OPTIONS, state_store::StateHistory};
 
 use super::epochs::set_of;
 
+/// Memory that a budget leaves for everything but the overlay and the trie cache: pool, connections and answers, under attack.
+const RESERVED_BYTES: u64 = 320 << 20;
+/// The overlay of a small state.
+const MIN_OVERLAY_BYTES: usize = 8 << 20;
+/// In a large state nearly every change rewrites a page of its own, unless a checkpoint has about as many changes as there are pages.
+const OVERLAY_BYTES_PER_LEAF: u64 = 32;
+/// Holds the tries of some ten thousand accounts.
+const MIN_TRIE_CACHE_BYTES: usize = 4 << 20;
+
 /// Sizes and times of the storage.
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
@@ -20,9 +29,9 @@ pub struct StorageOptions {
     pub checkpoint_blocks: u64,
     /// … or this long after the last one …
     pub checkpoint_interval: Duration,
-    /// … or when what lies over the last one takes this many bytes, or up to a quarter less. When twice as many
+    /// … or when the changes since then fill the overlay, which grows with the state up to this many bytes. When twice as many
     /// have come together while a checkpoint is being written, publishing waits for it.
-    pub overlay_bytes: usize,
+    pub max_overlay_bytes: usize,
     /// How far back the state of blocks is kept.
     pub state_history: StateHistory,
     /// Whether transactions are found by the addresses that take part in them; `None`: as before.
@@ -36,6 +45,8 @@ pub struct StorageOptions {
     pub block_cache_bytes: usize,
     /// Cache of the state store, bytes. It is small, since the system's page cache lies below it.
     pub store_cache_bytes: usize,
+    /// Cache of decoded branches and buckets, bytes.
+    pub trie_cache_bytes: usize,
 }
 
 impl Default for StorageOptions {
@@ -43,14 +54,35 @@ impl Default for StorageOptions {
         Self {
             checkpoint_blocks: 1_024,
             checkpoint_interval: Duration::from_secs(30),
-            overlay_bytes: 8 << 20,
+            max_overlay_bytes: MIN_OVERLAY_BYTES,
             state_history: StateHistory::Time(Duration::from_secs(30 * 60)),
             address_index: None,
             awaits_state_from: None,
             segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
             block_cache_bytes: 4 << 20,
             store_cache_bytes: 8 << 20,
+            trie_cache_bytes: MIN_TRIE_CACHE_BYTES,
         }
+    }
+}
+
+impl StorageOptions {
+    /// Returns the options for a node that may use so much memory, bytes. Only a large state takes what they allow.
+    pub fn within(memory: u64) -> Self {
+        let spare = usize::try_from(memory.saturating_sub(RESERVED_BYTES)).unwrap_or(usize::MAX);
+        Self {
+            // Up to three overlays are in memory while a checkpoint is written.
+            max_overlay_bytes: MIN_OVERLAY_BYTES + spare / 8,
+            trie_cache_bytes: MIN_TRIE_CACHE_BYTES + spare / 2,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the size of the overlay for a state of so many accounts and slots.
+    pub(super) fn overlay_bytes(&self, leaves: u64) -> usize {
+        let wanted = usize::try_from(leaves.saturating_mul(OVERLAY_BYTES_PER_LEAF));
+        let wanted = wanted.unwrap_or(usize::MAX).max(MIN_OVERLAY_BYTES);
+        wanted.min(self.max_overlay_bytes)
     }
 }
 
@@ -200,4 +232,25 @@ pub struct ChainStats {
     pub cached_bytes: usize,
     /// Bytes of the block log.
     pub block_log_bytes: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_state_takes_what_the_budget_allows() {
+        let sizes = |budget_mib: u64, leaves| {
+            let options = StorageOptions::within(budget_mib << 20);
+            (
+                options.overlay_bytes(leaves) >> 20,
+                options.trie_cache_bytes >> 20,
+            )
+        };
+        assert_eq!(sizes(64, u64::MAX), (8, 4));
+        assert_eq!(sizes(512, 1_000), (8, 100));
+        assert_eq!(sizes(512, 1 << 19), (16, 100));
+        assert_eq!(sizes(512, 10_000_000), (32, 100));
+        assert_eq!(sizes(4_096, 10_000_000), (305, 1_892));
+    }
 }

@@ -77,6 +77,7 @@ impl Inner {
             tip.governance(),
             block,
             limit,
+            self.cores,
         )
     }
 
@@ -146,13 +147,12 @@ impl Inner {
         proof: BlockProof,
     ) -> Result<(), StorageError> {
         let tip = self.tip();
-        let before = self.state_at(tip.head.header.number);
-        let reverse = executed.diff.inverse(&before)?;
         let ExecutedBlock {
             block,
             hash,
             receipts,
             diff,
+            reverse,
             ..
         } = executed;
         let begins_epoch = begins_epoch(&block.header, &proof);

@@ -34,6 +34,7 @@ pub mod state;
 mod template;
 pub mod transaction;
 
+pub use axolotl_cores::Cores;
 pub use base_fee::next_base_fee;
 pub use block::{Block, BlockError};
 pub use execution::{
@@ -41,8 +42,8 @@ pub use execution::{
     Governance, InvalidBlock, MAX_ROOT_TIME_PER_KEY, Replay, RequestFault, Simulated,
     SimulatedBlock, SimulatedCall, Simulation, SimulationError, SkipReason, StateOverride,
     StateOverrides, StepSink, TimeLimit, TraceError, TraceLimits, TraceMemory, TxSource, Unlimited,
-    build_block, call, check_request, create_access_list, estimate_gas, execute_block, precompiles,
-    simulate, trace_call, unsigned,
+    build_block, call, check_request, complete_block, create_access_list, estimate_gas,
+    execute_block, precompiles, simulate, trace_call, unsigned,
 };
 pub use forks::{UnknownFork, fork_schedule};
 pub use genesis::{ChainSpec, FieldFault, GenesisError};

@@ -8,7 +8,7 @@ use std::{
 use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_ledger::{
-    CallError, CallRequest, ExecutedBlock, ExecutionError, StateOverrides, TimeLimit, Tx,
+    CallError, CallRequest, Cores, ExecutedBlock, ExecutionError, StateOverrides, TimeLimit, Tx,
     build_block, call, execute_block,
 };
 use serde_json::json;
@@ -54,6 +54,7 @@ fn build(chain: &TestChain, source: &mut Queue, limit: &dyn TimeLimit) -> Execut
         chain.attributes(),
         source,
         limit,
+        Cores::ONE,
     )
     .unwrap()
 }
@@ -105,6 +106,7 @@ fn a_check_that_is_interrupted_says_nothing_of_the_block() {
             chain.governance(),
             built.block.clone(),
             limit,
+            Cores::ONE,
         )
     };
     for look in [2, 5, 50, 500] {

@@ -15,10 +15,10 @@ use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use alloy_trie::{Nibbles, proof::verify_proof};
 use axolotl_ledger::{
-    Account, FlatState, MemoryState, Overlay, StateDiff, StateError, Tx,
+    Account, Cores, FlatState, MemoryState, Overlay, StateDiff, StateError, Tx,
     state::{
         BUCKET_LEAVES, Branch, BranchKey, StateBuilder, account_key, prove_account, prove_slot,
-        stored_root,
+        stored_root, update_tries,
     },
     state_root_from_scratch, update_root,
 };
@@ -28,10 +28,14 @@ use serde_json::json;
 
 /// Checks a difference against the state that it applies to, applies it, and returns the root.
 fn apply(state: &mut MemoryState, mut diff: StateDiff) -> B256 {
+    let mut in_parallel = diff.clone();
     let root = update_root(state, &mut diff).unwrap();
     let scratch = state_root_from_scratch(&Overlay::new(state, &diff)).unwrap();
     assert_eq!(root, scratch);
     let inverse = diff.inverse(state).unwrap();
+    let tries = update_tries(state, &mut in_parallel, Cores::new(4)).unwrap();
+    assert_eq!(tries, (root, inverse.branches.clone()));
+    assert_eq!(in_parallel, diff);
     let before = state.clone();
     state.apply(&diff);
     assert_eq!(stored_root(state).unwrap(), root);
@@ -466,4 +470,29 @@ fn an_empty_account_of_the_genesis_goes_when_it_is_touched() {
         chain.head.state_root,
         state_root_from_scratch(&chain.state).unwrap()
     );
+}
+
+/// Enough keys for several cores: in the trie of accounts, in one storage trie, and in many small ones.
+#[test]
+fn several_cores_give_the_same_tries() {
+    let key = |number: u64| alloy_primitives::keccak256(number.to_be_bytes());
+    let mut state = MemoryState::default();
+    // Fills, changes and extends, removes most.
+    for (keys, value) in [(0..900, 1), (300..1_200, 2), (20..1_200, 0)] {
+        let mut diff = StateDiff::default();
+        for number in keys {
+            let account = Account {
+                nonce: value,
+                ..Account::default()
+            };
+            diff.accounts
+                .insert(key(number), (value > 0).then_some(account));
+            for owner in [0, number] {
+                let slots = diff.storage.entry(key(owner)).or_default();
+                slots.insert(key(number), U256::from(value));
+            }
+        }
+        apply(&mut state, diff);
+    }
+    assert_eq!(leaves_of(&state).accounts.len(), 20);
 }

@@ -56,7 +56,7 @@ impl Faults {
 
     /// Reads a size in bytes, as Docker writes it.
     pub(super) fn size(&mut self, name: &str, text: &str, min: u64) -> Option<u64> {
-        let size = bytes(text.trim()).filter(|size| *size >= min);
+        let size = user_file::value::size(text).filter(|size| *size >= min);
         if size.is_none() {
             self.add(format!(
                 "{name}={text:?}: expected a size such as 512m or 20g, {} MiB at least",
@@ -90,41 +90,5 @@ impl Faults {
             self.add(format!("{name}={text:?}: expected {}", words.join(" or ")));
         }
         chosen.map(|(_, value)| *value)
-    }
-}
-
-/// Parses a size as Docker writes it: a number and b, k, m or g.
-fn bytes(text: &str) -> Option<u64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match text[digits.len()..].to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kb" | "ki" | "kib" => 1 << 10,
-        "m" | "mb" | "mi" | "mib" => 1 << 20,
-        "g" | "gb" | "gi" | "gib" => 1 << 30,
-        "t" | "tb" | "ti" | "tib" => 1 << 40,
-        _ => return None,
-    };
-    digits.trim_end().parse::<u64>().ok()?.checked_mul(unit)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_are_read_as_docker_writes_them() {
-        let cases = [
-            ("512m", Some(512 << 20)),
-            ("2G", Some(2 << 30)),
-            ("2 GiB", Some(2 << 30)),
-            ("100", Some(100)),
-            ("1.5g", None),
-            ("m", None),
-            ("512x", None),
-            ("99999999999g", None),
-        ];
-        for (text, size) in cases {
-            assert_eq!(bytes(text), size, "{text}");
-        }
     }
 }

@@ -279,6 +279,13 @@ impl ProcessRuntime {
         command
             .arg("node")
             .env_clear()
+            // A process has no container from which to read its limit.
+            .envs(
+                options
+                    .limits
+                    .memory
+                    .map(|bytes| ("MEMORY_BUDGET", bytes.to_string())),
+            )
             .envs(node_settings(spec, &options.environment))
             .envs(options.files.iter().map(|file| (&file.setting, &file.path)))
             .env(

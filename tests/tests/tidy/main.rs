@@ -110,7 +110,7 @@ const NODE_MODULES: [(&str, &[&str]); 15] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 29] = [
+const PACKAGES: [(&str, &[&str]); 30] = [
     ("common", &[]),
     ("common/jsonrpc", &["common", "service"]),
     ("common/metrics", &[]),
@@ -122,7 +122,8 @@ const PACKAGES: [(&str, &[&str]); 29] = [
     ("model", &["common"]),
     ("node/consensus", &["common"]),
     ("node/consensus/mutants", &["common"]),
-    ("node/ledger", &["common"]),
+    ("node/cores", &[]),
+    ("node/ledger", &["common", "cores"]),
     ("node/storage", &["common", "ledger", "userfile"]),
     ("node/chain", &["common", "ledger", "metrics", "storage"]),
     ("node/txpool", &["common", "ledger", "metrics"]),

@@ -32,7 +32,7 @@ struct States {
 fn open(dir: &Path, keep: StateHistory) -> Arc<Layers> {
     let store = StateStore::open(&dir.join("state"), 1 << 20, keep).unwrap();
     let (_, base) = store.base().unwrap();
-    Arc::new(Layers::new(store, base))
+    Arc::new(Layers::new(store, base, 1 << 20))
 }
 
 fn header(height: u64) -> Header {

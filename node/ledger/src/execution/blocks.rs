@@ -8,6 +8,7 @@ use alloy_primitives::{Address, B64, B256, Bytes, U256, keccak256};
 use alloy_rlp::Encodable;
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{ForkSchedule, PublicKey, limits::MIN_TRANSACTION_GAS};
+use axolotl_cores::Cores;
 use revm::{ExecuteCommitEvm, ExecuteEvm, SystemCallCommitEvm, state::EvmState};
 
 use super::{
@@ -24,12 +25,14 @@ use crate::{
     genesis::ChainSpec,
     receipts::{Receipt, log_bytes, receipts_root_and_bloom},
     rules::Rules,
-    state::{FlatState, StateDiff, StateError, update_root},
+    state::{FlatState, StateError, update_tries},
     transaction::{Transaction, TransactionError, Tx},
 };
 
 /// A transaction that changes more keys than this is left out when there is no time for its part of the root: 5 ms.
 const FREE_KEYS: usize = 64;
+/// Transactions for which another core is used for their root and that of their receipts.
+const TRANSACTIONS_PER_CORE: usize = 128;
 
 /// Builds the block after `parent`: `state` is the one after `parent`, `governance` names the
 /// validators that vote on it. A request that the block cannot hold is left out; a record that is due
@@ -51,13 +54,14 @@ pub fn build_block(
     attributes: BlockAttributes,
     txs: &mut dyn TxSource,
     limit: &dyn TimeLimit,
+    cores: Cores,
 ) -> Result<ExecutedBlock, ExecutionError> {
     let BlockAttributes {
         timestamp,
         builder,
         requests,
     } = attributes;
-    let header = header_after(spec, parent, parent_hash, timestamp, &builder)?;
+    let mut header = header_after(spec, parent, parent_hash, timestamp, &builder)?;
     let schedule = fork_schedule(state)?;
     let rules = spec.rules_of(&header, &schedule)?;
     let mut requests = requests_of(spec, governance, header.number, requests);
@@ -98,8 +102,10 @@ pub fn build_block(
             Err(Refusal::Interrupted) => txs.interrupted(&tx),
         }
     }
+    header.requests_hash = Some(requests_hash(&requests));
     let draft = Block::new(header, transactions, requests);
-    finish(draft, run, state, above)
+    txs.closed(&draft);
+    finish(draft, run, state, above, cores)
 }
 
 /// Executes a block on top of `parent` and compares all that follows with its header: `state` is
@@ -119,6 +125,41 @@ pub fn execute_block(
     governance: Governance<'_>,
     block: Block,
     limit: &dyn TimeLimit,
+    cores: Cores,
+) -> Result<ExecutedBlock, ExecutionError> {
+    let found = block.header.clone();
+    let executed = complete_block(
+        spec,
+        parent,
+        parent_hash,
+        state,
+        governance,
+        block,
+        limit,
+        cores,
+    )?;
+    compare(&found, &executed.block.header)?;
+    Ok(executed)
+}
+
+/// Executes a block whose roots, bloom filter and gas used are not known yet (see [`TxSource::closed`]), and fills them in. The
+/// result is a block that [`execute_block`] accepts.
+///
+/// # Errors
+/// See [`execute_block`].
+#[allow(
+    clippy::too_many_arguments,
+    reason = "the inputs of a state transition"
+)]
+pub fn complete_block(
+    spec: &ChainSpec,
+    parent: &Header,
+    parent_hash: B256,
+    state: &dyn FlatState,
+    governance: Governance<'_>,
+    block: Block,
+    limit: &dyn TimeLimit,
+    cores: Cores,
 ) -> Result<ExecutedBlock, ExecutionError> {
     let Block {
         header: found,
@@ -158,11 +199,15 @@ pub fn execute_block(
         .iter()
         .map(|request| request[..].length())
         .sum();
-    let size = draft.encode().len() - draft.header.length() + found.length() - records;
-    if size > spec.max_block_bytes {
-        let limit = spec.max_block_bytes;
-        return Err(InvalidBlock::TooLong { size, limit }.into());
-    }
+    let body = draft.encode().len() - draft.header.length() - records;
+    let check_size = |header: &Header| {
+        let (size, limit) = (body + header.length(), spec.max_block_bytes);
+        match size > limit {
+            true => Err(InvalidBlock::TooLong { size, limit }),
+            false => Ok(()),
+        }
+    };
+    check_size(&found)?;
     let mut run = Run::start(spec, (&draft.header, rules), state, limit)?;
     for (index, tx) in draft.transactions.iter().enumerate() {
         let outcome = if tx.gas_limit() > run.gas_left() {
@@ -188,8 +233,9 @@ pub fn execute_block(
     if limit.left() == Some(Duration::ZERO) {
         return Err(ExecutionError::Interrupted);
     }
-    let executed = finish(draft, run, state, above)?;
-    compare(&found, &executed.block.header)?;
+    let executed = finish(draft, run, state, above, cores)?;
+    // The gas used has lengthened the header.
+    check_size(&executed.block.header)?;
     Ok(executed)
 }
 
@@ -396,11 +442,6 @@ impl<'a> Run<'a> {
         meter.reserve(keys.saturating_add(1));
         Ok(())
     }
-
-    fn finish(self) -> (u64, Vec<Receipt>, StateDiff) {
-        let diff = self.evm.ctx.journaled_state.database.diff();
-        (self.gas_used, self.receipts, diff)
-    }
 }
 
 /// Makes the calls that Prague and Osaka make before the first transaction of a block: the parent's
@@ -433,15 +474,27 @@ fn finish(
     run: Run<'_>,
     state: &dyn FlatState,
     schedule: Option<ForkSchedule>,
+    cores: Cores,
 ) -> Result<ExecutedBlock, ExecutionError> {
-    let (gas_used, receipts, mut diff) = run.finish();
+    let (gas_used, receipts) = (run.gas_used, run.receipts);
+    let (mut diff, mut reverse) = run.evm.ctx.journaled_state.database.diff_and_reverse();
     if let Some(schedule) = schedule {
         write_schedule(&schedule, state, &mut diff)?;
+        reverse = diff.inverse(state)?;
     }
-    let transactions_root = draft.transactions_root();
-    let (receipts_root, logs_bloom) = receipts_root_and_bloom(&receipts);
-    let state_root = update_root(state, &mut diff)
-        .map_err(|StateError(why)| StateError(format!("state root: {why}")))?;
+    let (tries, (transactions_root, (receipts_root, logs_bloom))) =
+        cores.for_work(receipts.len(), TRANSACTIONS_PER_CORE).join(
+            || update_tries(state, &mut diff, cores),
+            || {
+                (
+                    draft.transactions_root(),
+                    receipts_root_and_bloom(&receipts),
+                )
+            },
+        );
+    let (state_root, branches) =
+        tries.map_err(|StateError(why)| StateError(format!("state root: {why}")))?;
+    reverse.branches = branches;
     let header = Header {
         state_root,
         transactions_root,
@@ -459,5 +512,6 @@ fn finish(
         block,
         receipts,
         diff,
+        reverse,
     })
 }

@@ -201,15 +201,21 @@ impl<'a> BlockState<'a> {
 
     /// Returns the difference to the base. Storage roots are still the old ones.
     pub(super) fn diff(&self) -> StateDiff {
-        let mut diff = StateDiff::default();
-        // The maps are walked in no particular order; the result is sorted by key.
+        self.diff_and_reverse().0
+    }
+
+    /// Returns [`Self::diff`], and the same accounts and slots as they are in the base.
+    pub(super) fn diff_and_reverse(&self) -> (StateDiff, StateDiff) {
+        let (mut diff, mut reverse) = (StateDiff::default(), StateDiff::default());
+        // The maps are walked in no particular order; the results are sorted by key.
         for account in self.accounts.values() {
-            let slots: BTreeMap<B256, U256> = account
+            let (slots, slots_before): (BTreeMap<B256, U256>, BTreeMap<B256, U256>) = account
                 .storage
                 .iter()
                 .filter(|(_, slot)| slot.now != slot.before)
-                .map(|(slot, value)| (slot_key(slot), value.now))
-                .collect();
+                .map(|(slot, value)| (slot_key(slot), value))
+                .map(|(key, value)| ((key, value.now), (key, value.before)))
+                .unzip();
             let before = account.before.unwrap_or_default();
             let now = account.info.as_ref().map(|info| Account {
                 nonce: info.nonce,
@@ -226,11 +232,13 @@ impl<'a> BlockState<'a> {
                 diff.code.insert(now.code_hash, code.original_bytes());
             }
             diff.accounts.insert(account.key, now);
+            reverse.accounts.insert(account.key, account.before);
             if !slots.is_empty() {
                 diff.storage.insert(account.key, slots);
+                reverse.storage.insert(account.key, slots_before);
             }
         }
-        diff
+        (diff, reverse)
     }
 }
 

@@ -29,7 +29,7 @@ use crate::{
     transaction::{TransactionError, Tx},
 };
 
-pub use blocks::{build_block, execute_block};
+pub use blocks::{build_block, complete_block, execute_block};
 pub use calls::{call, create_access_list, estimate_gas};
 pub use deadline::{MAX_ROOT_TIME_PER_KEY, TimeLimit, Unlimited};
 pub use evm::precompiles;
@@ -70,6 +70,9 @@ pub trait TxSource {
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         self.skip_sender(tx, &SkipReason::Invalid(why.clone()));
     }
+
+    /// The block takes no more transactions, and its roots are computed next. [`complete_block`] turns `draft` into the same block.
+    fn closed(&mut self, _draft: &Block) {}
 }
 
 /// Why no more transactions of a sender are tried for a block.
@@ -105,6 +108,8 @@ pub struct ExecutedBlock {
     pub receipts: Vec<Receipt>,
     /// Changes of the state.
     pub diff: StateDiff,
+    /// The difference that takes `diff` back: see [`StateDiff::inverse`].
+    pub reverse: StateDiff,
 }
 
 impl ExecutedBlock {

@@ -23,7 +23,7 @@ pub use overlay::Overlay;
 pub use page::{Page, accounts_page, slots_page};
 pub use root::{
     prove_account, prove_slot, state_root_from_scratch, storage_root_from_scratch, stored_root,
-    update_root,
+    update_root, update_tries,
 };
 pub use trie::{BUCKET_LEAVES, Branch, BranchKey, Child};
 pub(crate) use trie::{Value, branch_node, built_node, range_of};
@@ -162,6 +162,9 @@ pub fn slot_key(slot: &U256) -> B256 {
     keccak256(slot.to_be_bytes::<32>())
 }
 
+/// Branches of the tries by position; `None` where there is none.
+pub type Branches = BTreeMap<BranchKey, Option<Arc<Branch>>>;
+
 /// The changes of a block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateDiff {
@@ -172,7 +175,7 @@ pub struct StateDiff {
     /// New code by hash. Code is never removed.
     pub code: BTreeMap<B256, Bytes>,
     /// Branches of the tries after the block; `None` is a removed one. [`update_root`] fills them in.
-    pub branches: BTreeMap<BranchKey, Option<Arc<Branch>>>,
+    pub branches: Branches,
 }
 
 impl StateDiff {

@@ -4,10 +4,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use alloy_primitives::{B256, Bytes, U256};
 use alloy_trie::{EMPTY_ROOT_HASH, HashBuilder, Nibbles};
+use axolotl_cores::Cores;
 
 use super::{
-    Account, Branch, BranchKey, FIRST_KEY, FlatState, LAST_KEY, StateDiff, StateError,
-    trie::{self, Change, Leaf, Stored},
+    Account, Branch, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff, StateError,
+    trie::{self, Change, KEYS_PER_CORE, Leaf, Stored, Updated},
 };
 
 /// The trie of accounts.
@@ -61,46 +62,74 @@ impl Stored<U256> for Storage<'_> {
 /// # Errors
 /// When `base` cannot be read or is damaged, or an account that does not exist has storage.
 pub fn update_root(base: &dyn FlatState, diff: &mut StateDiff) -> Result<B256, StateError> {
-    let StateDiff {
-        accounts,
-        storage,
-        branches,
-        ..
-    } = diff;
-    for (key, slots) in storage.iter() {
-        let value = |value: &U256| (!value.is_zero()).then_some(*value);
-        let changes: Vec<Change<U256>> = slots.iter().map(|(slot, v)| (*slot, value(v))).collect();
-        let trie = Storage {
-            state: base,
-            account: *key,
+    Ok(update_tries(base, diff, Cores::ONE)?.0)
+}
+
+/// Does what [`update_root`] does on several cores, and also returns the changed branches as they were before.
+///
+/// # Errors
+/// See [`update_root`].
+pub fn update_tries(
+    base: &dyn FlatState,
+    diff: &mut StateDiff,
+    cores: Cores,
+) -> Result<(B256, Branches), StateError> {
+    let (mut after, mut replaced) = (Vec::new(), Vec::new());
+    let mut collect = |account, updated: Updated| {
+        let key = |prefix| BranchKey { account, prefix };
+        let (new, old) = (updated.branches.into_iter(), updated.replaced.into_iter());
+        after.extend(new.map(|(prefix, branch)| (key(prefix), branch)));
+        replaced.extend(old.map(|(prefix, branch)| (key(prefix), Some(branch))));
+        updated.root
+    };
+    for (key, updated) in update_storage(base, &diff.storage, cores)? {
+        let storage_root = collect(Some(key), updated);
+        let account = match diff.accounts.get(&key) {
+            Some(account) => *account,
+            None => base.account(&key)?,
         };
-        let mut changed = |prefix, branch| {
-            let account = Some(*key);
-            branches.insert(BranchKey { account, prefix }, branch);
-        };
-        let storage_root = trie::update(&trie, &changes, &mut changed)?;
-        let after = match accounts.get(key) {
-            Some(after) => *after,
-            None => base.account(key)?,
-        };
-        match after {
+        match account {
             Some(account) => {
                 let account = Account {
                     storage_root,
                     ..account
                 };
-                accounts.insert(*key, Some(account));
+                diff.accounts.insert(key, Some(account));
             }
             None if storage_root == EMPTY_ROOT_HASH => {}
             None => return Err(StateError(format!("no account {key}, but storage of it"))),
         }
     }
-    let changes: Vec<Change<Account>> = accounts.iter().map(|(k, v)| (*k, *v)).collect();
-    let mut changed = |prefix, branch| {
-        let account = None;
-        branches.insert(BranchKey { account, prefix }, branch);
+    let changes: Vec<Change<Account>> = diff.accounts.iter().map(|(k, v)| (*k, *v)).collect();
+    let root = collect(None, trie::update(&Accounts(base), &changes, cores)?);
+    let mut after = Branches::from_iter(after);
+    let mut before: Branches = after.keys().map(|key| (*key, None)).collect();
+    before.append(&mut Branches::from_iter(replaced));
+    diff.branches.append(&mut after);
+    Ok((root, before))
+}
+
+/// Updates the storage tries: each large one on all cores, and the small ones side by side.
+fn update_storage(
+    state: &dyn FlatState,
+    storage: &BTreeMap<B256, BTreeMap<B256, U256>>,
+    cores: Cores,
+) -> Result<Vec<(B256, Updated)>, StateError> {
+    let update = |&(&account, slots): &(&B256, &BTreeMap<B256, U256>), cores| {
+        let value = |value: &U256| (!value.is_zero()).then_some(*value);
+        let changes: Vec<Change<U256>> = slots.iter().map(|(slot, v)| (*slot, value(v))).collect();
+        let updated = trie::update(&Storage { state, account }, &changes, cores)?;
+        Ok((account, updated))
     };
-    trie::update(&Accounts(base), &changes, &mut changed)
+    let (small, large): (Vec<_>, Vec<_>) = storage
+        .iter()
+        .partition(|(_, slots)| cores.for_work(slots.len(), KEYS_PER_CORE) == Cores::ONE);
+    let keys = small.iter().map(|(_, slots)| slots.len()).sum();
+    let small = cores
+        .for_work(keys, KEYS_PER_CORE)
+        .map(&small, |trie| update(trie, Cores::ONE));
+    let large = large.iter().map(|trie| update(trie, cores));
+    small.into_iter().chain(large).collect()
 }
 
 /// Returns the state root of a state without any change to it.
@@ -108,7 +137,7 @@ pub fn update_root(base: &dyn FlatState, diff: &mut StateDiff) -> Result<B256, S
 /// # Errors
 /// When the state cannot be read.
 pub fn stored_root(state: &dyn FlatState) -> Result<B256, StateError> {
-    trie::update(&Accounts(state), &[], &mut |_, _| {})
+    Ok(trie::update(&Accounts(state), &[], Cores::ONE)?.root)
 }
 
 /// Returns the nodes on the way from the state root to an account, the root first.

@@ -28,7 +28,7 @@ pub use self::branch::{Branch, BranchKey, Child};
 pub(crate) use self::update::{branch_node, built_node};
 pub(super) use self::{
     proof::prove,
-    update::{Ascending, update},
+    update::{Ascending, KEYS_PER_CORE, Updated, update},
 };
 
 /// Under a prefix with at most so many leaves no branch is stored; a change there reads them all. Reading and
@@ -46,7 +46,7 @@ pub(crate) type Leaf<V> = (B256, V);
 pub(super) type Change<V> = (B256, Option<V>);
 
 /// A value in a trie.
-pub(crate) trait Value: Clone {
+pub(crate) trait Value: Clone + Send + Sync {
     /// Appends the RLP of the value.
     fn encode_value(&self, out: &mut Vec<u8>);
 }
@@ -64,7 +64,7 @@ impl Value for U256 {
 }
 
 /// One trie as it is stored.
-pub(super) trait Stored<V> {
+pub(super) trait Stored<V>: Sync {
     /// The branch under a prefix, if there are more than [`BUCKET_LEAVES`] keys.
     fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError>;
 

@@ -23,7 +23,7 @@ use axolotl_common::{
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, DueRecord, ExecutedBlock, ExecutionError, Governance,
+    Block, BlockAttributes, ChainSpec, Cores, DueRecord, ExecutedBlock, ExecutionError, Governance,
     MemoryState, SkipReason, StateDiff, Transaction, TransactionError, Tx, TxSource, Unlimited,
     build_block, execute_block,
 };
@@ -143,6 +143,7 @@ impl TestChain {
             attributes,
             source,
             &Unlimited,
+            Cores::ONE,
         )
     }
 
@@ -155,10 +156,15 @@ impl TestChain {
             self.governance(),
             block,
             &Unlimited,
+            Cores::new(3),
         )
     }
 
     pub fn apply(&mut self, executed: ExecutedBlock) -> StateDiff {
+        assert_eq!(
+            executed.reverse,
+            executed.diff.inverse(&self.state).unwrap()
+        );
         self.state.apply(&executed.diff);
         self.head = executed.block.header;
         self.hash = executed.hash;
@@ -207,6 +213,7 @@ pub fn assert_same(built: &ExecutedBlock, executed: &ExecutedBlock) {
     assert_eq!(built.bytes, executed.bytes);
     assert_eq!(built.receipts, executed.receipts);
     assert_eq!(built.diff, executed.diff);
+    assert_eq!(built.reverse, executed.reverse);
 }
 
 pub fn builder() -> PublicKey {

@@ -7,7 +7,7 @@ use axolotl_ledger::{
     Account, FlatState, StateError,
     state::{Branch, BranchKey},
 };
-use redb::{ReadOnlyTable, ReadTransaction, ReadableTable};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata};
 
 use super::{StoreError, StoreFile, addresses::AddressTable, hashes::HashIndex};
 use crate::schema::{
@@ -24,6 +24,7 @@ pub struct Base {
     pub(super) file: StoreFile,
     height: u64,
     oldest: u64,
+    leaves: u64,
     accounts: ReadOnlyTable<Bytes32, Slice>,
     storage: ReadOnlyTable<&'static [u8; 64], Slice>,
     account_branches: ReadOnlyTable<Slice, Slice>,
@@ -56,12 +57,14 @@ impl Base {
     ) -> Result<Self, redb::Error> {
         let changes = read.open_table(CHANGES)?;
         let first = changes.first()?.map(|(height, _)| height.value());
+        let (accounts, storage) = (read.open_table(ACCOUNTS)?, read.open_table(STORAGE)?);
         Ok(Self {
             file: file.clone(),
             height,
             oldest: first.map_or(height, |first| first.saturating_sub(1)),
-            accounts: read.open_table(ACCOUNTS)?,
-            storage: read.open_table(STORAGE)?,
+            leaves: accounts.len()? + storage.len()?,
+            accounts,
+            storage,
             account_branches: read.open_table(ACCOUNT_BRANCHES)?,
             storage_branches: read.open_table(STORAGE_BRANCHES)?,
             code: read.open_table(CODE)?,
@@ -88,6 +91,11 @@ impl Base {
     /// Lowest height whose state can be read.
     pub fn oldest(&self) -> u64 {
         self.oldest
+    }
+
+    /// Number of accounts and slots.
+    pub fn leaves(&self) -> u64 {
+        self.leaves
     }
 
     /// Returns the height and the index of a transaction.

@@ -3,10 +3,11 @@
 use alloy_primitives::B256;
 use alloy_trie::{Nibbles, TrieMask, nodes::RlpNode};
 
+use super::{common_nibbles, prefix_of, range_of};
 use crate::state::StateError;
 
 /// Position of a [`Branch`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BranchKey {
     /// The account whose storage trie it belongs to; `None` in the trie of accounts.
     pub account: Option<B256>,
@@ -15,6 +16,18 @@ pub struct BranchKey {
 }
 
 impl BranchKey {
+    /// Returns the position above a key, after so many of its nibbles.
+    pub fn above(account: Option<B256>, key: &B256, nibbles: usize) -> Self {
+        let prefix = prefix_of(key, nibbles);
+        Self { account, prefix }
+    }
+
+    /// Returns the position under which lie exactly the keys from `first` to `last`, if there is one.
+    pub fn of_range(account: Option<B256>, first: B256, last: B256) -> Option<Self> {
+        let key = Self::above(account, &first, common_nibbles(&first, &last));
+        (range_of(&key.prefix) == (first, last)).then_some(key)
+    }
+
     /// The key under which a store keeps the branch: the account's key if there is one, the number of nibbles in the
     /// prefix, and the prefix with two nibbles a byte.
     pub fn encode(&self) -> Vec<u8> {

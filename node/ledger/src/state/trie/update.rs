@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use alloy_primitives::{B256, keccak256};
 use alloy_trie::{EMPTY_ROOT_HASH, Nibbles, nodes::RlpNode};
+use axolotl_cores::Cores;
 
 use super::{
     BUCKET_LEAVES, Branch, Change, Child, Leaf, Stored, Value, child_prefix, common_nibbles,
@@ -18,30 +19,43 @@ pub(in crate::state) use self::ascending::Ascending;
 /// Takes the branches that changed; `None` for one that is to be removed.
 pub(crate) type Changed<'a> = dyn FnMut(Nibbles, Option<Arc<Branch>>) + 'a;
 
-/// Returns the root of a trie after changes, ascending by key, and hands the branches that they change to
-/// `changed`.
+/// Changed keys for which another core is used: they take several times as long as the start of its thread.
+pub(in crate::state) const KEYS_PER_CORE: usize = 64;
+
+/// A trie after changes.
+pub(in crate::state) struct Updated {
+    pub(in crate::state) root: B256,
+    /// The branches that changed; `None` for one that is to be removed.
+    pub(in crate::state) branches: Vec<(Nibbles, Option<Arc<Branch>>)>,
+    /// Those of them that were stored, as they were.
+    pub(in crate::state) replaced: Vec<(Nibbles, Arc<Branch>)>,
+}
+
+/// Applies changes, ascending by key, to a trie.
 ///
 /// # Errors
 /// When the trie cannot be read, or a branch that must be there is not.
 pub(in crate::state) fn update<V: Value>(
     trie: &dyn Stored<V>,
     changes: &[Change<V>],
-    changed: &mut Changed<'_>,
-) -> Result<B256, StateError> {
-    let mut update = Update {
-        trie,
-        changed,
-        hasher: Hasher::default(),
-    };
+    cores: Cores,
+) -> Result<Updated, StateError> {
+    let mut branches = Vec::new();
+    let mut changed = |prefix, branch| branches.push((prefix, branch));
+    let mut update = Update::new(trie, &mut changed);
     let root = Nibbles::new();
     let after = match trie.branch(&root)? {
         Some(branch) if changes.is_empty() => {
             read_subtrie(trie, root, branch.leaves(), &mut update.hasher)?
         }
-        Some(branch) => update.subtrie(root, Before::Branch(branch), changes)?,
-        None => update.subtrie(root, Before::Bucket, changes)?,
+        Some(branch) => update.branch(root, branch, changes, cores)?,
+        None => update.bucket(root, read_bucket(trie, &root)?, changes)?,
     };
-    Ok(after.root(&mut update.hasher))
+    Ok(Updated {
+        root: after.root(&mut update.hasher),
+        replaced: update.replaced,
+        branches,
+    })
 }
 
 /// Returns the node over all leaves under a prefix, ascending, as it appears in the branch node above the prefix, and hands
@@ -51,11 +65,7 @@ pub(crate) fn built_node<V: Value>(
     leaves: &[Leaf<V>],
     changed: &mut Changed<'_>,
 ) -> Option<RlpNode> {
-    let mut update = Update {
-        trie: &Nothing,
-        changed,
-        hasher: Hasher::default(),
-    };
+    let mut update = Update::new(&Nothing, changed);
     let built = update.build(*prefix, leaves);
     let built = built.expect("nothing is read where all leaves are given");
     built.node(prefix.len(), &mut update.hasher)
@@ -83,16 +93,6 @@ impl<V> Stored<V> for Nothing {
     fn leaves(&self, _: B256, _: B256) -> Result<Vec<Leaf<V>>, StateError> {
         Ok(Vec::new())
     }
-}
-
-/// The part of a trie under a prefix before the changes.
-enum Before {
-    /// No key.
-    Nothing,
-    /// At most [`BUCKET_LEAVES`] keys.
-    Bucket,
-    /// More.
-    Branch(Arc<Branch>),
 }
 
 /// The part of a trie under one prefix, as far as the nodes above depend on it.
@@ -172,42 +172,87 @@ impl<V: Value> Part<V> {
 struct Update<'a, 'b, V> {
     trie: &'a dyn Stored<V>,
     changed: &'a mut Changed<'b>,
+    replaced: Vec<(Nibbles, Arc<Branch>)>,
     hasher: Hasher,
 }
 
-impl<V: Value> Update<'_, '_, V> {
-    /// Applies changes, of which there is at least one, to the keys under a prefix.
-    fn subtrie(
+impl<'a, 'b, V: Value> Update<'a, 'b, V> {
+    fn new(trie: &'a dyn Stored<V>, changed: &'a mut Changed<'b>) -> Self {
+        Self {
+            trie,
+            changed,
+            replaced: Vec::new(),
+            hasher: Hasher::default(),
+        }
+    }
+
+    /// Applies changes, of which there is at least one, to the keys under a stored branch.
+    fn branch(
         &mut self,
         prefix: Nibbles,
-        before: Before,
+        branch: Arc<Branch>,
         changes: &[Change<V>],
+        cores: Cores,
     ) -> Result<Subtrie<V>, StateError> {
-        let branch = match before {
-            Before::Nothing => return self.build(prefix, &merge(Vec::new(), changes)),
-            Before::Bucket => {
-                let leaves = read_bucket(self.trie, &prefix)?;
-                return self.build(prefix, &merge(leaves, changes));
-            }
-            Before::Branch(branch) => branch,
-        };
         let depth = prefix.len();
         let mut parts: [Option<Part<V>>; 16] = [const { None }; 16];
         for (nibble, child) in branch.children() {
             parts[usize::from(nibble)] = Some(Part::Kept(child.clone()));
         }
-        for group in changes.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth)) {
-            let nibble = nibble(&group[0].0, depth);
-            let below = child_prefix(&prefix, nibble);
-            let before = match branch.child(nibble) {
-                None => Before::Nothing,
-                Some(child) if child.leaves <= BUCKET_LEAVES => Before::Bucket,
-                Some(_) => Before::Branch(read_branch(self.trie, &below)?),
-            };
-            let after = self.subtrie(below, before, group)?;
-            parts[usize::from(nibble)] = Some(Part::Changed(after));
+        let place = |group: &[Change<V>]| usize::from(nibble(&group[0].0, depth));
+        let groups = changes.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth));
+        let cores = cores.for_work(changes.len(), KEYS_PER_CORE);
+        if cores == Cores::ONE {
+            for group in groups {
+                parts[place(group)] = Some(Part::Changed(self.child(prefix, &branch, group)?));
+            }
+        } else {
+            let (trie, groups) = (self.trie, groups.collect::<Vec<_>>());
+            let done = cores.map(&groups, |group| {
+                let mut branches = Vec::new();
+                let mut changed = |prefix, branch| branches.push((prefix, branch));
+                let mut update = Update::new(trie, &mut changed);
+                let after = update.child(prefix, &branch, group);
+                (after, update.replaced, branches)
+            });
+            for (group, (after, replaced, branches)) in groups.iter().zip(done) {
+                parts[place(group)] = Some(Part::Changed(after?));
+                self.replaced.extend(replaced);
+                for (prefix, branch) in branches {
+                    (self.changed)(prefix, branch);
+                }
+            }
         }
+        self.replaced.push((prefix, branch));
         self.join(prefix, parts, true)
+    }
+
+    /// Applies changes that all lie under one child of a stored branch.
+    fn child(
+        &mut self,
+        prefix: Nibbles,
+        branch: &Branch,
+        changes: &[Change<V>],
+    ) -> Result<Subtrie<V>, StateError> {
+        let nibble = nibble(&changes[0].0, prefix.len());
+        let below = child_prefix(&prefix, nibble);
+        match branch.child(nibble) {
+            None => self.bucket(below, Vec::new(), changes),
+            Some(child) if child.leaves <= BUCKET_LEAVES => {
+                self.bucket(below, read_bucket(self.trie, &below)?, changes)
+            }
+            Some(_) => self.branch(below, read_branch(self.trie, &below)?, changes, Cores::ONE),
+        }
+    }
+
+    /// Applies changes to all leaves under a prefix where no branch is stored.
+    fn bucket(
+        &mut self,
+        prefix: Nibbles,
+        leaves: Vec<Leaf<V>>,
+        changes: &[Change<V>],
+    ) -> Result<Subtrie<V>, StateError> {
+        self.build(prefix, &merge(leaves, changes))
     }
 
     /// Builds the part of a trie over all leaves under a prefix where no branch was stored.

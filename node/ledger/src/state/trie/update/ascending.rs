@@ -46,11 +46,7 @@ impl<V: Value> Ascending<V> {
     pub(in crate::state) fn root(mut self, changed: &mut Changed<'_>) -> B256 {
         if self.done.is_empty() {
             // Most storage tries are small.
-            let mut update = Update {
-                trie: &Nothing,
-                changed,
-                hasher: Hasher::default(),
-            };
+            let mut update = Update::new(&Nothing, changed);
             let built = update.build(Nibbles::new(), &self.group);
             let built = built.expect(ALL_GIVEN);
             return built.root(&mut update.hasher);
@@ -66,11 +62,7 @@ impl<V: Value> Ascending<V> {
         let Some((last, _)) = group.last() else {
             return;
         };
-        let mut update = Update {
-            trie: &Nothing,
-            changed,
-            hasher: Hasher::default(),
-        };
+        let mut update = Update::new(&Nothing, changed);
         let prefix = prefix_of(last, GROUP_NIBBLES);
         let built = update.build(prefix, &group).expect(ALL_GIVEN);
         self.done.push((prefix, built));

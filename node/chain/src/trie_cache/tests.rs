@@ -1,0 +1,100 @@
+use alloy_consensus::Header;
+use alloy_primitives::keccak256;
+use axolotl_ledger::{
+    MemoryState,
+    state::{FIRST_KEY, LAST_KEY, prove_account, prove_slot},
+    update_root,
+};
+use axolotl_storage::{
+    schema::Checkpoint,
+    state_store::{Pending, StateHistory, StateStore},
+};
+
+use super::*;
+
+const KEYS: u64 = 400;
+
+fn key(number: u64) -> B256 {
+    keccak256(number.to_be_bytes())
+}
+
+/// Sets these accounts, and the same slots of account 0; zero removes them.
+fn changes(numbers: std::ops::Range<u64>, nonce: u64) -> StateDiff {
+    let mut diff = StateDiff::default();
+    for number in numbers {
+        let account = Account {
+            nonce,
+            ..Account::default()
+        };
+        diff.accounts
+            .insert(key(number), (nonce > 0).then_some(account));
+        let slots = diff.storage.entry(key(0)).or_default();
+        slots.insert(key(number), U256::from(nonce));
+    }
+    diff
+}
+
+/// Reads every branch and bucket.
+fn contents(state: &dyn FlatState) -> (Vec<Vec<Bytes>>, Vec<(B256, Account)>) {
+    let proofs = (0..KEYS).map(key).flat_map(|leaf| {
+        [
+            prove_account(state, &leaf),
+            prove_slot(state, &key(0), &leaf),
+        ]
+        .map(Result::unwrap)
+    });
+    let mut accounts = Vec::new();
+    let mut add = |key, account: &Account| accounts.push((key, *account));
+    state.accounts_from(FIRST_KEY, LAST_KEY, &mut add).unwrap();
+    (proofs.collect(), accounts)
+}
+
+#[test]
+fn every_view_shows_its_own_checkpoint_while_buckets_split_and_merge() {
+    for max_bytes in [0, 16 << 10, 8 << 20] {
+        let dir = tempfile::tempdir().unwrap();
+        let store =
+            StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All).unwrap();
+        let mut view = CachedBase::new(store.base().unwrap().1, max_bytes);
+        let mut expected = MemoryState::default();
+        let steps = [
+            (0..9, 1),
+            (3..12, 2),
+            (5..KEYS, 3),
+            (1..60, 4),
+            (200..KEYS, 0),
+            (7..200, 0),
+        ];
+        for (number, (numbers, nonce)) in (1..).zip(steps) {
+            let (mut pending, before) = (Pending::default(), contents(&expected));
+            let mut diff = changes(numbers, nonce);
+            update_root(&view, &mut diff).unwrap();
+            expected.apply(&diff);
+            pending.add(diff);
+            let header = Header {
+                number,
+                ..Header::default()
+            };
+            let checkpoint = Checkpoint {
+                genesis: B256::ZERO,
+                hash: header.hash_slow(),
+                header,
+                log_position: 0,
+                sets: Default::default(),
+                begins: false,
+                due: None,
+                generation: 0,
+            };
+            store.commit(&pending, &checkpoint).unwrap();
+            let next = view.followed_by(store.base().unwrap().1, &pending.diff);
+            assert!(contents(&view) == before, "old view, checkpoint {number}");
+            assert!(
+                contents(&next) == contents(&expected),
+                "checkpoint {number}"
+            );
+            view = next;
+        }
+        let used = view.shared.entries.weight();
+        assert!(max_bytes < 1 << 20 || used > 0, "nothing was kept");
+    }
+}

@@ -1,0 +1,93 @@
+//! The memory that a node plans for.
+
+use std::{fs, path::Path, str::FromStr};
+
+use axolotl_service::user_file;
+
+/// The budget without a setting or a limit: that of a container in the Compose file.
+const DEFAULT_BYTES: u64 = 512 << 20;
+/// Less is most likely a number without its unit.
+const MIN_BYTES: u64 = 64 << 20;
+
+/// The value of `MEMORY_BUDGET`, bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MemoryBudget(pub(super) u64);
+
+impl FromStr for MemoryBudget {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let size = user_file::value::size(text).filter(|size| *size >= MIN_BYTES);
+        size.map(Self)
+            .ok_or("expected a size such as 512m or 4g, 64 MiB at least")
+    }
+}
+
+impl MemoryBudget {
+    /// Returns the memory limit of this process's container or service, or the default.
+    pub(super) fn of_this_process() -> Self {
+        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+        Self(cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(DEFAULT_BYTES))
+    }
+}
+
+/// Returns the lowest limit of a process's control groups and their ancestors, in version 1 or 2 (cgroups(7)). A container may
+/// see its own group at the root, whatever its path is.
+fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
+    let limit_of = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (mount, file) = match controllers {
+            "" => (root.to_owned(), "memory.max"),
+            "memory" => (root.join("memory"), "memory.limit_in_bytes"),
+            _ => return None,
+        };
+        let read = |group| fs::read_to_string(mount.join(group).join(file)).ok();
+        let limits = Path::new(group).ancestors().filter_map(read);
+        limits
+            .filter_map(|text| text.trim().parse::<u64>().ok())
+            .min()
+    };
+    // For no limit, version 2 writes `max` and version 1 a number near 2^63.
+    groups
+        .lines()
+        .filter_map(limit_of)
+        .min()
+        .filter(|limit| *limit < 1 << 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_is_a_size_with_its_unit() {
+        assert_eq!("2 GiB".parse(), Ok(MemoryBudget(2 << 30)));
+        assert!("512".parse::<MemoryBudget>().is_err());
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_group_and_its_ancestors_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("pod/memory.max", "1000\n"),
+            ("pod/node/memory.max", "max\n"),
+            ("pod/small/memory.max", "500\n"),
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/docker/memory.limit_in_bytes", "700\n"),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        let limit = |groups| cgroup_limit(root.path(), groups);
+        assert_eq!(limit("0::/pod/node\n"), Some(1_000));
+        assert_eq!(limit("0::/pod/small\n"), Some(500));
+        assert_eq!(
+            limit("5:cpu:/pod\n4:memory:/docker/ab12\n0::/\n"),
+            Some(700)
+        );
+        assert_eq!(limit("4:memory:/\n0::/\n"), None);
+        fs::write(root.path().join("memory.max"), "300").unwrap();
+        assert_eq!(limit("0::/\n"), Some(300));
+    }
+}
