@@ -23,7 +23,8 @@ use bytes::Bytes;
 
 /// First byte of every message.
 pub const WIRE_VERSION: u8 = 1;
-/// Versions above [`WIRE_VERSION`] that count as those of newer releases; other first bytes are garbage.
+/// Versions above [`WIRE_VERSION`] that count as those of newer releases; other first bytes are garbage. The engine
+/// uses the last of them for drafts.
 const NEWER_VERSIONS: u8 = 14;
 
 /// Meaning of a [`RoundCertificate`].

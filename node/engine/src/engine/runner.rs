@@ -34,11 +34,13 @@ use tokio_util::sync::CancellationToken;
 
 use self::agent::Waiting;
 use super::{
-    EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above, next_start,
+    EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above,
+    drafts::{self, Drafts},
+    next_start,
     promises::Kept,
     since,
     timers::Timers,
-    worker::{Control, Done, Job},
+    worker::{CheckLimit, Control, Done, Job},
 };
 
 /// A timer far enough away to stand for "none".
@@ -67,6 +69,7 @@ pub(super) struct Runner {
     /// The build and the check under way, to cancel them by.
     build: Option<((Height, Round), Arc<Control>)>,
     check: Option<(Hash, Arc<Control>)>,
+    drafts: Drafts,
     /// When consensus last learned the round trips to peers.
     measured: Option<Instant>,
     /// Why this volume must not vote, whatever the epoch.
@@ -165,6 +168,7 @@ impl Runner {
             work: false,
             build: None,
             check: None,
+            drafts: Drafts::default(),
             measured: None,
             unfit: parts.unfit,
             data: parts.data,
@@ -290,6 +294,12 @@ impl Runner {
 
     async fn on_done(&mut self, done: Done) -> Result<(), EngineError> {
         match done {
+            Done::Drafted(message) => {
+                if let Err(error) = self.network.publish_directly(message) {
+                    tracing::debug!(%error, "a draft was not sent");
+                }
+                Ok(())
+            }
             Done::Built {
                 height,
                 round,
@@ -470,6 +480,12 @@ impl Runner {
             Inbound::Message {
                 from, bytes, token, ..
             } => {
+                if let Some(draft) = drafts::block_of(&bytes) {
+                    self.network.ignore(token);
+                    // The commit that the turn may hold comes first.
+                    self.end_turn(turn).await?;
+                    return self.on_draft(from, draft).await;
+                }
                 self.on_message(from, &bytes, token, turn);
                 Ok(())
             }
@@ -504,6 +520,30 @@ impl Runner {
                 Ok(())
             }
         }
+    }
+
+    async fn on_draft(&mut self, from: PublicKey, draft: &[u8]) -> Result<(), EngineError> {
+        let driver = self.validator.driver();
+        let Some(leader) = driver.proposer_of(driver.round().unwrap_or_default()) else {
+            return Ok(());
+        };
+        let Some((height, bytes, control)) =
+            self.drafts.admit((from, draft), (leader, self.height()))
+        else {
+            return Ok(());
+        };
+        // As long as a check in the first round.
+        let timing = &self.chain.spec().genesis.axolotl().timing;
+        let round =
+            Duration::from_millis(timing.propose_ms + timing.prevote_ms + timing.precommit_ms);
+        let deadline = Some(Instant::now() + round);
+        let limit = CheckLimit { control, deadline };
+        self.job(Job::Draft {
+            height,
+            bytes,
+            limit,
+        })
+        .await
     }
 
     fn on_message(&mut self, from: PublicKey, bytes: &[u8], token: MessageToken, turn: &mut Turn) {

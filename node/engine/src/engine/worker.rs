@@ -23,7 +23,7 @@ use axolotl_common::{
 };
 use axolotl_consensus::Verdict;
 use axolotl_ledger::{
-    BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, Role, StateError,
+    Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, Role, StateError,
     TimeLimit, Tx, Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
 };
 use axolotl_metrics::spans::BlockTimes;
@@ -37,7 +37,7 @@ use self::{
     limits::{BuildLimit, Timed},
     root_cost::RootCost,
 };
-use super::{ChainConflict, EngineError, EngineMetrics, Refusal};
+use super::{ChainConflict, EngineError, EngineMetrics, Refusal, drafts};
 use crate::sync::ApplyError;
 
 /// Jobs that may wait for the thread. The engine waits for room beyond that: it has at most a
@@ -64,6 +64,15 @@ pub(super) enum Job {
         successor: Option<PublicKey>,
         /// Cancels it.
         control: Arc<Control>,
+    },
+    /// Execute the leader's draft, so that the check of its proposal finds the result.
+    Draft {
+        /// Height of the block.
+        height: Height,
+        /// Its encoding, without roots.
+        bytes: Bytes,
+        /// Time limit of the execution.
+        limit: CheckLimit,
     },
     /// Execute a proposed block as for a prevote.
     Check {
@@ -132,6 +141,7 @@ impl Job {
     const fn name(&self) -> &'static str {
         match self {
             Self::Build { .. } => "build",
+            Self::Draft { .. } => "draft",
             Self::Check { .. } => "check",
             Self::Commit { .. } => "commit",
             Self::Apply { .. } => "apply",
@@ -145,6 +155,8 @@ impl Job {
 
 /// Results of jobs.
 pub(super) enum Done {
+    /// The transactions of the block that is being built are known: the message for the other validators.
+    Drafted(Vec<u8>),
     /// A block was built.
     Built {
         /// Height of the block.
@@ -260,6 +272,11 @@ impl Worker {
                     successor,
                     control,
                 } => self.build((height, round), budget, (record, successor), &control),
+                Job::Draft {
+                    height,
+                    bytes,
+                    limit,
+                } => self.draft(height, &bytes, &limit),
                 Job::Check {
                     height,
                     round,
@@ -330,7 +347,16 @@ impl Worker {
         let limit = BuildLimit::new(control, budget, self.root_cost);
         let most = axolotl_consensus::build_budget(&self.chain.spec().genesis.axolotl().timing);
         let pool = self.txpool.best(base_fee);
-        let mut source = Timed::new(pool, &self.txpool, &limit, (budget, most));
+        let send_draft = |draft: &Block, keys| {
+            let peers = tip.validators.len() - 1;
+            // The name of a successor is added to the finished block.
+            if successor.is_none()
+                && let Some(message) = drafts::message_for(draft, keys, peers)
+            {
+                self.answer(Done::Drafted(message));
+            }
+        };
+        let mut source = Timed::new(pool, &self.txpool, &limit, (budget, most), &send_draft);
         let built = match self.chain.build(attributes, &mut source, &limit) {
             Ok(built) => built,
             Err(ExecutionError::State(error)) => return Err(error.into()),
@@ -338,12 +364,13 @@ impl Worker {
             Err(ExecutionError::Interrupted) => return Ok(()), // cancelled
             Err(error) => return Err(EngineError::OwnBlock(error)),
         };
+        let heavy = source.heavy;
+        drop(source);
         self.root_cost = limit.measured_root_cost();
         let built = match &successor {
             Some(successor) => built.naming(successor),
             None => built,
         };
-        let heavy = source.heavy;
         let (block, bytes) = (Hash(built.hash.0), built.bytes.clone().0);
         let (transactions, gas) = (built.block.transactions.len(), built.block.header.gas_used);
         let included = |hash: &B256| built.block.transactions.iter().any(|tx| tx.hash() == *hash);
@@ -359,6 +386,33 @@ impl Worker {
             transactions,
             gas,
         });
+        Ok(())
+    }
+
+    /// Keeps the result of a draft if a check would find it valid. Why it would not is left for the check to report.
+    fn draft(
+        &mut self,
+        height: Height,
+        bytes: &[u8],
+        limit: &CheckLimit,
+    ) -> Result<(), EngineError> {
+        if self.next_height() != height || limit.control.is_cancelled() {
+            return Ok(());
+        }
+        self.rebase();
+        let began = Instant::now();
+        let draft = self.txpool.decode_block(bytes).ok();
+        let Some(draft) = draft.filter(|draft| draft.header.timestamp <= latest_timestamp()) else {
+            return Ok(());
+        };
+        match self.chain.complete(draft, limit) {
+            Ok(executed) => {
+                self.metrics.executed(began.elapsed());
+                self.keep(executed, began, false);
+            }
+            Err(ExecutionError::State(error)) => return Err(error.into()),
+            Err(error) => tracing::debug!(%height, %error, "a draft is of no use"),
+        }
         Ok(())
     }
 
@@ -435,7 +489,7 @@ impl Worker {
     /// Executes a proposed block on top of the tip. The time stamp of one without a quorum must not be
     /// ahead of this node's clock.
     fn execute(&self, bytes: &[u8], limit: &CheckLimit) -> Result<ExecutedBlock, Refusal> {
-        let latest = unix_now_s() + CLOCK_AHEAD_MAX_S;
+        let latest = latest_timestamp();
         let header = peek_header(bytes)?;
         if limit.is_limited() && header.timestamp > latest {
             self.metrics.proposal_ahead_of_clock();
@@ -598,6 +652,11 @@ fn roles_hash(spec: &ChainSpec, state: &dyn FlatState) -> Option<B256> {
     }
     let contract = state.account(&keccak256(PERMISSIONS_ADDRESS)).ok()?;
     contract.map(|contract| contract.storage_root)
+}
+
+/// Returns the latest time stamp that this node votes for by itself.
+fn latest_timestamp() -> u64 {
+    unix_now_s() + CLOCK_AHEAD_MAX_S
 }
 
 fn unix_now_s() -> u64 {

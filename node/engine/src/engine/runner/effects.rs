@@ -17,7 +17,8 @@ use crate::engine::{
 };
 
 impl Runner {
-    pub(super) async fn job(&self, job: Job) -> Result<(), EngineError> {
+    pub(super) async fn job(&mut self, job: Job) -> Result<(), EngineError> {
+        self.drafts.yield_to(&job);
         self.jobs
             .send(job)
             .await

@@ -14,7 +14,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_ledger::{SkipReason, TimeLimit, TransactionError, Tx, TxSource};
+use axolotl_ledger::{Block, SkipReason, TimeLimit, TransactionError, Tx, TxSource};
 use axolotl_txpool::{BestTransactions, InterruptReason, TxPool};
 
 use super::root_cost::RootCost;
@@ -48,7 +48,7 @@ impl Control {
         self.unlimited.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn is_cancelled(&self) -> bool {
+    pub(in crate::engine) fn is_cancelled(&self) -> bool {
         self.cancelled.load(Ordering::Relaxed)
     }
 }
@@ -140,6 +140,8 @@ pub(super) struct Timed<'a> {
     inner: BestTransactions,
     txpool: &'a TxPool,
     limit: &'a BuildLimit<'a>,
+    /// Gets the draft, and the number of keys in its roots.
+    on_closed: &'a dyn Fn(&Block, usize),
     budget: Duration,
     /// Whether the budget is large enough for a last attempt.
     takes_heavy: bool,
@@ -162,12 +164,14 @@ impl<'a> Timed<'a> {
         txpool: &'a TxPool,
         limit: &'a BuildLimit<'a>,
         (budget, most): (Duration, Duration),
+        on_closed: &'a dyn Fn(&Block, usize),
     ) -> Self {
         let now = Instant::now();
         Self {
             inner,
             txpool,
             limit,
+            on_closed,
             budget,
             takes_heavy: budget >= most,
             opened: now,
@@ -223,6 +227,10 @@ impl TxSource for Timed<'_> {
 
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         self.inner.discard(tx, why);
+    }
+
+    fn closed(&mut self, draft: &Block) {
+        (self.on_closed)(draft, self.limit.keys.get() as usize);
     }
 
     fn interrupted(&mut self, tx: &Tx) {

@@ -1,0 +1,71 @@
+use alloy_consensus::Header;
+use axolotl_common::{Hash, Round};
+use axolotl_consensus::Message;
+
+use super::*;
+use crate::engine::worker::CheckLimit;
+
+const LEADER: PublicKey = PublicKey([1; 32]);
+
+/// A block whose body, a request, is longer than its frame.
+fn block(number: u64, gas_used: u64, body: u8) -> Block {
+    let header = Header {
+        number,
+        gas_used,
+        ..Header::default()
+    };
+    Block::new(header, Vec::new(), vec![vec![body; 2_000].into()])
+}
+
+#[test]
+fn a_draft_is_sent_for_large_roots_and_earlier_releases_ignore_it() {
+    let draft = block(1, 0, 7);
+    assert_eq!(message_for(&draft, MIN_KEYS - 1, 3), None);
+    assert_eq!(message_for(&draft, MIN_KEYS, 0), None);
+    let message = message_for(&draft, MIN_KEYS, 3).unwrap();
+    assert_eq!(block_of(&message), Some(&draft.encode()[..]));
+    assert!(Message::is_of_newer_release(&message));
+}
+
+#[test]
+fn one_draft_per_height_is_taken_from_the_leader() {
+    let mut drafts = Drafts::default();
+    for (from, number, is_admitted) in [
+        (PublicKey([2; 32]), 5, false),
+        (LEADER, 4, false),
+        (LEADER, 7, false),
+        (LEADER, 5, true),
+        (LEADER, 5, false),
+        (LEADER, 6, true),
+        (LEADER, 5, false),
+    ] {
+        let admitted = drafts.admit((from, &block(number, 0, 7).encode()), (LEADER, Height(5)));
+        assert_eq!(admitted.is_some(), is_admitted, "{from}, {number}");
+    }
+    assert!(
+        drafts
+            .admit((LEADER, b"junk"), (LEADER, Height(7)))
+            .is_none()
+    );
+}
+
+#[test]
+fn only_the_check_of_the_same_transactions_waits_for_a_draft() {
+    let check = |body| Job::Check {
+        height: Height(5),
+        round: Round(0),
+        block: Hash([0; 32]),
+        bytes: block(5, 21_000, body).encode().into(),
+        limit: CheckLimit {
+            control: Arc::default(),
+            deadline: None,
+        },
+    };
+    let mut drafts = Drafts::default();
+    let admitted = drafts.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
+    let (_, _, control) = admitted.unwrap();
+    drafts.yield_to(&check(7));
+    assert!(!control.is_cancelled());
+    drafts.yield_to(&check(8));
+    assert!(control.is_cancelled());
+}
