@@ -116,7 +116,7 @@ impl Share<'_> {
             }
         }
         for (place, submission, may_have_arrived) in open {
-            replies.push((place, submission.send_again(seen, may_have_arrived).await));
+            replies.push((place, submission.send(seen, may_have_arrived).await));
         }
         replies
     }

@@ -172,7 +172,7 @@ impl Signer<'_> {
             &json!([raw]),
         );
         let submission = Submission::new(self.relay, id, &text, &sent);
-        submission.send(&self.relay.nodes.shown()).await
+        submission.send(&self.relay.nodes.shown(), false).await
     }
 
     /// Fills in what a transaction lacks, as wallets do. Returns its sender, too.

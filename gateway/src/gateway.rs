@@ -42,7 +42,7 @@ use crate::{
     relay::{Relay, Route},
     reply::{Refused, Reply},
     source::RemoteChain,
-    submit::{self, Submission},
+    submit::Submission,
     warnings::Warning,
 };
 
@@ -295,11 +295,10 @@ impl Gateway {
             Kind::Invalid(error) => return Err(error.clone().into()),
             Kind::Send(sent) => {
                 let submission = Submission::new(relay, id, &call.text, sent);
-                return Ok(submission.send(&seen).await);
+                return Ok(submission.send(&seen, false).await);
             }
             Kind::SendAndWait(sent) => {
-                let heads = self.blocks.follow_head();
-                return Box::pin(submit::send_and_wait(relay, call, sent, &seen, heads)).await;
+                return Box::pin(self.receipts.send_and_wait(relay, call, sent, &seen)).await;
             }
             Kind::Receipt(hash) => {
                 let (receipts, may_cache) = (&self.receipts, caller.may_cache_nonces);

@@ -1,4 +1,4 @@
-//! Answers `eth_getTransactionReceipt` for transactions that were just sent here.
+//! Waits for the receipts of transactions that were just sent here.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -7,19 +7,30 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_common::head_mark::HeadMark;
+use axolotl_jsonrpc::{
+    error::RpcError,
+    params::{Count, Data},
+};
+use bytes::Bytes;
+use serde_json::json;
 use tokio::time::{sleep, timeout_at};
 
 use crate::{
     blocks::BlockReader,
-    call::{Call, Kind},
+    call::{Call, Kind, Sent, request},
     nonce_cache::NonceReads,
     relay::{Relay, Route},
-    reply::Reply,
+    reply::{Refused, Reply},
+    submit::Submission,
 };
 
 /// A receipt that is asked for soon after its transaction is waited for until the transaction has this age: clients that
 /// are answered "not yet" ask again only after seconds (ethers: 4 s).
 const RECEIPT_WAIT: Duration = Duration::from_secs(1);
+/// How long `eth_sendRawTransactionSync` waits by default, as at a node with default settings.
+const SYNC_TIMEOUT: Duration = Duration::from_millis(4_500);
+/// The longest wait that a client can ask for: a node's time for a whole request.
+const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits for receipts, and holds them back from clients with a cached nonce.
 pub(crate) struct Receipts {
@@ -64,10 +75,7 @@ impl Receipts {
     /// Returns when a recent transaction was sent, and how much longer its sender's nonce may be cached.
     fn recent(&self, relay: &Relay, hash: &B256) -> Option<(Instant, Duration)> {
         let now = Instant::now();
-        let (sender, sent_at) = {
-            let sent = relay.sent();
-            sent.sender(now, hash).zip(sent.sent_at(now, hash))?
-        };
+        let (sender, sent_at) = relay.sent().origin(now, hash)?;
         Some((sent_at, self.nonce_reads()?.cached_for(now, &sender)))
     }
 
@@ -86,14 +94,60 @@ impl Receipts {
         if may_cache_nonces && !cached_for.is_zero() {
             sleep(cached_for).await;
         }
-        let deadline = sent_at + RECEIPT_WAIT;
+        let (deadline, is_answer) = (sent_at + RECEIPT_WAIT, |reply: &Reply| !reply.is_null());
+        self.read_until(relay, &call.text, seen, deadline, is_answer)
+            .await
+    }
+
+    /// Answers `eth_sendRawTransactionSync` with a plain send and reads, so that each step can fail over.
+    pub(crate) async fn send_and_wait(
+        &self,
+        relay: &Relay,
+        call: &Call,
+        sent: &Sent,
+        seen: &HeadMark,
+    ) -> Result<Reply, Refused> {
+        let params = call.positional()?;
+        params.at_most(2)?;
+        let Data(raw) = params.required(0)?;
+        let time = match params.optional(1)? {
+            None | Some(Count(0)) => SYNC_TIMEOUT,
+            Some(Count(ms)) => Duration::from_millis(ms).min(MAX_SYNC_TIMEOUT),
+        };
+        let (id, deadline) = (call.id.as_deref().unwrap_or("null"), Instant::now() + time);
+        let text = request(id, "eth_sendRawTransaction", &json!([raw]));
+        let submission = Submission::new(relay, Some(id), &text, sent);
+        submission.send(seen, false).await.successful()?;
+        let read = request(id, "eth_getTransactionReceipt", &json!([sent.hash]));
+        // The transaction is accepted: a failed read must not look like a refusal.
+        let is_receipt = |reply: &Reply| {
+            reply.status.is_success() && !reply.is_null() && reply.refusal().is_none()
+        };
+        let reply = self
+            .read_until(relay, &read, seen, deadline, is_receipt)
+            .await;
+        match is_receipt(&reply) {
+            true => Ok(reply),
+            false => Err(RpcError::not_mined(sent.hash, time).into()),
+        }
+    }
+
+    /// Repeats a read at each new head until `is_done` or the deadline. Returns the last reply.
+    async fn read_until(
+        &self,
+        relay: &Relay,
+        read: &Bytes,
+        seen: &HeadMark,
+        deadline: Instant,
+        is_done: impl Fn(&Reply) -> bool,
+    ) -> Reply {
         // Followed before the first read, so that no block is missed.
         let mut heads = self.blocks.follow_head();
         loop {
             let shown = *heads.borrow_and_update();
             let head = if shown.reaches(seen) { shown } else { *seen };
-            let reply = relay.relay(&call.text, &Route::Read, &head).await;
-            if !reply.is_null() || Instant::now() >= deadline {
+            let reply = relay.relay(read, &Route::Read, &head).await;
+            if is_done(&reply) || Instant::now() >= deadline {
                 return reply;
             }
             let _ = timeout_at(deadline.into(), heads.changed()).await;

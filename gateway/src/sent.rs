@@ -90,6 +90,11 @@ impl SentTable {
         Some(self.recent(now, hash)?.sender)
     }
 
+    /// Returns who sent a recent transaction, and when.
+    pub(crate) fn origin(&self, now: Instant, hash: &B256) -> Option<(Address, Instant)> {
+        self.recent(now, hash).map(|entry| (entry.sender, entry.at))
+    }
+
     /// Returns the sender of the newest transaction, if that is recent.
     pub(crate) fn last_sender(&self, now: Instant) -> Option<Address> {
         self.sender(now, self.order.back()?)

@@ -1,27 +1,17 @@
 //! Submits transactions.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axolotl_common::head_mark::HeadMark;
-use axolotl_jsonrpc::{
-    error::RpcError,
-    params::{Count, Data},
-    reasons::ALREADY_KNOWN,
-};
+use axolotl_jsonrpc::{error::RpcError, reasons::ALREADY_KNOWN};
 use bytes::Bytes;
 use serde_json::json;
-use tokio::{sync::watch, time::timeout_at};
 
 use crate::{
-    call::{Call, Sent, request},
+    call::Sent,
     relay::{Relay, Relayed, Route},
-    reply::{Refused, Reply, quantity},
+    reply::{Reply, quantity},
 };
-
-/// How long `eth_sendRawTransactionSync` waits by default, as at a node with default settings.
-const SYNC_TIMEOUT: Duration = Duration::from_millis(4_500);
-/// The longest wait that a client can ask for: a node's time for a whole request.
-const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One call that submits a transaction. Of several calls with the same transaction only the first succeeds: a client counts
 /// each success as one payment.
@@ -59,12 +49,8 @@ impl<'a> Submission<'a> {
 
     /// Sends the transaction to the node of its sender, or to the next one that takes it. The node must have reached `seen`,
     /// or it would check balance and nonce against an older state than the client has read.
-    pub(crate) async fn send(&self, seen: &HeadMark) -> Reply {
-        self.send_again(seen, false).await
-    }
-
-    /// As [`Self::send`], after an attempt that may have taken effect without a confirmation.
-    pub(crate) async fn send_again(&self, seen: &HeadMark, may_have_arrived: bool) -> Reply {
+    /// `may_have_arrived`: an earlier attempt may have taken effect without a confirmation.
+    pub(crate) async fn send(&self, seen: &HeadMark, may_have_arrived: bool) -> Reply {
         let route = Route::Send(self.sent.sender);
         let mut relayed = self.relay.relay_to(self.text, &route, seen).await;
         relayed.may_have_arrived |= may_have_arrived;
@@ -124,39 +110,4 @@ async fn height_of(relay: &Relay, sent: &Sent) -> Option<u64> {
         }
     }
     None
-}
-
-/// Answers `eth_sendRawTransactionSync` with a plain send and reads, so that each step can fail over.
-pub(crate) async fn send_and_wait(
-    relay: &Relay,
-    call: &Call,
-    sent: &Sent,
-    seen: &HeadMark,
-    mut heads: watch::Receiver<HeadMark>,
-) -> Result<Reply, Refused> {
-    let params = call.positional()?;
-    params.at_most(2)?;
-    let Data(raw) = params.required(0)?;
-    let time = match params.optional(1)? {
-        None | Some(Count(0)) => SYNC_TIMEOUT,
-        Some(Count(ms)) => Duration::from_millis(ms).min(MAX_SYNC_TIMEOUT),
-    };
-    let (id, deadline) = (call.id.as_deref().unwrap_or("null"), Instant::now() + time);
-    let text = request(id, "eth_sendRawTransaction", &json!([raw]));
-    let submission = Submission::new(relay, Some(id), &text, sent);
-    submission.send(seen).await.successful()?;
-    let read = request(id, "eth_getTransactionReceipt", &json!([sent.hash]));
-    loop {
-        let head = *heads.borrow_and_update();
-        // The transaction is accepted: a failed read must not look like a refusal.
-        if let Ok(reply) = relay.relay(&read, &Route::Read, &head).await.successful()
-            && !reply.is_null()
-        {
-            return Ok(reply);
-        }
-        if Instant::now() >= deadline {
-            return Err(RpcError::not_mined(sent.hash, time).into());
-        }
-        let _ = timeout_at(deadline.into(), heads.changed()).await;
-    }
 }
