@@ -13,6 +13,7 @@ use axolotl_common::{
     json,
     registry_api::StatusResponse,
 };
+use axolotl_jsonrpc::error::ErrorKind;
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{self, Trust, read_body},
@@ -23,7 +24,11 @@ use bytes::Bytes;
 use reqwest::{RequestBuilder, StatusCode, header::CONTENT_TYPE};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{call::request, nodes::Node, reply::Reply};
+use crate::{
+    call::request,
+    nodes::Node,
+    reply::{Reply, Silence},
+};
 
 /// Connections to one node that are kept open while nobody uses them.
 const MAX_IDLE_CONNECTIONS: usize = 64;
@@ -60,20 +65,6 @@ fn yes() -> bool {
 #[derive(Deserialize)]
 struct Answer {
     result: NodeStatus,
-}
-
-/// Why a node gave no answer.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Silence {
-    /// The watch found that the node cannot be called.
-    #[error("it is no longer reachable")]
-    Lost,
-    /// A node of another chain has taken its address since the last probe.
-    #[error("it runs another chain")]
-    OtherChain,
-    /// The connection failed.
-    #[error(transparent)]
-    Http(#[from] reqwest::Error),
 }
 
 /// Why there is no status.
@@ -188,7 +179,7 @@ impl Client {
         let answer = async { Reply::read(request.send().await?).await };
         let reply = tokio::select! {
             biased;
-            reply = answer => reply?,
+            reply = answer => reply.map_err(Arc::new)?,
             // A node that hangs is noticed by the watch, and its calls go to others.
             () = node.lost() => return Err(Silence::Lost),
         };
@@ -196,6 +187,38 @@ impl Client {
             Some((head, genesis)) if !head.is_of(&genesis) => Err(Silence::OtherChain),
             _ => Ok(reply),
         }
+    }
+
+    /// As [`Self::call`] for calls with ids and small answers, in one request. Returns the outcome of each.
+    pub(crate) async fn call_all(
+        &self,
+        node: &Arc<Node>,
+        calls: &[Bytes],
+        seen: &HeadMark,
+        id: Option<&RequestId>,
+    ) -> Vec<Result<Reply, Silence>> {
+        if calls.len() > 1 {
+            let members = calls.join(&b',');
+            let batch = Bytes::from([b"[", &members[..], b"]"].concat());
+            let reply = match self.call(node, &batch, seen, id).await {
+                Ok(reply) => reply.prefetch().await,
+                Err(silence) => return calls.iter().map(|_| Err(silence.clone())).collect(),
+            };
+            if let Some(replies) = reply.split().filter(|all| all.len() == calls.len()) {
+                return replies.into_iter().map(Ok).collect();
+            }
+            // A node with a lower limit on batches has executed nothing, and gets the calls one by one.
+            let code = reply.refusal().map(|refusal| refusal.code);
+            if code != Some(ErrorKind::InvalidRequest as i64) {
+                let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
+                return calls.iter().map(failed).collect();
+            }
+        }
+        let mut outcomes = Vec::with_capacity(calls.len());
+        for call in calls {
+            outcomes.push(self.call(node, call, seen, id).await);
+        }
+        outcomes
     }
 
     /// Asks a node for its status.

@@ -8,7 +8,8 @@
 //! submit, batch, receipts, nonce_cache      sends and their receipts
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! relay                                     routing and failover
-//! client, nodes, sent, pin                  one call to one node; what is known of nodes, transactions and chain
+//! client, outbox                            requests to one node; concurrent sends share one
+//! nodes, sent, pin                          what is known of nodes, transactions and chain
 //! ```
 //!
 //! Guarantees:
@@ -41,6 +42,7 @@ mod http;
 mod metrics;
 mod nodes;
 mod nonce_cache;
+mod outbox;
 mod pending;
 mod pin;
 mod process;

@@ -15,6 +15,8 @@ use axolotl_jsonrpc::subscriptions::MAX_LAG;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
+use crate::outbox::Outbox;
+
 /// Most nodes: as many as a chain may have validators, and as many observers.
 pub(crate) const MAX_NODES: usize = 256;
 /// Nodes that must have a head before the gateway holds on to it: a single one may lie.
@@ -39,6 +41,7 @@ pub(crate) struct Place {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) place: Place,
+    pub(crate) outbox: Arc<Outbox>,
     /// Address at which the node answers and has caught up; `None` while it does not.
     address: watch::Sender<Option<Arc<str>>>,
     head: Mutex<HeadMark>,
@@ -56,6 +59,7 @@ impl Node {
     pub(crate) fn new(place: Place) -> Arc<Self> {
         Arc::new(Self {
             place,
+            outbox: Arc::default(),
             address: watch::Sender::new(None),
             head: Mutex::default(),
             oldest: AtomicU64::new(0),

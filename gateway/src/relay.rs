@@ -1,7 +1,7 @@
 //! Passes calls on to nodes, and to others when the first does not answer.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Deref,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
@@ -21,10 +21,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     call::request,
-    client::{Client, Probe, Silence},
+    client::{Client, Probe},
     metrics::Metrics,
     nodes::{Node, Nodes, sort_by_oldest},
-    reply::{Refused, Reply},
+    reply::{Refused, Reply, Silence},
     sent::{GOSSIP_TIME, SentTable},
 };
 
@@ -51,7 +51,11 @@ pub(crate) enum Route {
     /// The node of this account, then others: a question about its pending transactions.
     Account(Address),
     /// The same for a transaction of the account.
-    Send(Address),
+    Send {
+        sender: Address,
+        /// Whether the call [fits](crate::outbox::fits) into a request with others.
+        may_share: bool,
+    },
 }
 
 /// The outcome of passing a body on.
@@ -130,7 +134,10 @@ impl Relay {
             let nodes = match route {
                 Route::Read | Route::ByAddress | Route::Once => self.nodes.for_reads(seen),
                 Route::Batch => self.nodes.for_batches(seen),
-                Route::Account(account) | Route::Send(account) => {
+                Route::Account(account)
+                | Route::Send {
+                    sender: account, ..
+                } => {
                     self.rescued().await;
                     self.nodes.for_account(account)
                 }
@@ -220,7 +227,7 @@ impl Relay {
     }
 
     /// Calls a node on a route. `may_have_arrived` is set if the body may have taken effect without a confirmation.
-    pub(crate) async fn attempt(
+    async fn attempt(
         &self,
         node: &Arc<Node>,
         body: &Bytes,
@@ -228,23 +235,71 @@ impl Relay {
         seen: &HeadMark,
         may_have_arrived: &mut bool,
     ) -> Result<Reply, Silence> {
-        if let Route::Account(account) | Route::Send(account) = route
+        if let Route::Account(account)
+        | Route::Send {
+            sender: account, ..
+        } = route
             && let Some(behind) = self.catch_up(node, account, seen).await?
         {
             return Ok(behind);
         }
-        let reply = self.call(node, body, seen).await;
-        *may_have_arrived |= match &reply {
-            Ok(_) => false,
-            Err(Silence::Http(error)) => !error.is_connect(),
-            Err(Silence::Lost | Silence::OtherChain) => true,
+        let reply = match route {
+            Route::Send {
+                may_share: true, ..
+            } => self.send(node, vec![body.clone()], seen).await.remove(0),
+            _ => self.call(node, body, seen).await,
         };
+        *may_have_arrived |= reply.as_ref().is_err_and(Silence::may_have_arrived);
         reply
+    }
+
+    /// Sends transactions of these senders to one node, without failover. Returns the outcome of each; none if the node
+    /// did not take their earlier transactions.
+    pub(crate) async fn forward(
+        &self,
+        node: &Arc<Node>,
+        senders: BTreeSet<Address>,
+        calls: Vec<Bytes>,
+        seen: &HeadMark,
+    ) -> Vec<Result<Reply, Silence>> {
+        for sender in &senders {
+            if !matches!(self.catch_up(node, sender, seen).await, Ok(None)) {
+                return Vec::new();
+            }
+        }
+        let outcomes = self.send(node, calls, seen).await;
+        let replies = outcomes.iter().flatten().filter(|reply| !is_behind(reply));
+        if let Some(head) = replies.rev().find_map(|reply| reply.head) {
+            self.nodes.show(node, head);
+        }
+        outcomes
+    }
+
+    /// Sends transactions to one node, together with those that other clients send to it meanwhile.
+    async fn send(
+        &self,
+        node: &Arc<Node>,
+        calls: Vec<Bytes>,
+        seen: &HeadMark,
+    ) -> Vec<Result<Reply, Silence>> {
+        let (relay, target) = (self.clone(), Arc::clone(node));
+        // Boxed, or every relayed call would have room for it twice.
+        let request = move |calls: Vec<Bytes>, seen: HeadMark| {
+            Box::pin(async move {
+                let id = relay.request.as_ref();
+                relay.client.call_all(&target, &calls, &seen, id).await
+            })
+        };
+        // A head that only this client knows may never come, and others are not to wait for it.
+        match self.nodes.shown().reaches(seen) {
+            true => node.outbox.send(calls, *seen, request).await,
+            false => request(calls, *seen).await,
+        }
     }
 
     /// Sends a node those recent transactions of an account that other nodes accepted: gossip may be slower than the
     /// client. Returns the node's reply if it is behind or busy.
-    pub(crate) async fn catch_up(
+    async fn catch_up(
         &self,
         node: &Arc<Node>,
         account: &Address,
@@ -328,9 +383,8 @@ impl Relay {
             for call in calls.into_values() {
                 for next in self.nodes.for_account(&sender) {
                     let reply = self.call(&next, &call, &HeadMark::default()).await;
-                    let is_left = |reply: &Reply| is_left_to_others(reply, &Route::Send(sender));
                     // Any other refusal means that the transaction is known, or cannot be in a block any more.
-                    if reply.is_ok_and(|reply| !is_left(&reply)) {
+                    if reply.is_ok_and(|reply| !is_send_left_to_others(&reply)) {
                         break;
                     }
                 }
@@ -352,23 +406,28 @@ fn is_behind(reply: &Reply) -> bool {
 
 /// Whether the node may have pooled a transaction, but could not journal it.
 pub(crate) fn is_unconfirmed(reply: &Reply) -> bool {
-    reply.refusal().is_some_and(|why| why.reason() == JOURNAL)
+    is_refused_for(reply, &[JOURNAL])
+}
+
+/// Whether another node may accept a transaction.
+pub(crate) fn is_send_left_to_others(reply: &Reply) -> bool {
+    is_behind(reply) || is_refused_for(reply, &[JOURNAL, SET_ASIDE])
 }
 
 /// Whether another node may give a better answer.
-pub(crate) fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
-    if is_behind(reply) {
-        return true;
-    }
-    let reasons: &[&str] = match route {
-        Route::Send(_) => &[JOURNAL, SET_ASIDE],
-        Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD],
-        Route::Read | Route::Account(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
-        Route::Batch | Route::Once => return false,
+fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
+    let reasons = match route {
+        Route::Send { .. } => return is_send_left_to_others(reply),
+        Route::ByAddress => [NO_ADDRESS_INDEX, BLOCK_NOT_HELD],
+        Route::Read | Route::Account(_) => [BLOCK_NOT_HELD, STATE_NOT_HELD],
+        Route::Batch | Route::Once => return is_behind(reply),
     };
-    reply
-        .refusal()
-        .is_some_and(|refusal| reasons.contains(&refusal.reason()))
+    is_behind(reply) || is_refused_for(reply, &reasons)
+}
+
+fn is_refused_for(reply: &Reply, reasons: &[&str]) -> bool {
+    let refusal = reply.refusal();
+    refusal.is_some_and(|refusal| reasons.contains(&refusal.reason()))
 }
 
 /// Whether the node found nothing, lacks old blocks, and another one has the whole chain: a node that has dropped a block

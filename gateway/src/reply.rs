@@ -1,6 +1,6 @@
 //! Answers on their way from a node to a client.
 
-use std::{fmt::Display, future::ready, time::Duration};
+use std::{fmt::Display, future::ready, sync::Arc, time::Duration};
 
 use alloy_primitives::{B256, Bloom, U64};
 use axolotl_common::{
@@ -84,6 +84,30 @@ impl From<RpcError> for Refused {
 impl From<Refused> for EventError {
     fn from(refused: Refused) -> Self {
         RpcError::server(refused.message).into()
+    }
+}
+
+/// Why a node gave no answer.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Silence {
+    /// The watch found that the node cannot be called.
+    #[error("it is no longer reachable")]
+    Lost,
+    /// A node of another chain has taken its address since the last probe.
+    #[error("it runs another chain")]
+    OtherChain,
+    /// The answer to a batch does not have one member for each call.
+    #[error("its answer does not match the batch")]
+    Unreadable,
+    /// The connection failed.
+    #[error(transparent)]
+    Http(#[from] Arc<reqwest::Error>),
+}
+
+impl Silence {
+    /// Whether the call may have taken effect all the same.
+    pub(crate) fn may_have_arrived(&self) -> bool {
+        !matches!(self, Self::Http(error) if error.is_connect())
     }
 }
 
@@ -346,6 +370,9 @@ impl Reply {
 
     /// Reads ahead up to [`MAX_WHOLE_BYTES`], which completes a small answer.
     pub(crate) async fn prefetch(self) -> Self {
+        if self.text().is_some() {
+            return self;
+        }
         let (status, head) = (self.status, self.head);
         let (mut first, mut parts) = (Vec::new(), self.into_parts());
         let content = loop {
@@ -379,6 +406,15 @@ impl Reply {
             content: Content::Whole(text.slice_ref(member.get().as_bytes())),
         };
         Some(members.into_iter().map(member).collect())
+    }
+
+    /// Returns a copy for one member of a batch, if the whole request failed.
+    pub(crate) fn failure_for_member(&self) -> Option<Self> {
+        Some(Self {
+            status: self.status,
+            head: self.head,
+            ..Self::refused(None, &self.failure()?)
+        })
     }
 
     /// Returns the answer's text, if it is small.

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::{
     call::Sent,
+    outbox,
     relay::{Relay, Relayed, Route},
     reply::{Reply, quantity},
 };
@@ -51,7 +52,10 @@ impl<'a> Submission<'a> {
     /// or it would check balance and nonce against an older state than the client has read.
     /// `may_have_arrived`: an earlier attempt may have taken effect without a confirmation.
     pub(crate) async fn send(&self, seen: &HeadMark, may_have_arrived: bool) -> Reply {
-        let route = Route::Send(self.sent.sender);
+        let route = Route::Send {
+            sender: self.sent.sender,
+            may_share: outbox::fits(self.id, self.text),
+        };
         let mut relayed = self.relay.relay_to(self.text, &route, seen).await;
         relayed.may_have_arrived |= may_have_arrived;
         self.settle(relayed).await

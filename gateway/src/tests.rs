@@ -158,6 +158,9 @@ async fn answer_body(
     let mut answers: Vec<Value> = Vec::new();
     for call in calls {
         let one = answer(&chain, &headers, &call);
+        if !one.status().is_success() {
+            return one;
+        }
         let text = axum::body::to_bytes(one.into_body(), usize::MAX).await;
         answers.push(serde_json::from_slice(&text.unwrap()).unwrap());
     }

@@ -1,6 +1,9 @@
-//! Batches of transactions.
+//! Transactions that share a request: those of a batch, and those of concurrent clients.
+
+use futures::{FutureExt, future::join_all};
 
 use super::*;
+use crate::gateway::Caller;
 
 /// Signs a transfer for each development account and nonce. Returns their hashes, and the batch that sends them.
 async fn transfers(client: &Client, senders: &[(usize, u64)]) -> (Vec<B256>, Vec<Value>) {
@@ -23,11 +26,40 @@ async fn outcomes(client: &Client, calls: &[Value]) -> Value {
     let answers = answers.as_array().unwrap();
     let ids = |all: &[Value]| all.iter().map(|one| one["id"].clone()).collect::<Vec<_>>();
     assert_eq!(ids(answers), ids(calls));
-    let outcome = |answer: &Value| {
-        let result = answer.get("result");
-        result.unwrap_or(&answer["error"]["message"]).clone()
-    };
     answers.iter().map(outcome).collect()
+}
+
+fn outcome(answer: &Value) -> Value {
+    let result = answer.get("result");
+    result.unwrap_or(&answer["error"]["message"]).clone()
+}
+
+/// Sends one call as a client that has seen this head, and returns its outcome. The gateway is called directly, so that
+/// joined calls all arrive before the first is answered.
+async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Value {
+    let caller = Caller {
+        client: None,
+        subscriber: None,
+        may_cache_nonces: false,
+    };
+    let body = call.to_string().into();
+    let reply = client.gateway.answer(body, caller, seen).await;
+    let answer: Value = serde_json::from_slice(reply.text().unwrap()).unwrap_or_default();
+    assert_eq!(answer["id"], call["id"]);
+    outcome(&answer)
+}
+
+/// Sends each call as another client, all at once.
+async fn concurrently(client: &Client, calls: &[Value]) -> Value {
+    let seen = client.gateway.newest(None);
+    let sends = calls.iter().map(|call| send_at(client, call, seen));
+    join_all(sends).await.into()
+}
+
+/// Signs transfers of the first account, with nonces from 0.
+async fn in_sequence(client: &Client, count: u64) -> (Vec<B256>, Vec<Value>) {
+    let senders: Vec<_> = (0..count).map(|nonce| (0, nonce)).collect();
+    transfers(client, &senders).await
 }
 
 #[tokio::test]
@@ -53,8 +85,7 @@ async fn each_node_gets_one_request_with_its_senders_in_order() {
 async fn a_read_in_a_batch_sees_the_transactions_before_it() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
-    let senders: Vec<_> = (0..132).map(|nonce| (0, nonce)).collect();
-    let (_, mut calls) = transfers(&client, &senders).await;
+    let (_, mut calls) = in_sequence(&client, 132).await;
     let read = json!({ "jsonrpc": "2.0", "id": "read", "method": "txpool_status" });
     calls.insert(130, read);
     assert_eq!(outcomes(&client, &calls).await[130], 130);
@@ -92,8 +123,7 @@ async fn what_one_node_sets_aside_goes_to_another() {
     for refusing in 0..2 {
         let nodes = [Node::start(1), Node::start(1)];
         let client = Client::before(&nodes.each_ref()).await;
-        let senders: Vec<_> = (0..3).map(|nonce| (0, nonce)).collect();
-        let (hashes, calls) = transfers(&client, &senders).await;
+        let (hashes, calls) = in_sequence(&client, 3).await;
         let sender = client.call("eth_accounts", json!([])).await[0].clone();
         let sender = serde_json::from_value(sender).unwrap();
         let first = client.gateway.relay.nodes.for_account(&sender).remove(0);
@@ -117,4 +147,74 @@ async fn a_batch_is_resubmitted_when_its_node_fails() {
     took.fail().await;
     assert_eq!(outcomes(&client, &calls[2..]).await, json!(hashes[2..]));
     assert_eq!(other.chain().pool, hashes);
+}
+
+#[tokio::test]
+async fn sends_that_arrive_during_a_request_share_the_next_one() {
+    for refuses_batches in [false, true] {
+        let node = Node::start(1);
+        let client = Client::before(&[&node]).await;
+        let (hashes, mut calls) = in_sequence(&client, 6).await;
+        node.chain().refuses_batches = refuses_batches;
+        node.chain().set_aside = Some(hashes[5]);
+        // Clients choose their ids independently.
+        calls.iter_mut().for_each(|call| call["id"] = json!(1));
+        calls.insert(3, calls[2].clone());
+        let mut expected: Vec<Value> = hashes.iter().map(|hash| json!(hash)).collect();
+        expected[5] = json!("set aside");
+        expected.insert(3, json!("already known"));
+        assert_eq!(concurrently(&client, &calls).await, json!(expected));
+        assert_eq!(node.chain().pool, hashes[..5]);
+        assert_eq!(node.chain().batches, [6]);
+    }
+}
+
+#[tokio::test]
+async fn a_notification_or_an_unknown_head_stays_out_of_a_shared_request() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (hashes, mut calls) = in_sequence(&client, 5).await;
+    client.call("eth_blockNumber", json!([])).await;
+    calls[3].as_object_mut().unwrap().remove("id");
+    let ahead = client.gateway.newest(None).of_next_block();
+    let (others, too_early) = tokio::join!(
+        biased;
+        concurrently(&client, &calls[..4]),
+        send_at(&client, &calls[4], ahead)
+    );
+    assert_eq!(others, json!([hashes[0], hashes[1], hashes[2], null]));
+    assert_ne!(too_early, json!(hashes[4]));
+    assert_eq!(node.chain().pool.len(), 4);
+    assert_eq!(node.chain().batches, [2]);
+}
+
+#[tokio::test]
+async fn a_shared_request_fails_over_for_each_of_its_clients() {
+    for is_behind in [false, true] {
+        let nodes = [Node::start(2), Node::start(2)];
+        let client = Client::before(&nodes.each_ref()).await;
+        let (hashes, calls) = in_sequence(&client, 5).await;
+        assert_eq!(concurrently(&client, &calls[..1]).await, json!(hashes[..1]));
+        let [one, two] = nodes;
+        let is_other = one.chain().pool.is_empty();
+        let (took, other) = if is_other { (two, one) } else { (one, two) };
+        match is_behind {
+            true => took.chain().height = 1,
+            false => took.fail().await,
+        }
+        assert_eq!(concurrently(&client, &calls[1..]).await, json!(hashes[1..]));
+        let pool = other.chain().pool.clone();
+        assert_eq!((pool[0], pool.len()), (hashes[0], hashes.len()));
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_hangs_holds_up_no_other_send() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (hashes, calls) = in_sequence(&client, 2).await;
+    let mut hanging = Box::pin(concurrently(&client, &calls[..1]));
+    assert!(hanging.as_mut().now_or_never().is_none());
+    let answered = tokio::time::timeout(SOON, concurrently(&client, &calls[1..])).await;
+    assert_eq!(answered.unwrap(), json!(hashes[1..]));
 }

@@ -47,3 +47,29 @@ async fn a_receipt_is_held_back_only_from_a_client_that_may_have_cached_the_nonc
         assert!(delay == endless || began.elapsed() >= delay, "{agent}");
     }
 }
+
+#[tokio::test]
+async fn a_synchronous_send_ends_with_the_receipt_or_its_timeout() {
+    for (is_mined, timeout_ms) in [(true, 30_000), (false, 1)] {
+        let node = Node::start(4);
+        node.chain().receipts_from = 5;
+        let client = Client::before(&[&node]).await;
+        let from = client.call("eth_accounts", json!([])).await[0].clone();
+        let transfer = json!([{ "from": from, "to": from }]);
+        let signed = client.call("eth_signTransaction", transfer).await;
+        let (method, params) = (
+            "eth_sendRawTransactionSync",
+            json!([signed["raw"], timeout_ms]),
+        );
+        let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+        let mine = async {
+            until("it is asked for", || node.chain().receipt_reads > 0).await;
+            node.chain().height += u64::from(is_mined);
+        };
+        let (answer, ()) = tokio::join!(client.post(&call), mine);
+        match is_mined {
+            true => assert_eq!(answer["result"], "a receipt"),
+            false => assert_eq!(answer["error"]["data"], signed["tx"]["hash"], "{answer}"),
+        }
+    }
+}

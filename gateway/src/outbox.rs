@@ -1,0 +1,114 @@
+//! Merges the transactions that clients send to one node at the same time into one request.
+//!
+//! A request costs gateway and node more than a transaction in it. A send to an idle node leaves at once, and sends that
+//! arrive meanwhile share the next request. The calls of one send stay together and in order.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use axolotl_common::head_mark::HeadMark;
+use bytes::Bytes;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep_until, timeout},
+};
+
+use crate::reply::{Reply, Silence};
+
+/// Most calls in one request. Their answers, even as errors, fit a reply that is read whole.
+pub(crate) const MAX_CALLS: usize = 128;
+/// Longest id of such a call, bytes: the answer repeats it.
+const MAX_ID_BYTES: usize = 64;
+/// Longest such call, bytes: its copy in the request is charged to no budget.
+const MAX_CALL_BYTES: usize = 4 << 10;
+/// Longest wait for the request before, and the time for which sends gather after a shared request. A client that waits
+/// for each answer never causes one.
+const GATHER_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Returns whether a call may share a request with others. A notification may not: answers are matched by position.
+pub(crate) fn fits(id: Option<&str>, text: &[u8]) -> bool {
+    text.len() <= MAX_CALL_BYTES && id.is_some_and(|id| id.len() <= MAX_ID_BYTES)
+}
+
+/// The outcome of each call, in order.
+type Outcomes = Vec<Result<Reply, Silence>>;
+
+/// A request that has not left yet.
+#[derive(Debug, Default)]
+struct Gathered {
+    calls: Vec<Bytes>,
+    /// The newest head that one of the clients has seen.
+    seen: HeadMark,
+    /// For each send, the number of its calls and where their outcomes go.
+    sends: Vec<(usize, oneshot::Sender<Outcomes>)>,
+}
+
+/// The sends that wait for one node. The budget for bodies bounds them.
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    /// Held by the request under way.
+    turn: tokio::sync::Mutex<()>,
+    /// Oldest first, with one task for each.
+    waiting: Mutex<VecDeque<Gathered>>,
+}
+
+impl Outbox {
+    fn waiting(&self) -> MutexGuard<'_, VecDeque<Gathered>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends at most [`MAX_CALLS`] calls, with `request` or within the request of an earlier send.
+    pub(crate) async fn send<F>(
+        self: &Arc<Self>,
+        calls: Vec<Bytes>,
+        seen: HeadMark,
+        request: impl FnOnce(Vec<Bytes>, HeadMark) -> F + Send + 'static,
+    ) -> Outcomes
+    where
+        F: Future<Output = Outcomes> + Send + 'static,
+    {
+        let is_first = self.waiting().is_empty();
+        if is_first && let Ok(_turn) = self.turn.try_lock() {
+            return request(calls, seen).await;
+        }
+        let (count, (answer, outcomes)) = (calls.len(), oneshot::channel());
+        {
+            let mut waiting = self.waiting();
+            let has_room = |last: &Gathered| last.calls.len() + count <= MAX_CALLS;
+            if !waiting.back().is_some_and(has_room) {
+                waiting.push_back(Gathered::default());
+                // A task of its own: this client may hang up.
+                tokio::spawn(Arc::clone(self).send_oldest(request));
+            }
+            let last = waiting.back_mut().expect("one was there, or was added");
+            last.calls.extend(calls);
+            last.seen.raise(seen);
+            last.sends.push((count, answer));
+        }
+        // The task is dropped only when the runtime shuts down.
+        let lost = |_| (0..count).map(|_| Err(Silence::Lost)).collect();
+        outcomes.await.unwrap_or_else(lost)
+    }
+
+    async fn send_oldest<F>(self: Arc<Self>, request: impl FnOnce(Vec<Bytes>, HeadMark) -> F)
+    where
+        F: Future<Output = Outcomes>,
+    {
+        // A slow request, or a connection that hangs, must not hold up the others.
+        let turn = timeout(GATHER_INTERVAL, self.turn.lock()).await;
+        let oldest = self.waiting().pop_front();
+        let Gathered { calls, seen, sends } = oldest.expect("each task has a request");
+        let (next, is_shared) = (Instant::now() + GATHER_INTERVAL, sends.len() > 1);
+        let mut outcomes = request(calls, seen).await.into_iter();
+        for (count, answer) in sends {
+            // Its client may be gone.
+            let _ = answer.send(outcomes.by_ref().take(count).collect());
+        }
+        if is_shared && turn.is_ok() {
+            sleep_until(next).await;
+        }
+    }
+}
