@@ -14,8 +14,8 @@ use crate::places::{Client, Place, Places};
 
 /// Jobs that wait for a thread or are being done; further ones wait for a place, each address in turn. A job is delayed by at
 /// most so many others: some milliseconds.
-const MAX_JOBS: usize = 64;
-/// Time for which jobs gather after a group of several. One client that waits for each answer never has such a group.
+pub(super) const MAX_JOBS: usize = 64;
+/// Time for which jobs gather after a group of several callers. One client that waits for each answer never has such a group.
 const GATHER_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Jobs of type `J` with results of type `R`.
@@ -28,7 +28,8 @@ pub(super) struct Groups<J, R> {
 
 struct Queue<J, R> {
     jobs: Vec<J>,
-    callers: Vec<(oneshot::Sender<R>, Place)>,
+    /// Each with a place for each of its jobs.
+    callers: Vec<(oneshot::Sender<Vec<R>>, Vec<Place>)>,
     /// Threads that may still be started. While a job waits, at least one runs.
     spare_threads: usize,
 }
@@ -51,21 +52,36 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the result of a job.
+    /// Returns the results of jobs, which are done in their order: as many together as there are free places.
     ///
     /// # Errors
-    /// When the runtime shuts down before the job is done.
+    /// When the runtime shuts down before the jobs are done.
     pub(super) async fn run(
         self: &Arc<Self>,
         client: Client,
-        job: J,
-    ) -> Result<R, oneshot::error::RecvError> {
-        let place = self.places.take(client).await;
-        let (caller, result) = oneshot::channel();
+        jobs: Vec<J>,
+    ) -> Result<Vec<R>, oneshot::error::RecvError> {
+        let (mut results, mut jobs) = (Vec::with_capacity(jobs.len()), jobs.into_iter());
+        while jobs.len() > 0 {
+            let first = self.places.take(client).await;
+            let mut places = self.places.take_free(jobs.len() - 1);
+            places.push(first);
+            results.extend(self.submit(&mut jobs, places).await?);
+        }
+        Ok(results)
+    }
+
+    /// Queues one job for each place.
+    fn submit(
+        self: &Arc<Self>,
+        jobs: impl Iterator<Item = J>,
+        places: Vec<Place>,
+    ) -> oneshot::Receiver<Vec<R>> {
+        let (caller, results) = oneshot::channel();
         let needs_thread = {
             let mut queue = self.lock();
-            queue.jobs.push(job);
-            queue.callers.push((caller, place));
+            queue.jobs.extend(jobs.take(places.len()));
+            queue.callers.push((caller, places));
             let is_spare = queue.spare_threads > 0;
             queue.spare_threads -= usize::from(is_spare);
             is_spare
@@ -74,7 +90,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
             let groups = Arc::clone(self);
             tokio::task::spawn_blocking(move || groups.drain());
         }
-        result.await
+        results
     }
 
     /// Does jobs until none waits.
@@ -87,13 +103,17 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
             }
             let (jobs, callers) = (mem::take(&mut queue.jobs), mem::take(&mut queue.callers));
             drop(queue);
-            let count = jobs.len();
-            for ((caller, _place), result) in callers.into_iter().zip((self.work)(jobs)) {
-                // Its client may be gone.
-                let _ = caller.send(result);
-            }
             // After a large group the next one is likely to wait already.
-            if (2..MAX_JOBS / 2).contains(&count) {
+            let gathers = callers.len() > 1 && jobs.len() < MAX_JOBS / 2;
+            let mut results = (self.work)(jobs).into_iter();
+            for (caller, places) in callers {
+                let own = results.by_ref().take(places.len()).collect();
+                // Freed first: the caller may have further jobs.
+                drop(places);
+                // Its client may be gone.
+                let _ = caller.send(own);
+            }
+            if gathers {
                 thread::park_timeout(GATHER_INTERVAL);
             }
         }
@@ -132,7 +152,10 @@ mod tests {
         let mut calls = JoinSet::new();
         let mut call = |number, gate| {
             let groups = Arc::clone(&groups);
-            calls.spawn(async move { (number, groups.run(None, (number, gate)).await.unwrap()) });
+            calls.spawn(async move {
+                let results = groups.run(None, vec![(number, gate)]).await;
+                (number, results.unwrap()[0])
+            });
         };
         let ((started, has_started), (go_on, goes_on)) =
             (oneshot::channel(), mpsc::sync_channel(1));
@@ -162,6 +185,16 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn the_jobs_of_one_caller_form_bounded_groups_in_their_order() {
+        let count = MAX_JOBS + 3;
+        let jobs = (0..count).map(|number| (number, None)).collect();
+        let results = Groups::new(4, work).run(None, jobs).await.unwrap();
+        let size = |number| if number < MAX_JOBS { MAX_JOBS } else { 3 };
+        let expected: Vec<_> = (0..count).map(|number| (number, size(number))).collect();
+        assert_eq!(results, expected);
+    }
+
     #[tokio::test(flavor = "multi_thread")]
     async fn no_job_is_left_behind_by_a_thread_that_ends() {
         let groups = Groups::new(2, work);
@@ -170,7 +203,8 @@ mod tests {
             let groups = Arc::clone(&groups);
             clients.spawn(async move {
                 for number in 0..300 {
-                    assert_eq!(groups.run(None, (number, None)).await.unwrap().0, number);
+                    let results = groups.run(None, vec![(number, None)]).await;
+                    assert_eq!(results.unwrap()[0].0, number);
                 }
             });
         }

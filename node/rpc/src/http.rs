@@ -8,6 +8,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use alloy_primitives::Bytes;
 use axolotl_service::{
     http_server::{
         Body, BodyError, Connection, HttpServer,
@@ -24,6 +25,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
+use futures::FutureExt;
 use serde_json::value::RawValue;
 use tokio::{
     net::TcpListener,
@@ -39,6 +41,8 @@ use super::{
     dispatch,
     envelope::{self, Body as Calls, Call},
     error::RpcError,
+    eth::send,
+    groups::MAX_JOBS,
     heads,
     params::Params,
     response,
@@ -273,24 +277,38 @@ async fn answer(
         Calls::Batch(calls) => calls,
     };
     reply.push(b"[")?;
-    for call in calls {
+    let calls: Vec<_> = calls.into_iter().map(Call::read).collect();
+    let mut calls = calls.into_iter().peekable();
+    while let Some(call) = calls.next() {
         // Many calls are answered without a pause, on a thread that other clients need, too.
         tokio::task::yield_now().await;
-        let call = Call::read(call);
-        let mut result = match reply.len() > limits.max_response_bytes {
-            true => Err(RpcError::response_too_large()),
-            false => perform(rpc, caller, call.content, deadline).await,
+        let mut ids = vec![call.id];
+        let results = if reply.len() > limits.max_response_bytes {
+            vec![Err(RpcError::response_too_large())]
+        } else if let Some(first) = transaction_in(rpc, &call) {
+            let mut raws = vec![first];
+            while raws.len() < MAX_JOBS
+                && let Some(raw) = calls.peek().and_then(|next| transaction_in(rpc, next))
+            {
+                raws.push(raw);
+                ids.extend(calls.next().map(|next| next.id));
+            }
+            perform_sends(rpc, caller, raws, deadline).await
+        } else {
+            vec![perform(rpc, caller, call.content, deadline).await]
         };
-        let Some(id) = call.id else {
-            continue;
-        };
-        if reply.len() + result_bytes(&result) > limits.max_response_bytes {
-            result = Err(RpcError::response_too_large());
+        for (id, mut result) in ids.into_iter().zip(results) {
+            let Some(id) = id else {
+                continue;
+            };
+            if reply.len() + result_bytes(&result) > limits.max_response_bytes {
+                result = Err(RpcError::response_too_large());
+            }
+            if reply.len() > 1 {
+                reply.push(b",")?;
+            }
+            response::write(&mut reply, id, result)?;
         }
-        if reply.len() > 1 {
-            reply.push(b",")?;
-        }
-        response::write(&mut reply, id, result)?;
     }
     reply.push(b"]")?;
     Ok((reply.len() > 2).then_some(reply))
@@ -330,21 +348,60 @@ async fn perform(
         metrics.called(&method, Some(&error), began.elapsed());
         return Err(error);
     }
-    let deadline = deadline.min(Instant::now() + rpc.limits().call_timeout);
-    let call_deadline = CallDeadline::at(deadline.into_std());
+    let call = begin(rpc, caller, deadline);
     // A client that hangs up drops this future, and with it the guard.
-    let _abandoned = call_deadline.abandon_on_drop();
-    let call = RpcCall::new(rpc, caller.clone(), call_deadline);
-    // An execution stops at the deadline by itself, and its error has geth's message.
-    let result = match timeout_at(
-        deadline + ABORT_SLACK,
-        dispatch::call(&call, &method, &params),
-    )
-    .await
-    {
-        Ok(result) => result,
-        Err(_) => Err(RpcError::timeout("request timed out".into())),
-    };
-    metrics.called(&method, result.as_ref().err(), began.elapsed());
-    result.map_err(|error| error.of_request(caller.request.as_ref()))
+    let _abandoned = call.call_deadline.abandon_on_drop();
+    let result = in_time(&call, dispatch::call(&call, &method, &params)).await;
+    finish(&call, &method, began, result)
+}
+
+/// The method whose consecutive calls in a batch are executed together.
+pub(super) const SEND: &str = "eth_sendRawTransaction";
+
+/// Returns the transaction that a call sends, if it can be admitted together with its neighbours in a batch.
+fn transaction_in(rpc: &Rpc, call: &Call<'_>) -> Option<Bytes> {
+    let (method, params) = call.content.as_ref().ok()?;
+    (method == SEND && rpc.context.access.methods.allow(SEND))
+        .then(|| send::groupable((*params)?))?
+}
+
+/// As [`perform`] for each of several calls that send these transactions.
+async fn perform_sends(
+    rpc: &Arc<Rpc>,
+    caller: &Caller,
+    raws: Vec<Bytes>,
+    deadline: Instant,
+) -> Vec<Answer> {
+    let (began, count, call) = (Instant::now(), raws.len(), begin(rpc, caller, deadline));
+    let _abandoned = call.call_deadline.abandon_on_drop();
+    let hashes = in_time(&call, send::accept_all(&call, raws)).await;
+    let hashes = hashes.unwrap_or_else(|error| vec![Err(error); count]);
+    let results = hashes.into_iter().map(|hash| call.json(&hash?));
+    results
+        .map(|result| finish(&call, SEND, began, result))
+        .collect()
+}
+
+/// Returns the context of a call that begins now, in a request with this deadline.
+fn begin(rpc: &Arc<Rpc>, caller: &Caller, deadline: Instant) -> RpcCall {
+    let deadline = deadline.min(Instant::now() + rpc.limits().call_timeout);
+    RpcCall::new(rpc, caller.clone(), CallDeadline::at(deadline.into_std()))
+}
+
+/// Ends work that outlasts its call. An execution stops at the deadline by itself, and its error has geth's message.
+fn in_time<T>(
+    call: &RpcCall,
+    work: impl Future<Output = Result<T, RpcError>>,
+) -> impl Future<Output = Result<T, RpcError>> {
+    let deadline = call.call_deadline.instant() + ABORT_SLACK;
+    let late = |_| Err(RpcError::timeout("request timed out".into()));
+    // Not `async`, which would hold the large future of a call twice.
+    timeout_at(deadline.into(), work).map(move |result| result.unwrap_or_else(late))
+}
+
+/// Counts a call, and names its request in an error.
+fn finish(call: &RpcCall, method: &str, began: Instant, result: Answer) -> Answer {
+    let metrics = &call.context.metrics;
+    metrics.called(method, result.as_ref().err(), began.elapsed());
+    result.map_err(|error| error.of_request(call.caller.request.as_ref()))
 }

@@ -74,6 +74,14 @@ impl Places {
             .expect("a call that waits is kept until it gets a place")
     }
 
+    /// Takes at most so many places that are free. There are none while a call waits.
+    pub(super) fn take_free(self: &Arc<Self>, most: usize) -> Vec<Place> {
+        let mut waiting = self.lock();
+        let count = waiting.free.min(most);
+        waiting.free -= count;
+        (0..count).map(|_| Place(Some(Arc::clone(self)))).collect()
+    }
+
     /// Gives a place to the next call that still waits for it.
     fn pass_on(self: Arc<Self>) {
         loop {

@@ -7,6 +7,7 @@ use axolotl_jsonrpc::reasons::JOURNAL;
 use axolotl_ledger::{Role, TransactionError};
 use axolotl_metrics::spans::Stage;
 use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
+use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
@@ -28,6 +29,8 @@ const ANSWER_TIME: Duration = Duration::from_millis(500);
 /// Longest transaction that is admitted in a group, bytes. A longer one may hold a thousand authorisations (EIP-7702), each with
 /// a signature: nobody is to wait behind those.
 const GROUPED_BYTES_MAX: usize = 1_024;
+/// The same as parameters: in hexadecimal, with room for punctuation and blanks.
+const GROUPED_PARAMS_BYTES_MAX: usize = 2 * GROUPED_BYTES_MAX + 64;
 
 /// The queue of transactions that wait to be admitted.
 pub(crate) type Admissions = Groups<Submission, Result<B256, RpcError>>;
@@ -43,20 +46,52 @@ pub(crate) struct Submission {
 /// `eth_sendRawTransaction`: adds a transaction that can be in a block to the pool, and gossips it. The hash, and the
 /// error "already known", are returned only when the transaction is in the journal: clients treat both as success.
 pub(crate) async fn accept(rpc: &RpcCall, raw: Bytes) -> Result<B256, RpcError> {
+    accept_all(rpc, vec![raw]).await?.remove(0)
+}
+
+/// Returns the transaction in the parameters of `eth_sendRawTransaction`, if it is small enough for a group.
+pub(crate) fn groupable(params: &RawValue) -> Option<Bytes> {
+    // Other text is not worth decoding twice, and not without the budget for parameters.
+    let params = (params.get().len() <= GROUPED_PARAMS_BYTES_MAX).then_some(params)?;
+    let params = Params::parse(Some(params)).ok()?;
+    params.at_most(1).and(params.decoded_bytes()).ok()?;
+    let Data(raw) = params.required(0).ok()?;
+    (raw.len() <= GROUPED_BYTES_MAX).then_some(raw)
+}
+
+/// As [`accept`] for each transaction, in their order and with as few wake-ups and journal writes as possible.
+///
+/// # Errors
+/// When they could not be admitted at all.
+pub(crate) async fn accept_all(
+    rpc: &RpcCall,
+    raws: Vec<Bytes>,
+) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
     let began = std::time::Instant::now();
-    // Before a thread is woken for it, and before its signature is checked.
-    let room = rpc.context.txpool.check_room(&raw);
-    room.map_err(|error| declined(&error))?;
-    let (call, span) = (rpc.clone(), tracing::Span::current());
-    let submission = Submission { call, raw, span };
-    let hash = if submission.raw.len() <= GROUPED_BYTES_MAX {
-        let admitted = rpc.admissions.run(rpc.caller.client, submission).await;
-        admitted.map_err(RpcError::internal)??
+    let (mut rooms, mut group) = (Vec::new(), Vec::new());
+    for raw in raws {
+        // Before a thread is woken for it, and before its signature is checked.
+        let room = rpc.context.txpool.check_room(&raw);
+        if room.is_ok() {
+            let (call, span) = (rpc.clone(), tracing::Span::current());
+            group.push(Submission { call, raw, span });
+        }
+        rooms.push(room);
+    }
+    let admitted = if group.iter().all(|one| one.raw.len() <= GROUPED_BYTES_MAX) {
+        let admitted = rpc.admissions.run(rpc.caller.client, group).await;
+        admitted.map_err(RpcError::internal)?
     } else {
-        rpc.read(|_| admit(vec![submission]).remove(0)).await?
+        rpc.read(|_| Ok(admit(group))).await?
     };
-    rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
-    Ok(hash)
+    let mut admitted = admitted.into_iter();
+    let answer = |room: Result<(), TxPoolError>| {
+        room.map_err(|error| declined(&error))?;
+        let hash = admitted.next().expect("each submission has an answer")?;
+        rpc.context.metrics.spans().add(hash.0, Stage::Rpc, began);
+        Ok(hash)
+    };
+    Ok(rooms.into_iter().map(answer).collect())
 }
 
 /// Returns the answer to each transaction of a group. One write to the journal holds them all.

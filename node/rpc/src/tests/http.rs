@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use alloy_primitives::{Address, Bytes, keccak256};
 use axolotl_service::{
     http_client::{Trust, trusting},
     http_server::bind,
@@ -28,7 +29,12 @@ use tokio_tungstenite::{
 use tokio_util::sync::CancellationToken;
 
 use super::Fixture;
-use crate::{RpcLimits, call::Caller, http::process, serve};
+use crate::{
+    RpcLimits,
+    call::Caller,
+    http::{SEND, process},
+    serve,
+};
 
 /// No test waits longer for anything.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
@@ -214,6 +220,45 @@ async fn batches_are_answered_in_order_and_bounded() {
 
     for silent in [note.clone(), json!([note, note])] {
         assert_eq!(server.post(silent.to_string()).await, (204, String::new()));
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn the_sends_of_a_batch_are_answered_as_if_each_came_alone() {
+    let server = Server::start(RpcLimits::default());
+    let sign = |input: usize| {
+        let input = Bytes::from(vec![0; input]);
+        server.fixture.sign(Address::ZERO.into(), 1, input)
+    };
+    let call = |method, params| json!({ "jsonrpc": "2.0", "method": method, "params": params });
+    let send = |raw: &Bytes| (call(SEND, json!([raw])), json!(keccak256(raw)));
+    // More than one group holds, with one that is too large for a group.
+    let raws: Vec<_> = (0..150)
+        .map(|at| sign(2_000 * usize::from(at == 100)))
+        .collect();
+    let (mut calls, mut expected): (Vec<_>, Vec<_>) = raws.iter().map(send).unzip();
+    let sender = server.fixture.account.address();
+    let nonce = call("eth_getTransactionCount", json!([sender, "pending"]));
+    for (at, call, outcome) in [
+        (80, nonce, json!("0x50")),
+        (7, call(SEND, json!([raws[9], 1])), json!(-32602)),
+        (3, call(SEND, json!(["0x12"])), json!(-32000)),
+        (2, send(&raws[1]).0, json!(-32000)),
+    ] {
+        calls.insert(at, call);
+        expected.insert(at, outcome);
+    }
+    // The first is a notification.
+    for (id, call) in calls.iter_mut().enumerate().skip(1) {
+        call["id"] = json!(id);
+    }
+    let answers = server.json(&json!(calls).to_string()).await;
+    let answers = answers.as_array().unwrap();
+    assert_eq!(answers.len(), calls.len() - 1);
+    for (id, answer) in (1..).zip(answers) {
+        let outcome = answer.get("result").unwrap_or(&answer["error"]["code"]);
+        assert_eq!((&answer["id"], outcome), (&json!(id), &expected[id]));
     }
     server.stop().await;
 }
