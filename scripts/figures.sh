@@ -21,13 +21,20 @@ afterwards, and prints each command with its result. Where a figure has a baseli
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
 everything but compare, memory, speed, steady, scale, simulated, distance, methods and releases.
 
-  compare     throughput of the default template, at a node and through the gateway, and CPU of gateway and validators, beside
-              those of another release in alternating runs; 15 minutes
+  compare     speed on the paths that users take, as medians; with FIGURES_BASELINE beside another release, in alternating
+              runs of 15 minutes in all. Fails when a ratio is beyond its bound in scripts/lib/figures.json. Its rows:
+                template  rates of one validator on the default template, and the share of the cores in use
+                goodput   highest rate of four such validators through the gateway
+                receipt   send and receipt with web3.py, at a node and at the gateway
+                gateway   the gateway's CPU for a transfer
+                nodes     highest rate, CPU and memory of four validators at their own ports
+                state     serial time of a transfer among a million accounts, and memory
+                overload  only on request: `nodes`, latency below the highest rate, goodput above it, and the rate of
+                          token transfers. Writes a plot to docs/highest-rate.svg
   load        latency, CPU and memory at 0, 10, 1000 and 2000 transfers per second; 4 minutes
   highest     the highest sustained rate of each workload, over the signature limit and over that of
               transfers; 15 minutes
-  speed       highest rate, latency below it, goodput above it, CPU and memory, as medians of five chains; 20 minutes. Fails
-              when a ratio is beyond its bound in scripts/lib/speed.json. Writes a plot to docs/highest-rate.svg
+  speed       `compare` with the row `overload`, in five rounds with steps of 5 s; 20 minutes
   steady      an hour at 80 % of the highest rate. Fails when a round ends without a block, or a validator is replaced
   scale       finality, CPU and bytes with 4, 7, 10 and 16 validators; 4 minutes
   simulated   the same with up to 100 validators in the simulator, by a model of costs; 1 minute
@@ -58,9 +65,10 @@ everything but compare, memory, speed, steady, scale, simulated, distance, metho
 
 Environment:
   FIGURES_BASELINE  the program that `compare` measures beside this one
+  FIGURES_ROWS      rows of `compare`, separated by blanks (default: all but overload)
   FIGURES_DURATION  seconds of `memory` and `steady` (default: 3600), of each step of `highest` (10) and `speed` (5), or of each
                     load of `scale` and `methods` (15), of `subscribers`, `traces`, `metrics`, `dashboards` and `reads` (30), of
-                    `serving` (4), of `compare` (4), or of `releases` (60)
+                    `serving` (4), of `compare` (3), or of `releases` (60)
   FIGURES_RATE      transfers per second of `memory` and `releases` (default: 500), of `serving` (20), or of `steady` (measured)
   FIGURES_PREVIOUS, FIGURES_NEXT
                     programs of `releases` that are built already; both or none
@@ -70,7 +78,7 @@ Environment:
                     10000:1000000 1000000:1000000)
   FIGURES_ROUNDS    validators that `growth` ends on each chain, chains of `speed`, copies of `serving`, and starts of
                     `gateway` (default: 5); rounds of `compare` (3)
-  FIGURES_PLOT      file for the plot of `speed` (default: docs/highest-rate.svg)
+  FIGURES_PLOT      file for the plot of `overload` (default: docs/highest-rate.svg)
   FIGURES_STATE     accounts of `serving`, and slots (default: 3000000)
   REGISTRY_PORT     port of the registry (default: 9090)
   AXOLOTL_BIN       directory with a program built elsewhere (default: build it here)

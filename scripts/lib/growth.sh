@@ -68,12 +68,12 @@ has_reached() {
     ((height >= $2))
 }
 
-# Starts node $1 with these variables, and through the command that follows them, if any does.
+# Starts node $1 with these variables, and through the command that follows them, if any does. `subject` names another program.
 start_node() {
     local number=$1 port=$((node_ports + 3 * $1))
     shift
     env PORT=$port HTTP_PORT=$((port + 1)) RPC_PORT=$((port + 2)) BIND_ADDR=127.0.0.1 ADVERTISE_ADDR=127.0.0.1 \
-        LOG_FORMAT=json "$@" "$bin/axolotl" node >>"$scratch/node$number.log" 2>&1 &
+        LOG_FORMAT=json "$@" "${subject:-$bin/axolotl}" node >>"$scratch/node$number.log" 2>&1 &
     pids[number]=$!
 }
 

@@ -1,4 +1,4 @@
-# How fast a chain is, how steady, and what more validators cost. To be sourced by figures.sh.
+# Reports of loads; how steady a chain is, and what more validators and reads cost. To be sourced by figures.sh.
 # shellcheck shell=bash disable=SC2154
 
 # What the filters for reports share: the processes of the nodes, the mean CPU time of one for a transaction, and a time as text.
@@ -19,46 +19,6 @@ sum_of_nodes() {
     local url
     for url in $(shown '.nodes[].http_url'); do curl --noproxy '*' -sSf -m 5 "$url/metrics"; done |
         awk -v series="$1" '$1 ~ series { sum += $NF } END { printf "%.0f\n", sum }'
-}
-
-# Prints the figures of one round of `speed` as a line of JSON.
-speed_round() {
-    # A command substitution does not inherit it.
-    set -e
-    local step=${FIGURES_DURATION:-5}s plot=("$@") half
-    start_chain
-    bench_report --rate 10 --duration 10s >"$scratch/idle"
-    bench_report --find-max --overload --duration "$step" "${plot[@]}" >"$scratch/transfers"
-    half=$(jq '.rate / 2 | round' "$scratch/transfers")
-    bench_report --rate "$half" --duration "$step" >"$scratch/half"
-    bench_report --find-max --rate "$half" --workload erc20 --holders 100000 --duration "$step" >"$scratch/tokens"
-    jq -cs "$report_filters"' . as [$idle, $transfers, $half, $tokens] | $transfers.report as $best | $transfers.steps[-1] as $overload |
-        {
-            limit: $best.signature_limit.transactions_per_s, highest: $transfers.rate, of_limit: $transfers.of_signature_limit,
-            idle_ms: $idle.final_ms.p50, half_ms: $half.final_ms.p50, kept: $transfers.kept_under_overload,
-            unfinished: ([$transfers.steps[].unfinished] | add), tokens: ($tokens.rate / $transfers.rate),
-            cpu: (($best | node_cpu) / (1e6 * '"$(nproc)"' / $best.signature_limit.recoveries_per_s)),
-            memory: ([$transfers.steps[] | select(.rate == $transfers.rate)][-1].node_rss_mb_max),
-            overload_memory: $overload.node_rss_mb_max
-        }' "$scratch"/{idle,transfers,half,tokens}
-    stop_chain
-}
-
-# Fails when a median is beyond its bound in speed.json, which lies just beyond the median of the slowest machine in docs/benchmarks.md.
-# Times and sizes have none: they belong to the machine.
-speed() {
-    need_jq
-    local round rounds=() table
-    rounds+=("$(speed_round --plot "${FIGURES_PLOT:-$repository/docs/highest-rate.svg}")")
-    for ((round = 1; round < ${FIGURES_ROUNDS:-5}; round++)); do rounds+=("$(speed_round)"); done
-    table=$(jq -rs --slurpfile figures "$repository/scripts/lib/speed.json" '
-        def shown: if . >= 100 then round elif . >= 5 then . * 10 | round / 10 else . * 100 | round / 100 end;
-        . as $rounds | $figures[0][] | . as $figure | [$rounds[][$figure.key]] | sort | .[(length - 1) / 2 | floor] as $median |
-        "| \($figure.name) | \($median | shown) | \(first | shown) to \(last | shown) |" +
-        if $median < ($figure.least // $median) or $median > ($figure.most // $median) then " REGRESSION" else "" end
-        ' <<<"${rounds[*]}")
-    printf '\n%s\n%s\n%s\n' "| Figure | median of ${#rounds[@]} | range |" '|---|---|---|' "$table"
-    [[ $table != *REGRESSION* ]] || die "a figure is beyond its bound in scripts/lib/speed.json"
 }
 
 # Fails when a validator is suspected or replaced under a long load.
