@@ -1,6 +1,6 @@
 # The speed of this program on the paths that users take, alone or beside another release. To be sourced by figures.sh.
 # Each `compare_*` function runs once for each side and round, in a subshell, and records figures that figures.json describes.
-# shellcheck shell=bash disable=SC2034,SC2154
+# shellcheck shell=bash disable=SC2016,SC2034,SC2154
 
 gateway_url=http://127.0.0.1:${GATEWAY_PORT:-8545}
 large_state_accounts=1000000
@@ -113,17 +113,17 @@ job_seconds() { # JOB
 # Wall time of a single validator's jobs. A leader builds a block, then the others execute it, then all commit it: so the
 # serial time counts building twice.
 compare_state() {
-    local data=$work/state-$side build commit load
+    local data=$work/state-$side build commit bursts
     scratch=$(mktemp -d)
     trap clean_filled EXIT
     [[ -d $data ]] || "$subject" bench fill --blocks 1 --accounts "$large_state_accounts" --keys "$data" >/dev/null
     serves_after 1 1 DATA_DIR="$data"
     # In bursts, so that the fixed cost of a block hardly counts.
-    load=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 200)
+    bursts=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 200)
     # Warms the caches.
-    run_load 1 "${load[@]}" --rate 3000
+    run_load 1 "${bursts[@]}" --rate 3000
     build=$(job_seconds build) commit=$(job_seconds commit)
-    run_load 2 "${load[@]}" --rate 1000
+    run_load 2 "${bursts[@]}" --rate 1000
     # Each sender was funded by a transfer.
     record "(1e6 / (.finalised + .senders)) as \$us |
         { state_build: (($(job_seconds build) - $build) * \$us), state_commit: (($(job_seconds commit) - $commit) * \$us) } |
