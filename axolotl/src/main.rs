@@ -12,6 +12,7 @@ mod settings;
 use std::{ffi::OsStr, path::Path, process::ExitCode};
 
 use anyhow::Context;
+use axolotl_allocator as _;
 use axolotl_common::error_chain;
 use axolotl_node::config::Line;
 use axolotl_registry::config::{Cli as RegistryCli, Command as RegistryCommand};
@@ -20,11 +21,6 @@ use axolotl_tools::{Closed, Usage, config::Settings, output};
 use clap::{CommandFactory, FromArgMatches};
 
 use crate::command::{Cli, Command};
-
-/// Returns freed memory to the system, which glibc's allocator does not: see
-/// docs/decisions/0011-allocator.md. Set up in libc.c.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Name of the link under which the program is the registry alone.
 const REGISTRY_LINK: &str = "axolotl-registry";

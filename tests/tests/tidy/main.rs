@@ -48,7 +48,7 @@ const ONLY_IN: [(&str, &[&str]); 13] = [
     ("sled", &["registry/src/store"]),
     (
         "tikv_jemallocator",
-        &["axolotl/src/main", "node/consensus/tests/simulation"],
+        &["axolotl/allocator/src", "node/consensus/tests/simulation"],
     ),
     ("tokio_rustls", &["common/service/src/tls"]),
     ("tracing_subscriber", &["common/service/src/telemetry"]),
@@ -110,7 +110,7 @@ const NODE_MODULES: [(&str, &[&str]); 15] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 30] = [
+const PACKAGES: [(&str, &[&str]); 31] = [
     ("common", &[]),
     ("common/jsonrpc", &["common", "service"]),
     ("common/metrics", &[]),
@@ -193,6 +193,7 @@ const PACKAGES: [(&str, &[&str]); 30] = [
         ],
     ),
     ("axolotl", &[ALL]),
+    ("axolotl/allocator", &[]),
     ("tests", &[ALL]),
     ("tests/decoders", &[ALL]),
 ];
