@@ -9,16 +9,14 @@ mod tests;
 
 use std::{
     collections::{HashMap, VecDeque},
-    num::NonZero,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
-    thread,
 };
 
 use alloy_primitives::{B256, keccak256};
-use axolotl_ledger::{Block, BlockError, Transaction, TransactionError, Tx};
+use axolotl_ledger::{Block, BlockError, Cores, Transaction, TransactionError, Tx};
 
 use super::{TxPool, queue::size_of};
 
@@ -32,8 +30,7 @@ const DECODED_PER_THREAD: usize = 8;
 #[derive(Debug)]
 pub(super) struct Decoded {
     newest: Mutex<Newest>,
-    /// Threads that decode a block at most.
-    cores: usize,
+    cores: Cores,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +44,7 @@ impl Default for Decoded {
     fn default() -> Self {
         Self {
             newest: Mutex::default(),
-            cores: thread::available_parallelism().map_or(1, NonZero::get),
+            cores: Cores::available(),
         }
     }
 }
@@ -105,37 +102,33 @@ impl TxPool {
     fn decode_all(&self, raws: &[&[u8]]) -> Result<Vec<Tx>, BlockError> {
         let hashes: Vec<B256> = raws.iter().map(keccak256).collect();
         let known = hashes.iter().map(|hash| self.get(hash));
-        let slots: Vec<OnceLock<Tx>> = known
-            .map(|known| known.map_or_else(OnceLock::new, OnceLock::from))
-            .collect();
+        let mut slots: Vec<Option<Tx>> = known.collect();
         let unknown: Vec<usize> = (0..raws.len())
-            .filter(|index| slots[*index].get().is_none())
+            .filter(|index| slots[*index].is_none())
             .collect();
-        let next = AtomicUsize::new(0);
-        // Each thread takes the next one: those on busy cores take fewer.
-        let decode = || {
-            while let Some(&index) = unknown.get(next.fetch_add(1, Relaxed)) {
-                match self.decode(&hashes[index], raws[index]) {
-                    Ok(tx) => drop(slots[index].set(tx)),
-                    // The block is invalid: the others need not be decoded.
-                    Err(_) => next.store(unknown.len(), Relaxed),
-                }
+        // Once the block is invalid, the others need not be decoded.
+        let is_invalid = AtomicBool::new(false);
+        let decode = |index: &usize| {
+            if is_invalid.load(Relaxed) {
+                return None;
             }
+            let decoded = self.decode(&hashes[*index], raws[*index]);
+            decoded
+                .inspect_err(|_| is_invalid.store(true, Relaxed))
+                .ok()
         };
-        let threads = (unknown.len() / DECODED_PER_THREAD).min(self.decoded.cores);
-        thread::scope(|scope| {
-            for _ in 1..threads {
-                let helper = thread::Builder::new().name("decoder".into());
-                // If no thread can be started, this one decodes them all.
-                drop(helper.spawn_scoped(scope, decode));
-            }
-            decode();
-        });
+        let cores = self
+            .decoded
+            .cores
+            .for_work(unknown.len(), DECODED_PER_THREAD);
+        for (index, tx) in unknown.iter().zip(cores.map(&unknown, decode)) {
+            slots[*index] = tx;
+        }
         let slots = slots.into_iter().enumerate();
         slots
-            .map(|(index, slot)| match slot.into_inner() {
+            .map(|(index, slot)| match slot {
                 Some(tx) => Ok(tx),
-                // The first that is not there is the one at fault: it is decoded again for its error.
+                // The one at fault is decoded again for its error.
                 None => self
                     .decode(&hashes[index], raws[index])
                     .map_err(|source| BlockError::Transaction { index, source }),
