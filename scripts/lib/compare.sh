@@ -104,16 +104,18 @@ compare_overload() {
     stop_chain
 }
 
-# Prints the seconds that node 1 has spent on a job of its chain's thread.
-job_seconds() { # JOB
-    curl --noproxy '*' -sSf -m 5 "http://127.0.0.1:$((node_ports + 4))/metrics" |
-        awk -v series="axolotl_chain_job_seconds_sum{job=\"$1\"}" '$1 == series { seconds = $2 } END { print seconds + 0 }'
+# Prints the seconds that node 1 has spent so far on building blocks, on the roots among that, and on committing. A release
+# without drafts has no metric of its roots.
+chain_seconds() {
+    curl --noproxy '*' -sSf -m 5 "http://127.0.0.1:$((node_ports + 4))/metrics" | awk '{ value[$1] = $2 } END {
+        printf "[%f, %f, %f]", value["axolotl_chain_job_seconds_sum{job=\"build\"}"], value["axolotl_chain_roots_seconds_sum"],
+            value["axolotl_chain_job_seconds_sum{job=\"commit\"}"] }'
 }
 
 # Wall time of a single validator's jobs. A leader builds a block, then the others execute it, then all commit it: so the
-# serial time counts building twice.
+# serial time counts building twice. With drafts, all compute the roots at the same time.
 compare_state() {
-    local data=$work/state-$side build commit bursts
+    local data=$work/state-$side before load
     scratch=$(mktemp -d)
     trap clean_filled EXIT
     [[ -d $data ]] || "$subject" bench fill --blocks 1 --accounts "$large_state_accounts" --keys "$data" >/dev/null
@@ -122,12 +124,14 @@ compare_state() {
     bursts=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 200)
     # Warms the caches.
     run_load 1 "${bursts[@]}" --rate 3000
-    build=$(job_seconds build) commit=$(job_seconds commit)
+    before=$(chain_seconds)
     run_load 2 "${bursts[@]}" --rate 1000
     # Each sender was funded by a transfer.
     record "(1e6 / (.finalised + .senders)) as \$us |
-        { state_build: (($(job_seconds build) - $build) * \$us), state_commit: (($(job_seconds commit) - $commit) * \$us) } |
-        . + { state_serial: (2 * .state_build + .state_commit), state_memory: $(most_memory "${pids[1]}") }"
+        [[$before, $(chain_seconds)] | transpose[] | (.[1] - .[0]) * \$us] as [\$build, \$roots, \$commit] | {
+            state_build: \$build, state_commit: \$commit, state_serial: (2 * \$build + \$commit),
+            state_drafted: (2 * \$build - \$roots + \$commit), state_memory: $(most_memory "${pids[1]}")
+        }"
     clean_filled
 }
 

@@ -21,6 +21,7 @@ struct JobLabel {
 pub struct EngineMetrics {
     jobs: Family<JobLabel, Histogram, fn() -> Histogram>,
     execution: Histogram,
+    roots: Histogram,
     publication: Histogram,
     late_rounds: Counter,
     future_proposals: Counter,
@@ -37,6 +38,7 @@ impl Default for EngineMetrics {
         Self {
             jobs: Family::new_with_constructor(durations),
             execution: durations(),
+            roots: durations(),
             publication: durations(),
             late_rounds: Counter::default(),
             future_proposals: Counter::default(),
@@ -64,6 +66,10 @@ impl EngineMetrics {
 
     pub(super) fn executed(&self, took: Duration) {
         self.execution.observe(took.as_secs_f64());
+    }
+
+    pub(super) fn computed_roots(&self, took: Duration) {
+        self.roots.observe(took.as_secs_f64());
     }
 
     pub(super) fn published(&self, took: Duration) {
@@ -104,6 +110,12 @@ impl EngineMetrics {
             &[],
             "Duration of executing a block built by another node, including the state root",
             self.execution.clone(),
+        );
+        catalog.histogram(
+            "axolotl_chain_roots_seconds",
+            &[],
+            "Duration of computing the roots of a block built by this node",
+            self.roots.clone(),
         );
         catalog.histogram(
             "axolotl_chain_sync_to_disk_seconds",

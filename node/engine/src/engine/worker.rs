@@ -367,6 +367,7 @@ impl Worker {
         let heavy = source.heavy;
         drop(source);
         self.root_cost = limit.measured_root_cost();
+        self.metrics.computed_roots(limit.roots_time());
         let built = match &successor {
             Some(successor) => built.naming(successor),
             None => built,

@@ -107,10 +107,15 @@ impl<'a> BuildLimit<'a> {
         }
     }
 
+    /// Returns how long the roots of the block that was just built took.
+    pub(super) fn roots_time(&self) -> Duration {
+        self.executed.get().elapsed()
+    }
+
     /// Returns the cost of roots, updated by those of the block that was just built.
     pub(super) fn measured_root_cost(&self) -> RootCost {
         let mut cost = self.root_cost;
-        cost.record(self.keys.get(), self.executed.get().elapsed());
+        cost.record(self.keys.get(), self.roots_time());
         cost
     }
 }
