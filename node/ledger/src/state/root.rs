@@ -7,7 +7,8 @@ use alloy_trie::{EMPTY_ROOT_HASH, HashBuilder, Nibbles};
 use axolotl_cores::Cores;
 
 use super::{
-    Account, Branch, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff, StateError,
+    Account, BUCKET_LEAVES, Branch, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff,
+    StateError,
     trie::{self, Change, KEYS_PER_CORE, Leaf, Stored, Updated},
 };
 
@@ -23,7 +24,7 @@ impl Stored<Account> for Accounts<'_> {
     }
 
     fn leaves(&self, first: B256, last: B256) -> Result<Vec<Leaf<Account>>, StateError> {
-        let mut leaves = Vec::new();
+        let mut leaves = Vec::with_capacity(BUCKET_LEAVES as usize);
         self.0.accounts_from(first, last, &mut |key, account| {
             leaves.push((key, *account));
         })?;
@@ -46,7 +47,7 @@ impl Stored<U256> for Storage<'_> {
     }
 
     fn leaves(&self, first: B256, last: B256) -> Result<Vec<Leaf<U256>>, StateError> {
-        let mut leaves = Vec::new();
+        let mut leaves = Vec::with_capacity(BUCKET_LEAVES as usize);
         let mut put = |slot, value| leaves.push((slot, value));
         self.state
             .storage_from(&self.account, first, last, &mut put)?;

@@ -154,13 +154,13 @@ impl<V: Value> Subtrie<V> {
 }
 
 /// A part of a trie below a prefix while it is rebuilt.
-enum Part<V> {
+enum Part<'a, V> {
     /// The unchanged node.
-    Kept(Child),
+    Kept(&'a Child),
     Changed(Subtrie<V>),
 }
 
-impl<V: Value> Part<V> {
+impl<V: Value> Part<'_, V> {
     fn leaves(&self) -> u64 {
         match self {
             Self::Kept(child) => child.leaves,
@@ -195,9 +195,9 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
         cores: Cores,
     ) -> Result<Subtrie<V>, StateError> {
         let depth = prefix.len();
-        let mut parts: [Option<Part<V>>; 16] = [const { None }; 16];
+        let mut parts: [Option<Part<'_, V>>; 16] = [const { None }; 16];
         for (nibble, child) in branch.children() {
-            parts[usize::from(nibble)] = Some(Part::Kept(child.clone()));
+            parts[usize::from(nibble)] = Some(Part::Kept(child));
         }
         let place = |group: &[Change<V>]| usize::from(nibble(&group[0].0, depth));
         let groups = changes.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth));
@@ -223,8 +223,9 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
                 }
             }
         }
+        let joined = self.join(prefix, &mut parts, true);
         self.replaced.push((prefix, branch));
-        self.join(prefix, parts, true)
+        joined
     }
 
     /// Applies changes that all lie under one child of a stored branch.
@@ -261,35 +262,35 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
             return Ok(Subtrie::of_bucket(leaves, &mut self.hasher));
         }
         let depth = prefix.len();
-        let mut parts: [Option<Part<V>>; 16] = [const { None }; 16];
+        let mut parts: [Option<Part<'_, V>>; 16] = [const { None }; 16];
         for group in leaves.chunk_by(|a, b| nibble(&a.0, depth) == nibble(&b.0, depth)) {
             let nibble = nibble(&group[0].0, depth);
             let built = self.build(child_prefix(&prefix, nibble), group)?;
             parts[usize::from(nibble)] = Some(Part::Changed(built));
         }
-        self.join(prefix, parts, false)
+        self.join(prefix, &mut parts, false)
     }
 
     /// Joins the parts under a prefix; `stored` says whether a branch is stored there.
     fn join(
         &mut self,
         prefix: Nibbles,
-        parts: [Option<Part<V>>; 16],
+        parts: &mut [Option<Part<'_, V>>; 16],
         stored: bool,
     ) -> Result<Subtrie<V>, StateError> {
         let leaves: u64 = parts.iter().flatten().map(Part::leaves).sum();
-        let mut present: Vec<(u8, Part<V>)> = (0..16u8)
-            .zip(parts)
-            .filter_map(|(nibble, part)| Some((nibble, part.filter(|part| part.leaves() > 0)?)))
-            .collect();
-        let mut children = Vec::with_capacity(present.len());
-        for (nibble, part) in &present {
-            let node = match part {
-                Part::Kept(child) => Some(child.node.clone()),
-                Part::Changed(subtrie) => subtrie.node(prefix.len() + 1, &mut self.hasher),
+        let mut children = Vec::with_capacity(parts.len());
+        for (nibble, part) in (0..).zip(&*parts) {
+            let child = match part {
+                None => None,
+                Some(Part::Kept(child)) => Some((*child).clone()),
+                Some(Part::Changed(subtrie)) => {
+                    let node = subtrie.node(prefix.len() + 1, &mut self.hasher);
+                    let leaves = subtrie.leaves();
+                    node.map(|node| Child { leaves, node })
+                }
             };
-            let leaves = part.leaves();
-            children.extend(node.map(|node| (*nibble, Child { leaves, node })));
+            children.extend(child.map(|child| (nibble, child)));
         }
         let joined = if children.len() > 1 {
             let nodes = children
@@ -301,7 +302,9 @@ impl<'a, 'b, V: Value> Update<'a, 'b, V> {
                 leaves,
             }
         } else {
-            match present.pop() {
+            let part_of =
+                |(nibble, _): &(u8, Child)| Some((*nibble, parts[usize::from(*nibble)].take()?));
+            match children.first().and_then(part_of) {
                 None => Subtrie::Empty,
                 Some((_, Part::Changed(subtrie))) => subtrie,
                 Some((nibble, Part::Kept(child))) => {

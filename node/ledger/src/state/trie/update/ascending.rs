@@ -68,14 +68,14 @@ impl<V: Value> Ascending<V> {
         self.done.push((prefix, built));
         for length in (shortest..GROUP_NIBBLES).rev() {
             let first = self.done.partition_point(|(part, _)| part.len() <= length);
-            let mut parts: [Option<Part<V>>; 16] = [const { None }; 16];
+            let mut parts: [Option<Part<'_, V>>; 16] = [const { None }; 16];
             for (prefix, part) in self.done.drain(first..) {
                 // All of them lie directly under the prefix of that length.
                 let nibble = prefix.get(length).expect("it is longer than that");
                 parts[usize::from(nibble)] = Some(Part::Changed(part));
             }
             let prefix = prefix_of(last, length);
-            let joined = update.join(prefix, parts, false).expect(ALL_GIVEN);
+            let joined = update.join(prefix, &mut parts, false).expect(ALL_GIVEN);
             self.done.push((prefix, joined));
         }
     }
