@@ -115,17 +115,20 @@ chain_seconds() {
 # Wall time of a single validator's jobs. A leader builds a block, then the others execute it, then all commit it: so the
 # serial time counts building twice. With drafts, all compute the roots at the same time.
 compare_state() {
-    local data=$work/state-$side before load
+    local filled=$work/filled before load
     scratch=$(mktemp -d)
     trap clean_filled EXIT
-    [[ -d $data ]] || "$subject" bench fill --blocks 1 --accounts "$large_state_accounts" --keys "$data" >/dev/null
-    serves_after 1 1 DATA_DIR="$data"
-    # In bursts, so that the fixed cost of a block hardly counts.
-    bursts=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 200)
+    # With the pause of a template, blocks are large enough that their fixed cost hardly counts.
+    [[ -d $filled ]] || "$program" bench fill --blocks 1 --accounts "$large_state_accounts" --min-block-interval 250ms \
+        --keys "$filled" >/dev/null
+    cp -a "$filled" "$scratch/node1"
+    sync
+    serves_after 1 1 DATA_DIR="$scratch/node1"
+    load=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 20)
     # Warms the caches.
-    run_load 1 "${bursts[@]}" --rate 3000
+    run_load 2 "${load[@]}" --rate 2000
     before=$(chain_seconds)
-    run_load 2 "${bursts[@]}" --rate 1000
+    run_load 2 "${load[@]}" --rate 1000
     # Each sender was funded by a transfer.
     record "(1e6 / (.finalised + .senders)) as \$us |
         [[$before, $(chain_seconds)] | transpose[] | (.[1] - .[0]) * \$us] as [\$build, \$roots, \$commit] | {

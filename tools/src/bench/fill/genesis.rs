@@ -4,11 +4,7 @@ use std::io::Write;
 
 use alloy_primitives::Address;
 use anyhow::Context;
-use axolotl_common::{
-    Member, PublicKey,
-    genesis::{AxolotlGenesis, dev_genesis},
-};
-use serde_json::json;
+use axolotl_common::genesis::{AxolotlGenesis, dev_genesis};
 
 /// Contracts that share the slots.
 pub(super) const CONTRACTS: usize = 10;
@@ -37,18 +33,15 @@ pub(super) fn contract(number: usize) -> Address {
 /// Writes the genesis document as text. It is never held as a whole: ten million accounts are 600 MB.
 ///
 /// # Errors
-/// When the members cannot be those of a genesis, or the text cannot be written.
+/// When the text cannot be written.
 pub(super) fn write(
     out: &mut impl Write,
-    members: &[Member],
-    authority_key: Option<PublicKey>,
+    axolotl: &AxolotlGenesis,
     timestamp: u64,
     accounts: usize,
     slots: usize,
 ) -> anyhow::Result<()> {
-    let axolotl: AxolotlGenesis =
-        serde_json::from_value(json!({ "validators": members, "authorityKey": authority_key }))?;
-    let mut base = dev_genesis(&axolotl, timestamp);
+    let mut base = dev_genesis(axolotl, timestamp);
     let mut development = base["alloc"].take().to_string();
     development.pop(); // the closing bracket
     let base = base.to_string();
@@ -78,7 +71,7 @@ pub(super) fn write(
 
 #[cfg(test)]
 mod tests {
-    use axolotl_common::{KeyPair, NodeId, VolumeId, genesis::GenesisDocument};
+    use axolotl_common::{KeyPair, Member, NodeId, VolumeId, genesis::GenesisDocument};
     use axolotl_ledger::ChainSpec;
 
     use super::*;
@@ -90,9 +83,11 @@ mod tests {
             public_key: KeyPair::from_seed(&[1; 32]).public(),
             volume_id: VolumeId([1; 16]),
         };
+        let axolotl =
+            serde_json::from_value(serde_json::json!({ "validators": [member] })).unwrap();
         for (accounts, slots) in [(0, 0), (3, 25), (1, 4)] {
-            let (mut text, members) = (Vec::new(), std::slice::from_ref(&member));
-            write(&mut text, members, None, 1, accounts, slots).unwrap();
+            let mut text = Vec::new();
+            write(&mut text, &axolotl, 1, accounts, slots).unwrap();
             let genesis = GenesisDocument::parse(&text).unwrap();
             let (_, state) = ChainSpec::from_document(genesis).unwrap();
             let contracts = CONTRACTS.min(slots);

@@ -18,7 +18,7 @@ use std::{
         mpsc::{Receiver, sync_channel},
     },
     thread,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use alloy_primitives::U256;
@@ -42,7 +42,7 @@ pub use self::writer::BlockWriter;
 use super::treasury::Action;
 use crate::{
     accounts::{Account, DEV_SECRETS, Fees},
-    options::OutputArgs,
+    options::{self, OutputArgs},
     output, table,
 };
 
@@ -67,6 +67,9 @@ pub struct FillArgs {
     /// Public key of the registry that may change the validators.
     #[arg(long, value_name = "KEY")]
     pub authority_key: Option<PublicKey>,
+    /// Minimum interval between the blocks that nodes add later [default: none].
+    #[arg(long, value_parser = options::time, value_name = "TIME")]
+    pub min_block_interval: Option<Duration>,
     /// For tests: size of the block log's segments, so that a short chain has some to prune.
     #[arg(long, hide = true, default_value_t = StorageOptions::default().segment_bytes)]
     segment_bytes: u64,
@@ -195,14 +198,13 @@ fn give_genesis(
     let timestamp = now.saturating_sub(args.blocks);
     let file = File::create(draft).with_context(|| draft.display().to_string())?;
     let mut text = BufWriter::new(file);
-    genesis::write(
-        &mut text,
-        &members,
-        args.authority_key,
-        timestamp,
-        args.accounts,
-        args.slots,
-    )?;
+    let interval = args.min_block_interval.unwrap_or_default();
+    let axolotl = serde_json::from_value(json!({
+        "validators": members,
+        "authorityKey": args.authority_key,
+        "timing": { "minBlockIntervalMs": u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) },
+    }))?;
+    genesis::write(&mut text, &axolotl, timestamp, args.accounts, args.slots)?;
     text.flush()?;
     let directory = draft
         .parent()
