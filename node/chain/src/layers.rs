@@ -170,8 +170,12 @@ impl Layers {
         if inner.base().height() != base.height() {
             return;
         }
-        let stored = Arc::new(CachedBase::new(base, self.cache_bytes));
-        let old = std::mem::replace(&mut inner.stored, stored);
+        let stored = match base.height() {
+            // The cache holds the empty state.
+            0 => CachedBase::new(base, self.cache_bytes),
+            _ => inner.stored.with_base(base),
+        };
+        let old = std::mem::replace(&mut inner.stored, Arc::new(stored));
         drop(inner);
         drop(old);
     }

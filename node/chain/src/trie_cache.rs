@@ -121,6 +121,15 @@ impl CachedBase {
         }
     }
 
+    /// Returns another view of the same state, with the same cache.
+    pub(super) fn with_base(&self, base: Base) -> Self {
+        Self {
+            base: Arc::new(base),
+            generation: self.generation,
+            shared: Arc::clone(&self.shared),
+        }
+    }
+
     /// Hands the cache over to the next checkpoint, which is this one after `diff`. Called once.
     pub(super) fn followed_by(&self, base: Base, diff: &StateDiff) -> Self {
         let (shared, generation) = (Arc::clone(&self.shared), self.generation + 1);
