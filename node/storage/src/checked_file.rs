@@ -67,7 +67,7 @@ pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
 pub(crate) struct CheckedFile {
     file: File,
     found: FoundDamage,
-    /// Held by whoever adds to `unwritten` or writes it out, which is done under a read lock so that readers go on.
+    /// Held while blocks or checksums are changed or written out. Readers never take it, and so never wait for a write.
     writer: Mutex<()>,
     /// Blocks that are not in the file yet, by number.
     unwritten: RwLock<BTreeMap<u64, Box<[u8]>>>,
@@ -138,6 +138,9 @@ impl CheckedFile {
         let is_full = unwritten().len() >= MAX_UNWRITTEN;
         if is_full {
             self.write_out(&writer)?;
+            if lock(&self.checksums).is_full() {
+                self.write_checksums(&writer)?;
+            }
         }
         unwritten().insert(block, data.into());
         Ok(())
@@ -174,10 +177,21 @@ impl CheckedFile {
         Ok(())
     }
 
+    /// Writes the changed checksums and forgets all, so that damage to them on disk is found. After an error none is forgotten.
+    fn write_checksums(&self, _writer: &MutexGuard<'_, ()>) -> io::Result<()> {
+        let changed = lock(&self.checksums).changed();
+        for (place, bytes) in changed {
+            self.file.write_all_at(&bytes, place)?;
+        }
+        *lock(&self.checksums) = Checksums::default();
+        Ok(())
+    }
+
     /// Hands everything that was written so far to the system.
     fn flush(&self) -> io::Result<()> {
-        self.write_out(&lock(&self.writer))?;
-        lock(&self.checksums).flush(&self.file)
+        let writer = lock(&self.writer);
+        self.write_out(&writer)?;
+        self.write_checksums(&writer)
     }
 
     /// Notes damage when a read ended before its end, or data do not have their checksum.

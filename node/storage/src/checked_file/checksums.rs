@@ -10,7 +10,7 @@ use std::{
 
 use super::{BLOCK_BYTES, CHECKSUM_BYTES};
 
-/// Most blocks in memory: 2 MiB, which cover 2 GiB of the store.
+/// Blocks in memory at which readers add no more, and a writer flushes: 2 MiB, which cover 2 GiB of the store.
 const MAX_BLOCKS: usize = 512;
 
 /// Blocks of checksums, by their place in the file.
@@ -28,8 +28,7 @@ impl Checksums {
     pub(super) fn get(&mut self, file: &File, place: u64) -> io::Result<[u8; CHECKSUM_BYTES]> {
         let (block, index) = split(place);
         let mut sum = [0; CHECKSUM_BYTES];
-        // Only writers make room: a reader must not wait for writes.
-        if self.0.len() >= MAX_BLOCKS && !self.0.contains_key(&block) {
+        if self.is_full() && !self.0.contains_key(&block) {
             file.read_exact_at(&mut sum, place)?;
         } else {
             sum = self.load(file, block)?.bytes.as_chunks().0[index];
@@ -37,7 +36,7 @@ impl Checksums {
         Ok(sum)
     }
 
-    /// Sets the checksum at a place; it is in the file after the next [`Self::flush`].
+    /// Sets the checksum at a place, in memory.
     pub(super) fn set(
         &mut self,
         file: &File,
@@ -45,22 +44,22 @@ impl Checksums {
         sum: [u8; CHECKSUM_BYTES],
     ) -> io::Result<()> {
         let (block, index) = split(place);
-        if self.0.len() >= MAX_BLOCKS && !self.0.contains_key(&block) {
-            self.flush(file)?;
-        }
         let cached = self.load(file, block)?;
         cached.bytes.as_chunks_mut().0[index] = sum;
         cached.is_dirty = true;
         Ok(())
     }
 
-    /// Writes the changed blocks and forgets all, so that damage to them on disk is found. After an error nothing is forgotten.
-    pub(super) fn flush(&mut self, file: &File) -> io::Result<()> {
-        for (place, cached) in self.0.iter().filter(|(_, cached)| cached.is_dirty) {
-            file.write_all_at(&cached.bytes, *place)?;
-        }
-        self.0.clear();
-        Ok(())
+    pub(super) fn is_full(&self) -> bool {
+        self.0.len() >= MAX_BLOCKS
+    }
+
+    /// Returns copies of the changed blocks, with their places.
+    pub(super) fn changed(&self) -> Vec<(u64, Box<[u8]>)> {
+        let changed = self.0.iter().filter(|(_, cached)| cached.is_dirty);
+        changed
+            .map(|(place, cached)| (*place, cached.bytes.clone()))
+            .collect()
     }
 
     fn load(&mut self, file: &File, block: u64) -> io::Result<&mut Cached> {
