@@ -408,8 +408,12 @@ impl Reply {
         Some(members.into_iter().map(member).collect())
     }
 
-    /// Returns a copy for one member of a batch, if the whole request failed.
+    /// Returns a copy for one member of a batch, if the node was busy or behind. Any other failure of a whole request says
+    /// nothing about a member, which may be another client's.
     pub(crate) fn failure_for_member(&self) -> Option<Self> {
+        if self.status != StatusCode::SERVICE_UNAVAILABLE {
+            return None;
+        }
         Some(Self {
             status: self.status,
             head: self.head,
