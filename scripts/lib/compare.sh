@@ -105,7 +105,7 @@ compare_overload() {
 }
 
 # Prints the seconds that node 1 has spent so far on building blocks, on the roots among that, and on committing. A release
-# without drafts has no metric of its roots.
+# without previews has no metric of its roots.
 chain_seconds() {
     curl --noproxy '*' -sSf -m 5 "http://127.0.0.1:$((node_ports + 4))/metrics" | awk '{ value[$1] = $2 } END {
         printf "[%f, %f, %f]", value["axolotl_chain_job_seconds_sum{job=\"build\"}"], value["axolotl_chain_roots_seconds_sum"],
@@ -113,7 +113,7 @@ chain_seconds() {
 }
 
 # Wall time of a single validator's jobs. A leader builds a block, then the others execute it, then all commit it: so the
-# serial time counts building twice. With drafts, all compute the roots at the same time.
+# serial time counts building twice. With previews, all compute the roots at the same time.
 compare_state() {
     local filled=$work/filled before load
     scratch=$(mktemp -d)
@@ -133,7 +133,7 @@ compare_state() {
     record "(1e6 / (.finalised + .senders)) as \$us |
         [[$before, $(chain_seconds)] | transpose[] | (.[1] - .[0]) * \$us] as [\$build, \$roots, \$commit] | {
             state_build: \$build, state_commit: \$commit, state_serial: (2 * \$build + \$commit),
-            state_drafted: (2 * \$build - \$roots + \$commit), state_memory: $(most_memory "${pids[1]}")
+            state_previewed: (2 * \$build - \$roots + \$commit), state_memory: $(most_memory "${pids[1]}")
         }"
     clean_filled
 }

@@ -24,7 +24,7 @@ use bytes::Bytes;
 /// First byte of every message.
 pub const WIRE_VERSION: u8 = 1;
 /// Versions above [`WIRE_VERSION`] that count as those of newer releases; other first bytes are garbage. The engine
-/// uses the last of them for drafts.
+/// uses the last of them for previews.
 const NEWER_VERSIONS: u8 = 14;
 
 /// Meaning of a [`RoundCertificate`].

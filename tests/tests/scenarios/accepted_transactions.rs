@@ -130,29 +130,29 @@ async fn what_a_node_accepted_before_it_is_killed_is_mined() -> anyhow::Result<(
 
 /// A nonce gap holds the transfers back, so that they come in one block.
 #[tokio::test(flavor = "multi_thread")]
-async fn validators_execute_a_large_block_from_its_draft() -> anyhow::Result<()> {
+async fn validators_execute_a_large_block_from_its_preview() -> anyhow::Result<()> {
     const TRANSFERS: u64 = 300;
-    const DRAFTS: &str = r#"axolotl_chain_job_seconds_count{job="draft"}"#;
+    const PREVIEWS: &str = r#"axolotl_chain_job_seconds_count{job="preview"}"#;
     let cluster = Cluster::start(4).await?;
     let began = Instant::now();
     // A busy machine may split a block, or change the leader.
     for first in (0..).step_by(TRANSFERS as usize) {
-        ensure!(began.elapsed() < AGAIN, "no validator executed a draft");
+        ensure!(began.elapsed() < AGAIN, "no validator executed a preview");
         let node = cluster.rpc("node1")?;
         let chain_id = node.chain_id().await?;
         let mut accepted = Vec::new();
         for nonce in (first..first + TRANSFERS).rev() {
             accepted.push(accept(&node, &transfer(chain_id, 0, nonce)).await?);
         }
-        let mut drafts = 0;
+        let mut previews = 0;
         for label in cluster.labels()? {
             all_mined(&cluster.rpc(&label)?, &accepted).await?;
             let count = cluster
-                .metric_at(&cluster.node(&label)?.http_url, DRAFTS)
+                .metric_at(&cluster.node(&label)?.http_url, PREVIEWS)
                 .await;
-            drafts += count.unwrap_or_default();
+            previews += count.unwrap_or_default();
         }
-        if drafts > 0 {
+        if previews > 0 {
             break;
         }
     }

@@ -102,7 +102,7 @@ impl EngineMetrics {
         catalog.histogram(
             "axolotl_chain_job_seconds",
             &["job"],
-            "Duration of chain writer jobs: build, draft, check, commit, apply (blocks from sync), activate, stage",
+            "Duration of chain writer jobs: build, preview, check, commit, apply (blocks from sync), activate, stage",
             self.jobs.clone(),
         );
         catalog.histogram(

@@ -19,10 +19,10 @@
 //! Guarantees: effects are performed strictly in order; a failed write ends the process before
 //! anything that depends on it leaves it; a height begins only after the block before it is durable.
 
-mod drafts;
 mod error;
 mod finality;
 mod metrics;
+mod previews;
 mod promises;
 #[doc(hidden)]
 pub mod record_gossip;

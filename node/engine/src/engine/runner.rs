@@ -34,9 +34,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::agent::Waiting;
 use super::{
-    EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above,
-    drafts::{self, Drafts},
-    next_start,
+    EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above, next_start,
+    previews::{self, Previews},
     promises::Kept,
     since,
     timers::Timers,
@@ -69,7 +68,7 @@ pub(super) struct Runner {
     /// The build and the check under way, to cancel them by.
     build: Option<((Height, Round), Arc<Control>)>,
     check: Option<(Hash, Arc<Control>)>,
-    drafts: Drafts,
+    previews: Previews,
     /// When consensus last learned the round trips to peers.
     measured: Option<Instant>,
     /// Why this volume must not vote, whatever the epoch.
@@ -168,7 +167,7 @@ impl Runner {
             work: false,
             build: None,
             check: None,
-            drafts: Drafts::default(),
+            previews: Previews::default(),
             measured: None,
             unfit: parts.unfit,
             data: parts.data,
@@ -294,9 +293,9 @@ impl Runner {
 
     async fn on_done(&mut self, done: Done) -> Result<(), EngineError> {
         match done {
-            Done::Drafted(message) => {
+            Done::Preview(message) => {
                 if let Err(error) = self.network.publish_directly(message) {
-                    tracing::debug!(%error, "a draft was not sent");
+                    tracing::debug!(%error, "a preview was not sent");
                 }
                 Ok(())
             }
@@ -480,11 +479,11 @@ impl Runner {
             Inbound::Message {
                 from, bytes, token, ..
             } => {
-                if let Some(draft) = drafts::block_of(&bytes) {
+                if let Some(preview) = previews::block_of(&bytes) {
                     self.network.ignore(token);
                     // The commit that the turn may hold comes first.
                     self.end_turn(turn).await?;
-                    return self.on_draft(from, draft).await;
+                    return self.on_preview(from, preview).await;
                 }
                 self.on_message(from, &bytes, token, turn);
                 Ok(())
@@ -522,13 +521,14 @@ impl Runner {
         }
     }
 
-    async fn on_draft(&mut self, from: PublicKey, draft: &[u8]) -> Result<(), EngineError> {
+    async fn on_preview(&mut self, from: PublicKey, preview: &[u8]) -> Result<(), EngineError> {
         let driver = self.validator.driver();
         let Some(leader) = driver.proposer_of(driver.round().unwrap_or_default()) else {
             return Ok(());
         };
-        let Some((height, bytes, control)) =
-            self.drafts.admit((from, draft), (leader, self.height()))
+        let Some((height, bytes, control)) = self
+            .previews
+            .admit((from, preview), (leader, self.height()))
         else {
             return Ok(());
         };
@@ -538,7 +538,7 @@ impl Runner {
             Duration::from_millis(timing.propose_ms + timing.prevote_ms + timing.precommit_ms);
         let deadline = Some(Instant::now() + round);
         let limit = CheckLimit { control, deadline };
-        self.job(Job::Draft {
+        self.job(Job::Preview {
             height,
             bytes,
             limit,

@@ -37,7 +37,7 @@ use self::{
     limits::{BuildLimit, Timed},
     root_cost::RootCost,
 };
-use super::{ChainConflict, EngineError, EngineMetrics, Refusal, drafts};
+use super::{ChainConflict, EngineError, EngineMetrics, Refusal, previews};
 use crate::sync::ApplyError;
 
 /// Jobs that may wait for the thread. The engine waits for room beyond that: it has at most a
@@ -65,8 +65,8 @@ pub(super) enum Job {
         /// Cancels it.
         control: Arc<Control>,
     },
-    /// Execute the leader's draft, so that the check of its proposal finds the result.
-    Draft {
+    /// Execute the leader's preview, so that the check of its proposal finds the result.
+    Preview {
         /// Height of the block.
         height: Height,
         /// Its encoding, without roots.
@@ -141,7 +141,7 @@ impl Job {
     const fn name(&self) -> &'static str {
         match self {
             Self::Build { .. } => "build",
-            Self::Draft { .. } => "draft",
+            Self::Preview { .. } => "preview",
             Self::Check { .. } => "check",
             Self::Commit { .. } => "commit",
             Self::Apply { .. } => "apply",
@@ -156,7 +156,7 @@ impl Job {
 /// Results of jobs.
 pub(super) enum Done {
     /// The transactions of the block that is being built are known: the message for the other validators.
-    Drafted(Vec<u8>),
+    Preview(Vec<u8>),
     /// A block was built.
     Built {
         /// Height of the block.
@@ -272,11 +272,11 @@ impl Worker {
                     successor,
                     control,
                 } => self.build((height, round), budget, (record, successor), &control),
-                Job::Draft {
+                Job::Preview {
                     height,
                     bytes,
                     limit,
-                } => self.draft(height, &bytes, &limit),
+                } => self.preview(height, &bytes, &limit),
                 Job::Check {
                     height,
                     round,
@@ -347,16 +347,16 @@ impl Worker {
         let limit = BuildLimit::new(control, budget, self.root_cost);
         let most = axolotl_consensus::build_budget(&self.chain.spec().genesis.axolotl().timing);
         let pool = self.txpool.best(base_fee);
-        let send_draft = |draft: &Block, keys| {
+        let send_preview = |preview: &Block, keys| {
             let peers = tip.validators.len() - 1;
             // The name of a successor is added to the finished block.
             if successor.is_none()
-                && let Some(message) = drafts::message_for(draft, keys, peers)
+                && let Some(message) = previews::message_for(preview, keys, peers)
             {
-                self.answer(Done::Drafted(message));
+                self.answer(Done::Preview(message));
             }
         };
-        let mut source = Timed::new(pool, &self.txpool, &limit, (budget, most), &send_draft);
+        let mut source = Timed::new(pool, &self.txpool, &limit, (budget, most), &send_preview);
         let built = match self.chain.build(attributes, &mut source, &limit) {
             Ok(built) => built,
             Err(ExecutionError::State(error)) => return Err(error.into()),
@@ -390,8 +390,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Keeps the result of a draft if a check would find it valid. Why it would not is left for the check to report.
-    fn draft(
+    /// Keeps the result of a preview if a check would find it valid. Why it would not is left for the check to report.
+    fn preview(
         &mut self,
         height: Height,
         bytes: &[u8],
@@ -402,17 +402,19 @@ impl Worker {
         }
         self.rebase();
         let began = Instant::now();
-        let draft = self.txpool.decode_block(bytes).ok();
-        let Some(draft) = draft.filter(|draft| draft.header.timestamp <= latest_timestamp()) else {
+        let preview = self.txpool.decode_block(bytes).ok();
+        let Some(preview) =
+            preview.filter(|preview| preview.header.timestamp <= latest_timestamp())
+        else {
             return Ok(());
         };
-        match self.chain.complete(draft, limit) {
+        match self.chain.complete(preview, limit) {
             Ok(executed) => {
                 self.metrics.executed(began.elapsed());
                 self.keep(executed, began, false);
             }
             Err(ExecutionError::State(error)) => return Err(error.into()),
-            Err(error) => tracing::debug!(%height, %error, "a draft is of no use"),
+            Err(error) => tracing::debug!(%height, %error, "a preview is of no use"),
         }
         Ok(())
     }

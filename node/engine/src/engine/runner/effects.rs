@@ -18,7 +18,7 @@ use crate::engine::{
 
 impl Runner {
     pub(super) async fn job(&mut self, job: Job) -> Result<(), EngineError> {
-        self.drafts.yield_to(&job);
+        self.previews.yield_to(&job);
         self.jobs
             .send(job)
             .await

@@ -145,7 +145,7 @@ pub(super) struct Timed<'a> {
     inner: BestTransactions,
     txpool: &'a TxPool,
     limit: &'a BuildLimit<'a>,
-    /// Gets the draft, and the number of keys in its roots.
+    /// Gets the preview, and the number of keys in its roots.
     on_closed: &'a dyn Fn(&Block, usize),
     budget: Duration,
     /// Whether the budget is large enough for a last attempt.
@@ -234,8 +234,8 @@ impl TxSource for Timed<'_> {
         self.inner.discard(tx, why);
     }
 
-    fn closed(&mut self, draft: &Block) {
-        (self.on_closed)(draft, self.limit.keys.get() as usize);
+    fn closed(&mut self, preview: &Block) {
+        (self.on_closed)(preview, self.limit.keys.get() as usize);
     }
 
     fn interrupted(&mut self, tx: &Tx) {

@@ -302,7 +302,7 @@ fn a_proposer_whose_clock_is_an_hour_behind_is_no_trouble() {
 
 impl World {
     /// Gives the worker a block of the other chain without its roots.
-    fn draft(&mut self, index: usize) {
+    fn preview(&mut self, index: usize) {
         let mut header = peek_header(&self.blocks[index].block).unwrap();
         header.state_root = B256::ZERO;
         let height = Height(header.number);
@@ -311,16 +311,16 @@ impl World {
             deadline: Some(Instant::now() + Duration::from_secs(60)),
         };
         let bytes = Block::new(header, Vec::new(), Vec::new()).encode();
-        self.worker.draft(height, &bytes, &limit).unwrap();
+        self.worker.preview(height, &bytes, &limit).unwrap();
     }
 }
 
 #[test]
-fn a_draft_yields_the_proposed_block_and_no_verdict() {
+fn a_preview_yields_the_proposed_block_and_no_verdict() {
     let mut world = world();
-    world.draft(1);
+    world.preview(1);
     assert!(world.worker.executed.is_empty(), "not on the tip");
-    world.draft(0);
+    world.preview(0);
     let kept: Vec<_> = world
         .worker
         .executed
@@ -332,8 +332,8 @@ fn a_draft_yields_the_proposed_block_and_no_verdict() {
 }
 
 #[test]
-fn a_draft_does_not_bypass_the_clock() {
+fn a_preview_does_not_bypass_the_clock() {
     let mut world = world_at(unix_now_s() + 3_600);
-    world.draft(0);
+    world.preview(0);
     assert!(world.worker.executed.is_empty());
 }

@@ -7,29 +7,33 @@ use crate::engine::worker::CheckLimit;
 
 const LEADER: PublicKey = PublicKey([1; 32]);
 
-/// A block whose body, a request, is longer than its frame.
+/// A block whose body is one request, which begins with this byte.
 fn block(number: u64, gas_used: u64, body: u8) -> Block {
     let header = Header {
         number,
         gas_used,
         ..Header::default()
     };
-    Block::new(header, Vec::new(), vec![vec![body; 2_000].into()])
+    Block::new(
+        header,
+        Vec::new(),
+        vec![[vec![body], vec![0; 2_000]].concat().into()],
+    )
 }
 
 #[test]
-fn a_draft_is_sent_for_large_roots_and_earlier_releases_ignore_it() {
-    let draft = block(1, 0, 7);
-    assert_eq!(message_for(&draft, MIN_KEYS - 1, 3), None);
-    assert_eq!(message_for(&draft, MIN_KEYS, 0), None);
-    let message = message_for(&draft, MIN_KEYS, 3).unwrap();
-    assert_eq!(block_of(&message), Some(&draft.encode()[..]));
+fn a_preview_is_sent_for_large_roots_and_earlier_releases_ignore_it() {
+    let preview = block(1, 0, 7);
+    assert_eq!(message_for(&preview, MIN_KEYS - 1, 3), None);
+    assert_eq!(message_for(&preview, MIN_KEYS, 0), None);
+    let message = message_for(&preview, MIN_KEYS, 3).unwrap();
+    assert_eq!(block_of(&message), Some(&preview.encode()[..]));
     assert!(Message::is_of_newer_release(&message));
 }
 
 #[test]
-fn one_draft_per_height_is_taken_from_the_leader() {
-    let mut drafts = Drafts::default();
+fn one_preview_per_height_is_taken_from_the_leader() {
+    let mut previews = Previews::default();
     for (from, number, is_admitted) in [
         (PublicKey([2; 32]), 5, false),
         (LEADER, 4, false),
@@ -39,18 +43,18 @@ fn one_draft_per_height_is_taken_from_the_leader() {
         (LEADER, 6, true),
         (LEADER, 5, false),
     ] {
-        let admitted = drafts.admit((from, &block(number, 0, 7).encode()), (LEADER, Height(5)));
+        let admitted = previews.admit((from, &block(number, 0, 7).encode()), (LEADER, Height(5)));
         assert_eq!(admitted.is_some(), is_admitted, "{from}, {number}");
     }
     assert!(
-        drafts
+        previews
             .admit((LEADER, b"junk"), (LEADER, Height(7)))
             .is_none()
     );
 }
 
 #[test]
-fn only_the_check_of_the_same_transactions_waits_for_a_draft() {
+fn only_the_check_of_the_same_transactions_waits_for_a_preview() {
     let check = |body| Job::Check {
         height: Height(5),
         round: Round(0),
@@ -61,11 +65,16 @@ fn only_the_check_of_the_same_transactions_waits_for_a_draft() {
             deadline: None,
         },
     };
-    let mut drafts = Drafts::default();
-    let admitted = drafts.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
+    let mut previews = Previews::default();
+    let admitted = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
     let (_, _, control) = admitted.unwrap();
-    drafts.yield_to(&check(7));
+    previews.yield_to(&check(7));
     assert!(!control.is_cancelled());
-    drafts.yield_to(&check(8));
+    previews.yield_to(&check(8));
     assert!(control.is_cancelled());
+
+    let mut previews = Previews::default();
+    previews.yield_to(&check(7));
+    let late = previews.admit((LEADER, &block(5, 0, 7).encode()), (LEADER, Height(5)));
+    assert!(late.is_none());
 }
