@@ -203,6 +203,7 @@ fn no_byte_of_a_small_table_can_be_changed_or_cut() {
     let file = CheckedFile::open(&path).unwrap();
     file.write(0, header).unwrap();
     file.write(BLOCK as u64, &written).unwrap();
+    file.sync_data().unwrap();
     let whole = std::fs::read(&path).unwrap();
     let raw = OpenOptions::new().write(true).open(&path).unwrap();
     let is_refused = |bytes: &[u8], how: &str| {
