@@ -21,7 +21,19 @@ const CALLS: [&str; 10] = [
 ];
 
 /// Files that need no entry in the list, each with the reason.
-const EXCEPT: [(&str, &str); 28] = [
+const EXCEPT: [(&str, &str); 31] = [
+    (
+        "node/engine/src/engine/previews.rs",
+        "splits blocks that were read before, which `block` covers",
+    ),
+    (
+        "registry/src/traces.rs",
+        "a field of a JSON value that was parsed before",
+    ),
+    (
+        "tools/src/bench/subscribers.rs",
+        "answers of the nodes that are measured",
+    ),
     (
         "registry/src/cluster_backup.rs",
         "the registry's own back-up, which a Secret of the cluster keeps",
@@ -103,7 +115,7 @@ const EXCEPT: [(&str, &str); 28] = [
         "a file or an answer that the user of a command names",
     ),
     (
-        "tools/src/bench/fill/genesis.rs",
+        "tools/src/bench/fill/mod.rs",
         "a document made by the same function",
     ),
     (
@@ -150,8 +162,11 @@ fn every_decoder_is_in_the_list() {
         if !is_product || is_known {
             continue;
         }
-        let own_tests = |code: &&String| code.trim() != "#[cfg(test)]";
-        let mut lines = (1..).zip(source.code.iter().take_while(own_tests));
+        // `#[cfg(test)] mod tests;` may stand at the top of a file.
+        let begins_tests =
+            |two: &[String]| two[0].trim() == "#[cfg(test)]" && !two[1].ends_with(';');
+        let end = source.code.windows(2).position(begins_tests);
+        let mut lines = (1..).zip(&source.code[..end.unwrap_or(source.code.len())]);
         let found = lines.find(|(_, code)| CALLS.iter().any(|call| code.contains(call)));
         if let Some((line, code)) = found {
             faults.push(format!("{}:{line}: {}", source.path, code.trim()));
