@@ -115,7 +115,7 @@ chain_seconds() {
 # Wall time of a single validator's jobs. A leader builds a block, then the others execute it, then all commit it: so the
 # serial time counts building twice. With previews, all compute the roots at the same time.
 compare_state() {
-    local filled=$work/filled before load
+    local filled=$work/filled before random_load
     scratch=$(mktemp -d)
     trap clean_filled EXIT
     # With the pause of a template, blocks are large enough that their fixed cost hardly counts.
@@ -124,11 +124,11 @@ compare_state() {
     cp -a "$filled" "$scratch/node1"
     sync
     serves_after 1 1 DATA_DIR="$scratch/node1"
-    load=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 20)
+    random_load=(--rpc "$(rpc_of 1)" --workload transfer-random --holders "$large_state_accounts" --senders 200 --batch 20)
     # Warms the caches.
-    run_load 2 "${load[@]}" --rate 2000
+    run_load 2 "${random_load[@]}" --rate 2000
     before=$(chain_seconds)
-    run_load 2 "${load[@]}" --rate 1000
+    run_load 2 "${random_load[@]}" --rate 1000
     # Each sender was funded by a transfer.
     record "(1e6 / (.finalised + .senders)) as \$us |
         [[$before, $(chain_seconds)] | transpose[] | (.[1] - .[0]) * \$us] as [\$build, \$roots, \$commit] | {
