@@ -9,7 +9,7 @@ use axolotl_common::{
 };
 
 use crate::{
-    Now,
+    Now, Timings,
     nodes::Node,
     state::State,
     types::{
@@ -33,6 +33,19 @@ fn is_awaited(state: &State, node: &Node) -> bool {
     !node.record.observer && !state.fleet.surplus().contains_key(&node.record.label)
 }
 
+/// Returns the time within which the next heartbeat is expected, or 0 for the node's own interval. A registry with a shorter
+/// interval than the default must ask for it: it would report nodes as failed between their heartbeats.
+fn next_heartbeat_ms(timings: &Timings, is_awaited: bool) -> u64 {
+    let interval = match is_awaited {
+        true => timings.heartbeat_interval.min(AWAITED_INTERVAL),
+        false => timings.heartbeat_interval,
+    };
+    match interval < Timings::PRODUCTION.heartbeat_interval {
+        true => interval.as_millis() as u64,
+        false => 0,
+    }
+}
+
 /// Returns the answer to a heartbeat, or to a request for a node's health.
 pub(crate) fn health(
     state: &State,
@@ -53,11 +66,7 @@ pub(crate) fn health(
             .map(|chain| chain.validators.epoch())
             .unwrap_or_default(),
         role: state.role(&node.record),
-        heartbeat_interval_ms: if is_awaited(state, node) {
-            AWAITED_INTERVAL.as_millis() as u64
-        } else {
-            0
-        },
+        heartbeat_interval_ms: next_heartbeat_ms(&state.rules.timings, is_awaited(state, node)),
     })
 }
 
@@ -178,5 +187,28 @@ fn dialled_at(state: &State, record: &NodeRecord) -> Vec<String> {
     match record.instance.is_some() || state.may_validate(record) {
         true => record.multiaddrs(),
         false => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_registry_with_short_timers_asks_for_its_heartbeats() {
+        for (divisor, is_awaited, expected) in [
+            (1, false, 0),
+            (1, true, 250),
+            (5, false, 1_000),
+            (5, true, 250),
+            (50, true, 100),
+        ] {
+            let timings = Timings::PRODUCTION.divided_by(divisor);
+            assert_eq!(
+                next_heartbeat_ms(&timings, is_awaited),
+                expected,
+                "{timings:?}"
+            );
+        }
     }
 }
