@@ -21,6 +21,7 @@
 //! | [`planner`] | from desired and observed state to actions |
 //! | [`state`] | holds the parts; queries across them |
 //! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`] | the parts, each with private state |
+//! | [`failover`] | the rules by which replicas share a store |
 //! | [`types`] | plain data |
 //!
 //! # What callers keep
@@ -34,6 +35,7 @@
 //! This is enough to survive a kill at any instruction: each handler emits a write before the effects that
 //! depend on it, and a process that starts continues from any prefix of the writes.
 
+pub mod failover;
 pub mod fleet;
 mod handlers;
 pub mod membership;

@@ -61,4 +61,10 @@ axolotl_common::mutants! {
     OrphansIgnored,
     /// The registry adds nodes although the runtime cannot start any.
     RefusalIgnored,
+    /// A replica writes to the shared store after its term has ended.
+    DeposedLeaderWrites,
+    /// A replica uses a shared store that lacks writes which it has seen.
+    RollbackIgnored,
+    /// A replica relies on the lease of a shared store that it has never seen written.
+    UnwitnessedLeaseTrusted,
 }
