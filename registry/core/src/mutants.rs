@@ -67,4 +67,8 @@ axolotl_common::mutants! {
     RollbackIgnored,
     /// A replica relies on the lease of a shared store that it has never seen written.
     UnwitnessedLeaseTrusted,
+    /// A replica relies on the lease although the store was written while it was away.
+    MissedWritesTrusted,
+    /// A replica continues an open recovery in a store that may be a restored snapshot.
+    UnwitnessedRecoveryResumed,
 }

@@ -1,0 +1,159 @@
+use axolotl_common::{
+    Epoch,
+    recovery::{RegistryStart, StartId},
+};
+
+use super::*;
+use crate::types::ledger::Intent;
+
+fn position(last_write: Revision) -> StorePosition {
+    StorePosition {
+        cluster: 7,
+        created_ms: 100,
+        last_write,
+        has_chain: true,
+    }
+}
+
+/// Returns a witness after reads, each with its second and the revision that it found.
+fn after(reads: &[(u64, Revision)]) -> Witness {
+    let mut witness = Witness::default();
+    for (second, revision) in reads {
+        let at = second * 1_000;
+        witness.observe(position(*revision), at..at).unwrap();
+    }
+    witness
+}
+
+#[test]
+fn a_write_is_guarded_by_leader_key_and_last_write() {
+    let term = Term {
+        since: 3,
+        lease_id: 77,
+        last_write: 9,
+    };
+    let expected = [
+        Guard::LeaderSince(3),
+        Guard::LeaderLease(77),
+        Guard::LastWriteAt(9),
+    ];
+    assert_eq!(term.guards(), expected);
+}
+
+#[test]
+fn the_lease_is_trusted_by_a_replica_that_watched_the_writes() {
+    let table: [(&str, &[(u64, Revision)], bool); 9] = [
+        ("first read", &[(0, 5)], false),
+        ("never written", &[(0, 5), (1, 5), (2, 5)], false),
+        ("written between two polls", &[(0, 5), (1, 6), (2, 6)], true),
+        ("election in etcd", &[(0, 5), (1, 6), (11, 20)], true),
+        ("outage", &[(0, 5), (1, 6), (900, 6)], true),
+        ("write in flight", &[(0, 5), (1, 6), (900, 7)], true),
+        ("missed writes", &[(0, 5), (1, 6), (12, 8), (13, 8)], false),
+        ("written while away", &[(0, 5), (900, 6)], false),
+        ("watching again", &[(0, 5), (900, 8), (901, 9)], true),
+    ];
+    for (name, reads, trusts) in table {
+        let witness = after(reads);
+        assert_eq!(witness.trusts_lease(), trusts, "{name}");
+        assert_eq!(witness.campaign_delay().is_zero(), trusts, "{name}");
+    }
+}
+
+#[test]
+fn a_pause_within_a_request_or_a_clock_that_jumps_back_is_a_gap() {
+    for (first, second) in [
+        (0..60_000, 60_000..60_001),
+        (0..1, 2..60_000),
+        (60_000..60_001, 0..1),
+    ] {
+        let mut witness = Witness::default();
+        witness.observe(position(5), first.clone()).unwrap();
+        witness.observe(position(9), second).unwrap();
+        assert!(!witness.trusts_lease(), "{first:?}");
+    }
+}
+
+#[test]
+fn an_older_store_is_refused_and_changes_nothing() {
+    let other = |change: fn(&mut StorePosition)| {
+        let mut found = position(9);
+        change(&mut found);
+        found
+    };
+    let table = [
+        (position(5), Rollback::RevisionFell { seen: 6, found: 5 }),
+        (
+            other(|found| found.cluster = 8),
+            Rollback::OtherCluster { seen: 7, found: 8 },
+        ),
+        (other(|found| found.created_ms = 99), Rollback::Superseded),
+        (
+            other(|found| (found.has_chain, found.created_ms) = (false, 101)),
+            Rollback::ChainMissing,
+        ),
+    ];
+    let before = after(&[(0, 5), (1, 6)]);
+    for (found, why) in table {
+        let mut witness = before;
+        assert_eq!(witness.observe(found, 2_000..2_000), Err(why));
+        assert_eq!(witness, before);
+    }
+}
+
+#[test]
+fn a_moved_store_is_accepted_without_its_lease() {
+    let mut witness = after(&[(0, 5), (1, 6)]);
+    let moved = StorePosition {
+        cluster: 8,
+        created_ms: 101,
+        ..position(2)
+    };
+    assert_eq!(witness.observe(moved, 2_000..2_000), Ok(()));
+    assert!(!witness.trusts_lease());
+}
+
+#[test]
+fn nobody_waits_to_campaign_for_an_empty_store() {
+    let mut witness = Witness::default();
+    let empty = StorePosition {
+        has_chain: false,
+        ..position(1)
+    };
+    witness.observe(empty, 0..0).unwrap();
+    assert_eq!(witness.campaign_delay(), Duration::ZERO);
+}
+
+#[test]
+fn an_open_recovery_needs_a_witness_or_a_take_over() {
+    let start = RegistryStart {
+        counter: 1,
+        id: StartId([1; 16]),
+    };
+    let idle = Ledger::default();
+    let open = idle.with(Intent {
+        ballot: idle.next(start),
+        epoch: Epoch(0),
+        sealing: true,
+        asking: false,
+        consent: false,
+        forced: false,
+        take_over: false,
+    });
+    let (new, watching) = (after(&[(0, 5)]), after(&[(0, 5), (1, 6)]));
+    assert_eq!(watching.suspend_recovery(&open), None);
+    assert_eq!(new.suspend_recovery(&idle), None);
+    let suspended = Ledger {
+        provenance: Provenance::Restored,
+        ..open.clone()
+    };
+    assert_eq!(new.suspend_recovery(&open), Some(Write::Ledger(suspended)));
+}
+
+#[test]
+fn a_witness_keeps_its_stored_form() {
+    let text = r#"{"highest":{"cluster":7,"created_ms":100,"last_write":6,"has_chain":true},"asked_ms":1000,"saw_write":true}"#;
+    let witness = after(&[(0, 5), (1, 6)]);
+    assert_eq!(serde_json::to_string(&witness).unwrap(), text);
+    assert_eq!(serde_json::from_str::<Witness>(text).unwrap(), witness);
+}
