@@ -92,6 +92,7 @@ x-registry-settings: &registry-settings
   REGISTRY_HOSTS:
   RPC_PORT_START:
   SCALE_INTERVAL:
+  SPARE_NODES:
   TARGET_NODES:
   TEST_TIMER_DIVISOR:
   UNHEALTHY_AFTER:

@@ -25,6 +25,7 @@ pub use self::{
     resources::{Finality, ReadLoad, Resources},
     runtime_info::RuntimeInfo,
     self_status::NodeSelfStatus,
+    spares::{MAX_SPARES, SpareStatus},
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
     upgrades::{UpgradePhase, UpgradeRequest, UpgradeStatus},
     votes::{
@@ -56,6 +57,7 @@ mod recovery;
 mod resources;
 mod runtime_info;
 mod self_status;
+mod spares;
 mod tokens;
 mod upgrades;
 mod votes;
@@ -442,6 +444,9 @@ pub struct StatusResponse {
     /// Observers that the registry starts and stops.
     #[serde(default)]
     pub observers: ObserverStatus,
+    /// Synced nodes that are kept to replace validators.
+    #[serde(default)]
+    pub spares: SpareStatus,
     /// Zones; absent where no validator names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<ZonesStatus>,

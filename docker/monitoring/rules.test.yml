@@ -309,6 +309,27 @@ tests:
               runbook: docs/runbooks.md#axolotlupgradehalted
   - interval: 15s
     input_series:
+      - series: 'axolotl_registry_ready_spares{instance="registry:9090", job="axolotl-registry"}'
+        values: '2x12 1x88'
+      - series: 'axolotl_registry_target_spares{instance="registry:9090", job="axolotl-registry"}'
+        values: '2x100'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: AxolotlSparesMissing
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: AxolotlSparesMissing
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              severity: warning
+            exp_annotations:
+              summary: Fewer spares are ready than desired
+              description: 'Ready spares: 1'
+              runbook: docs/runbooks.md#axolotlsparesmissing
+  - interval: 15s
+    input_series:
       - series: 'axolotl_registry_observers{instance="registry:9090", job="axolotl-registry"}'
         values: '1x80'
       - series: 'axolotl_registry_target_observers{instance="registry:9090", job="axolotl-registry"}'

@@ -158,6 +158,16 @@ groups:
           summary: An upgrade can neither continue nor roll back
           description: "{{ $labels.instance }}: axolotl registry upgrade status names the node"
           runbook: docs/runbooks.md#axolotlupgradehalted
+      - alert: AxolotlSparesMissing
+        expr: >-
+          axolotl_registry_ready_spares < axolotl_registry_target_spares
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Fewer spares are ready than desired
+          description: "Ready spares: {{ $value }}"
+          runbook: docs/runbooks.md#axolotlsparesmissing
       - alert: AxolotlObserversMissing
         expr: >-
           axolotl_registry_observers < axolotl_registry_target_observers

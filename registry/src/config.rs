@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use axolotl_common::registry_api::MAX_SPARES;
 use axolotl_registry_core::{Rules, Timings, types::rules::Trust};
 use axolotl_service::{
     password,
@@ -225,12 +226,15 @@ pub struct ServeArgs {
     /// Minimum number of nodes when scaling.
     #[arg(long, env = "MIN_NODES", default_value = "2")]
     pub min_nodes: String,
-    /// Maximum number of nodes when scaling; a replacement in progress may add one.
+    /// Maximum number of nodes when scaling; spares come on top, and a replacement in progress may add one.
     #[arg(long, env = "MAX_NODES", default_value = "10")]
     pub max_nodes: String,
     /// Desired number of voting nodes [default: GENESIS_NODES].
     #[arg(long, env = "TARGET_NODES")]
     pub target_nodes: Option<String>,
+    /// Synced non-voting nodes that are kept to replace validators at once, 0 to 16.
+    #[arg(long, env = "SPARE_NODES", default_value = "0")]
+    pub spare_nodes: String,
     /// Nodes that must register before the genesis is built.
     #[arg(long, env = "GENESIS_NODES", default_value = "4")]
     pub genesis_nodes: String,
@@ -467,6 +471,10 @@ impl Config {
                 f.add(format!("MAX_NODES={max}: at most {MAX_MAX_NODES}"));
             }
         }
+        let spares = f.parse::<usize>("SPARE_NODES", &args.spare_nodes, count);
+        if let Some(spares) = spares.filter(|spares| *spares > usize::from(MAX_SPARES)) {
+            f.add(format!("SPARE_NODES={spares}: at most {MAX_SPARES}"));
+        }
         let kinds = [
             ("process", RuntimeKind::Process),
             ("docker", RuntimeKind::Docker),
@@ -545,6 +553,7 @@ impl Config {
                     min_nodes: min?,
                     max_nodes: max?,
                     target_nodes: target?,
+                    spare_nodes: spares?,
                     genesis_nodes: genesis?,
                     timings: timings.divided_by(args.test_timer_divisor),
                     // A registry that runs the nodes of the genesis itself waits for no others.
@@ -562,6 +571,11 @@ impl Config {
                     zones: docker.as_ref()?.zones(runtime?),
                     observers: observers?,
                     node_disk: limits.disk,
+                    shares_disk: match runtime? {
+                        RuntimeKind::Process => true,
+                        RuntimeKind::Docker => docker.as_ref()?.engines.len() <= 1,
+                        RuntimeKind::Kubernetes | RuntimeKind::None => false,
+                    },
                     takes_lease: runtime? == RuntimeKind::Kubernetes,
                 },
                 gateway: gateway?,

@@ -124,6 +124,8 @@ struct Series {
     target: Level,
     observers: Level,
     target_observers: Level,
+    spares: Level,
+    target_spares: Level,
     reads: Level,
     epoch: Level,
     height: Level,
@@ -153,6 +155,8 @@ impl Default for Series {
             target: Level::default(),
             observers: Level::default(),
             target_observers: Level::default(),
+            spares: Level::default(),
+            target_spares: Level::default(),
             reads: Level::default(),
             epoch: Level::default(),
             height: Level::default(),
@@ -259,6 +263,16 @@ impl Series {
                 &self.target,
             ),
             (
+                "axolotl_registry_ready_spares",
+                "Synced nodes that could replace a validator now",
+                &self.spares,
+            ),
+            (
+                "axolotl_registry_target_spares",
+                "Desired number of spares",
+                &self.target_spares,
+            ),
+            (
                 "axolotl_registry_observers",
                 "Managed observers with timely heartbeats",
                 &self.observers,
@@ -324,6 +338,8 @@ impl Series {
         self.voting.set(margin.map_or(0, |m| m.voting as u64));
         self.quorum.set(status.quorum as u64);
         self.target.set(status.target_nodes as u64);
+        self.spares.set(status.spares.ready as u64);
+        self.target_spares.set(status.spares.target as u64);
         self.observers.set(status.observers.healthy as u64);
         self.target_observers.set(status.observers.target as u64);
         self.reads.set(status.observers.reads_per_second);

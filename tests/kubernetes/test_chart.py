@@ -166,6 +166,7 @@ def test_no_variable_overrides_a_setting_silently():
     [
         ({"setings": {}}, "setings"),
         ({"nodes": {"storage": {"class": "fast"}}}, "class"),
+        ({"nodes": {"spares": 17}}, "spares"),
         ({"nodes": {"podTemplate": {"spec": {"hostNetwork": True}}}}, "hostNetwork"),
         ({"gateway": {"podTemplate": {"spec": {"tolerations": [{"efect": "NoSchedule"}]}}}}, "efect"),
         ({"gateway": {"podTemplate": {"metadata": {"labels": {"app.kubernetes.io/name": "x"}}}}}, "is set by the chart"),
@@ -178,6 +179,11 @@ def test_no_variable_overrides_a_setting_silently():
 )
 def test_a_mistake_is_named(values, named):
     assert named in refusal(values)
+
+
+def test_spares_reach_the_registry():
+    for values, expected in [({}, "0"), ({"nodes": {"spares": 2}}, "2")]:
+        assert environment(pod_templates(render(values))["registry"])["SPARE_NODES"] == expected
 
 
 def test_pod_templates_reach_each_role():

@@ -9,7 +9,7 @@ use std::{
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{NodeState, NodeStatus, Resources, Role, StatusResponse, ZoneLoss},
+    registry_api::{NodeState, NodeStatus, Resources, Role, SpareStatus, StatusResponse, ZoneLoss},
 };
 use clap::Args;
 
@@ -30,7 +30,8 @@ pub struct StatusArgs {
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
-    /// Exit with 1 if the gateway is not ready, the quorum is lost, or fewer nodes than the target are healthy.
+    /// Exit with 1 if the gateway is not ready, the quorum is lost, fewer nodes than the target are healthy, or a spare
+    /// is not ready.
     #[arg(long)]
     check: bool,
     #[command(flatten)]
@@ -79,12 +80,27 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     }
     if args.check {
         let status = registry::read_status(value)?;
-        let is_whole = status.consensus_possible && status.healthy_nodes >= status.target_nodes;
+        let is_whole = status.consensus_possible
+            && has_target_nodes(&status)
+            && status.spares.ready >= status.spares.target;
         if !is_whole || gateway.is_some_and(|gateway| !gateway.is_ready()) {
             return Ok(ExitCode::FAILURE);
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether as many nodes as the target are healthy, not counting the spares.
+pub(crate) fn has_target_nodes(status: &StatusResponse) -> bool {
+    let nodes = status.nodes.values().filter(|node| node.is_healthy);
+    let unseated = nodes.filter(|node| matches!(node.role, Role::Learner | Role::Standby));
+    status.healthy_nodes >= status.target_nodes + unseated.count().min(status.spares.target)
+}
+
+/// Returns how many spares are ready, if any are desired.
+pub(crate) fn spares_ready(status: &StatusResponse) -> Option<String> {
+    let SpareStatus { target, ready } = status.spares;
+    (target > 0).then(|| format!("{ready} of {target} spares ready"))
 }
 
 /// Returns the colour of a state.
@@ -143,6 +159,13 @@ pub(crate) fn render(
             status.max_nodes
         ),
     );
+    if let Some(spares) = spares_ready(status) {
+        let colour = match status.spares.ready < status.spares.target {
+            true => Colour::Yellow,
+            false => Colour::Plain,
+        };
+        line(&mut text, &colour.paint(&spares, colours));
+    }
     let observers = &status.observers;
     if observers.healthy > 0 || observers.target > 0 {
         let (healthy, target) = (observers.healthy, observers.target);
@@ -475,6 +498,20 @@ node10  -      -       -          -      -             -       -        -
         let expected = "The data of node3 is kept until 2026-01-02T00:00:00Z\n\
              The data of node5 is kept until 2026-01-02T00:00:00Z; a lost quorum is being recovered\n";
         assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn spares_are_shown_and_do_not_count_towards_the_target() {
+        let mut status = status();
+        status.target_nodes = 2;
+        status.nodes.get_mut(&NodeId::numbered(10)).unwrap().role = Role::Standby;
+        assert!(has_target_nodes(&status));
+        (status.spares.ready, status.spares.target) = (1, 2);
+        assert!(!has_target_nodes(&status));
+        status.target_nodes = 1;
+        assert!(has_target_nodes(&status));
+        let text = render(&status, None, now(), false);
+        assert!(text.contains("\n1 of 2 spares ready\n"), "{text}");
     }
 
     #[test]

@@ -28,6 +28,8 @@ genesis: null
 # spec.affinity, spec.priorityClassName and spec.runtimeClassName. Nodes and gateway also take spec.serviceAccountName.
 
 nodes:
+  # Synced nodes that replace a validator at once, each with its own pod and volume. Production: 1 or 2.
+  spares: 0
   # Request and limit.
   memory: 512Mi
   storage:

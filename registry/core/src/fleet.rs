@@ -8,6 +8,7 @@ pub mod backoff;
 pub mod lifecycle;
 pub mod retention;
 pub mod scaling;
+pub(crate) mod spares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,6 +29,7 @@ use crate::{
         node::NodeRecord,
         occurrence::Occurrence,
         reason::Stop,
+        rules::Rules,
         stored::{Stored, Write},
     },
 };
@@ -35,6 +37,9 @@ use crate::{
 /// Grace period in which a node that was stopped on purpose may be started again before it is replaced. It
 /// counts from the last stop of any node, so that an operator can stop several nodes in turn.
 pub const STOP_GRACE: Duration = Duration::from_millis(1_500);
+/// The same where spares are kept. A replacement by mistake costs no state sync there: the node that returns becomes the
+/// spare (`observe::spares`).
+pub const STOP_GRACE_WITH_SPARES: Duration = Duration::from_secs(1);
 /// Grace period in which an operator who starts a stopped validator may start the next one.
 pub const START_GRACE: Duration = Duration::from_secs(5);
 
@@ -48,6 +53,8 @@ pub struct Fleet {
     /// The store records a shutdown until the next start has brought every node back.
     is_shutdown_stored: bool,
     hands_off_until: Option<Now>,
+    stop_grace: Duration,
+    last_stop: Option<Now>,
     surplus: BTreeMap<NodeId, Now>,
     /// Nodes added in a row that ran and never joined.
     spawns: Backoff,
@@ -56,7 +63,7 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    pub(crate) fn restored(stored: &Stored) -> Self {
+    pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Self {
         let records = stored.managed.iter();
         Self {
             managed: records
@@ -64,6 +71,10 @@ impl Fleet {
                 .collect(),
             highest_number: stored.highest_number,
             is_shutdown_stored: stored.shutdown,
+            stop_grace: match rules.spare_nodes {
+                0 => STOP_GRACE,
+                _ => STOP_GRACE_WITH_SPARES,
+            },
             ..Self::default()
         }
     }
@@ -122,6 +133,17 @@ impl Fleet {
     /// Notes that somebody stopped or started a node: nobody is replaced during the pause.
     pub fn hands_off(&mut self, now: Now, pause: std::time::Duration) {
         self.hands_off_until = self.hands_off_until.max(Some(now + pause));
+    }
+
+    /// Notes that somebody stopped or removed a node, and may start it again.
+    pub(crate) fn note_stop(&mut self, now: Now) {
+        self.last_stop = Some(now);
+        self.hands_off(now, self.stop_grace);
+    }
+
+    /// Returns when somebody last stopped or removed a node.
+    pub(crate) fn last_stop(&self) -> Option<Now> {
+        self.last_stop
     }
 
     /// Returns the nodes whose data the runtime holds, and that this store did not create; `None` before the first listing.
@@ -327,7 +349,7 @@ impl Fleet {
         match how {
             End::ByRegistry => out.event(&Occurrence::StoppedByRegistry { node }),
             End::Stopped(how) => {
-                self.hands_off(at, STOP_GRACE);
+                self.note_stop(at);
                 self.stopped(label, how, out);
             }
             End::Crash(how) => {

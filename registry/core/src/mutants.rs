@@ -13,6 +13,10 @@ axolotl_common::mutants! {
     QuorumIgnored,
     /// The registry adds a replacement although one is on its way.
     ReplacementRepeated,
+    /// The registry adds a spare while a validator is to be replaced, or a quorum recovered.
+    SpareBeforeValidator,
+    /// The registry gives the seat of a voting validator to a spare although the zones are no better off.
+    MovedInVain,
     /// The registry adds nodes above the maximum.
     RoomIgnored,
     /// The registry assigns the number of a removed node to a new one.

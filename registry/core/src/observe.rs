@@ -14,6 +14,7 @@ pub(crate) mod refusals;
 pub(crate) mod rollout;
 pub(crate) mod seats;
 pub(crate) mod snapshot;
+pub(crate) mod spares;
 
 #[cfg(test)]
 mod tests;

@@ -507,6 +507,11 @@ impl Core {
                     .then(|| Notice::from(&Fence::TakeOverNeeded)),
             );
             warnings.extend(warnings::warnings(&core.state).iter().map(Notice::from));
+            warnings.extend(
+                warnings::spare_warning(&core.state, at.now)
+                    .as_ref()
+                    .map(Notice::from),
+            );
             warnings.extend(core.reports.warnings().map(|found| Notice::from(&found)));
             warnings.extend(
                 disks::disk_warnings(&core.state, core.backup_bytes)

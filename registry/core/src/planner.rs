@@ -30,12 +30,14 @@
 //!     created or removed: to a registry on a copy of the store, the nodes of the living one seem to be gone.
 //! 18. The same holds for a restored or adopted store until it has taken over.
 //! 19. No node is added while the runtime cannot start one.
+//! 20. Spares are kept beyond the nodes that are needed, and added only while no seat is to be filled ([`spares`]).
 
 pub mod desired;
 pub mod lost_votes;
 pub mod observed;
 mod observers;
 pub mod placement;
+pub mod spares;
 mod upgrades;
 mod vacancies;
 
@@ -125,6 +127,7 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
     }
     membership(view, &mut plan);
     if observed.runs_nodes {
+        spares::maintain(view, &mut plan);
         clear(view, &mut plan);
         observers::scale(view, &mut plan);
     }
@@ -342,7 +345,7 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
         plan.waiting.push(Waiting::SpawnPause);
         return;
     }
-    let max = observed.rules.max_nodes;
+    let max = observed.rules.max_living();
     let room = match mutant!(RoomIgnored) {
         true => missing,
         false => (max + usize::from(!victims.is_empty())).saturating_sub(observed.living),
@@ -351,7 +354,7 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
         plan.waiting.push(Waiting::Room {
             missing,
             living: observed.living,
-            most: max,
+            most: observed.rules.max_nodes,
         });
     }
     for place in 0..missing.min(room) {
@@ -408,16 +411,9 @@ fn change(
         if may_shrink {
             propose(observed, without(victim), SeatChange::Leaves { node }, plan);
         } else if let Some((candidate, newcomer)) = ready {
-            let swapped = observed.seats.iter().map(|seat| {
-                if seat.member.public_key == victim.member.public_key {
-                    newcomer.clone()
-                } else {
-                    seat.member.clone()
-                }
-            });
             let by = candidate.label.clone();
             let why = SeatChange::Replaced { node, by };
-            propose(observed, swapped.collect(), why, plan);
+            propose(observed, swapped(observed, victim, newcomer), why, plan);
         }
         if have < wanted {
             plan.waiting.push(Waiting::Raise { have, wanted });
@@ -448,6 +444,18 @@ fn change(
         let why = SeatChange::Fork { change };
         propose(observed, members().cloned().collect(), why, plan);
     }
+}
+
+/// Returns the validators with a newcomer in one seat.
+fn swapped(observed: &Observed, leaver: &Seat, newcomer: &Member) -> Vec<Member> {
+    let members = observed.seats.iter().map(|seat| {
+        if seat.member.public_key == leaver.member.public_key {
+            newcomer.clone()
+        } else {
+            seat.member.clone()
+        }
+    });
+    members.collect()
 }
 
 fn ready_member(candidate: &Candidate) -> Option<&Member> {
@@ -537,7 +545,9 @@ fn clear(view: View<'_>, plan: &mut Plan) {
     let places = observed.places.iter().filter(made);
     for place in places.filter(|place| !serves(place)) {
         let why = match (desired.of(&place.label), place.useless) {
-            (Wish::Removed(why), _) | (_, Some(why)) => why,
+            (Wish::Removed(why), _) => why,
+            _ if observed.spares.paused_until.is_some() => continue,
+            (_, Some(why)) => why,
             (Wish::Stopped(stop), None) if !place.member && observed.pending.is_none() => {
                 Removal::Stopped(stop)
             }
@@ -594,13 +604,16 @@ fn is_called(observed: &Observed, plan: &Plan, candidate: &Candidate) -> bool {
         })
 }
 
-/// Returns the candidates that nobody needs now: those that a registry made, beyond the number needed, in the
-/// order in which candidates are used. A validator that is being started again may need one yet.
+/// Returns the candidates that nobody needs now: those that a registry made, beyond the number needed and the spares,
+/// in the order in which candidates are used. A validator that is being started again may need one yet.
 pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
     let victims = victims(observed).len() + restarting(desired, observed);
     let needed = vacancies::newcomers(desired, observed, victims);
     let needed = needed.max(vacancies::of_locked_record(observed));
-    let rest = observed.candidates.iter().skip(needed);
+    let rest = observed
+        .candidates
+        .iter()
+        .skip(needed + observed.rules.spare_nodes);
     rest.map(|candidate| candidate.label.clone()).collect()
 }
 

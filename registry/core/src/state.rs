@@ -6,7 +6,7 @@ use axolotl_common::{Height, NodeId, PublicKey, Zone, genesis::GenesisError, reg
 
 use crate::{
     Now,
-    fleet::{Fleet, lifecycle::Managed, retention::Retention, scaling::Scaling},
+    fleet::{Fleet, lifecycle::Managed, retention::Retention, scaling::Scaling, spares::Spares},
     membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
     mutant,
     nodes::{
@@ -42,6 +42,7 @@ pub struct State {
     pub(crate) retention: Retention,
     /// The desired number of observers.
     pub scaling: Scaling,
+    pub(crate) spares: Spares,
     /// The recovery under way.
     pub(crate) recovering: Option<Recovering>,
     pub(crate) provenance: Provenance,
@@ -64,12 +65,13 @@ impl State {
         Ok(Self {
             membership: Membership::restored(&stored, rules)?,
             conduct: Conduct::restored(&stored, wall_ms),
-            fleet: Fleet::restored(&stored),
+            fleet: Fleet::restored(&stored, rules),
             nodes: Nodes::restored(stored.nodes.into_values()),
             tokens: Tokens::restored(stored.join_token, stored.tokens),
             upgrades: Upgrades::restored(stored.upgrade),
             retention: Retention::restored(stored.kept.into_values(), rules.keep_replaced, wall_ms),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
+            spares: Spares::default(),
             rules: rules.clone(),
             disruption: Disruption::default(),
             recovering: None,
@@ -265,8 +267,9 @@ impl State {
             _ if record.observer => Role::Observer,
             Some(chain) if !chain.validators.contains(&record.public_key) => {
                 let level = |node: &Node| node.live.caught_up_since.is_some();
-                let surplus = self.fleet.surplus().contains_key(&record.label);
-                if surplus && self.nodes.all().get(&record.label).is_some_and(level) {
+                let is_idle = self.fleet.surplus().contains_key(&record.label)
+                    || self.spares.is_kept(&record.label);
+                if is_idle && self.nodes.all().get(&record.label).is_some_and(level) {
                     Role::Standby
                 } else {
                     Role::Learner

@@ -29,6 +29,8 @@ const REMEMBERED: usize = 2_048;
 const CRITICAL_WARNINGS: [&str; 2] = ["cannot_heal", "data_lost"];
 /// The warning about the receiver itself. It is never sent: each failure to send it would raise it again.
 const UNDELIVERED_WARNING: &str = "alerts_undelivered";
+/// The warning that the next replacement has to wait for a state sync.
+const SPARES_WARNING: &str = "spares_missing";
 
 /// How much a person is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -192,7 +194,7 @@ fn severity_of(kind: EventKind) -> Option<Severity> {
 fn severity_of_warning(code: &str) -> Severity {
     if CRITICAL_WARNINGS.contains(&code) {
         Severity::Critical
-    } else if code == UNDELIVERED_WARNING {
+    } else if code == UNDELIVERED_WARNING || code == SPARES_WARNING {
         Severity::Warning
     } else if Warning::VARIANTS.contains(&code) || code == Fence::ShuttingDown.code() {
         // An operator has chosen this.

@@ -43,6 +43,17 @@ fn the_defaults_are_those_of_the_contract() {
 }
 
 #[test]
+fn spares_are_bounded_and_come_on_top_of_the_maximum() {
+    let spares = |count| read(&["--max-nodes", "4", "--spare-nodes", count]);
+    assert_eq!(read(&[]).unwrap().rules.spare_nodes, 0);
+    assert_eq!(spares("16").unwrap().rules.max_living(), 20);
+    for wrong in ["17", "two"] {
+        let faults = spares(wrong).unwrap_err().to_string();
+        assert!(faults.contains("SPARE_NODES="), "{faults}");
+    }
+}
+
+#[test]
 fn plain_http_for_other_machines_is_warned_of_unless_it_is_meant() {
     let warns = |flags: &[&str]| read(flags).unwrap().rules.plain_http;
     assert!(!warns(&[]));

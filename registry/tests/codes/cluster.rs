@@ -102,6 +102,11 @@ pub(crate) fn waiting() -> Vec<Notice> {
             node: node(5),
             why: Reason::Behind,
         },
+        Waiting::SpareNotReady {
+            node: node(5),
+            why: Reason::Syncing,
+        },
+        Waiting::SpareSpace { missing: 1 },
         Waiting::Approval { node: node(7) },
         Waiting::Others { missing: 1 },
         Waiting::SpawnPause,
@@ -185,6 +190,10 @@ pub(crate) fn changes() -> Vec<Notice> {
             node: node.clone(),
             by: by.clone(),
         },
+        SeatChange::Moved {
+            node: node.clone(),
+            by: by.clone(),
+        },
         SeatChange::Added { node: by },
         SeatChange::Surplus {
             node,
@@ -211,6 +220,7 @@ pub(crate) fn needs() -> Vec<Notice> {
         },
         Need::Leaving { node: node(3) },
         Need::More { have: 4, wanted: 5 },
+        Need::Spares { have: 0, wanted: 1 },
         Need::Observers { have: 1, wanted: 2 },
     ])
 }
@@ -238,6 +248,11 @@ pub(crate) fn warnings() -> Vec<Notice> {
             n: 4,
             quorum: 3,
             loss: ZoneLoss::Recovery,
+        },
+        Warning::SparesMissing {
+            ready: 0,
+            wanted: 1,
+            managed: false,
         },
         Warning::ShutDown,
     ])

@@ -9,7 +9,7 @@ use axolotl_common::{
 use serde_json::{Value, json};
 
 use super::{UpArgs, ready::progress};
-use crate::output;
+use crate::{output, status::spares_ready};
 
 /// A chain that takes transactions.
 #[derive(Debug)]
@@ -80,6 +80,11 @@ impl Chain {
             "{first}\n\n  JSON-RPC    {rpc}   (this address stays when nodes are replaced)\n  Dashboard   {registry}/   (the API: \
              {registry}/openapi.json)\n  Chain id    {chain}\n  Accounts    {accounts}\n  {place}\n"
         );
+        if let Some(spares) = spares_ready(&self.status) {
+            text.push_str(&format!(
+                "\n{spares}. Spares sync in the background; `axolotl status` shows them.\n"
+            ));
+        }
         match self.status.target_nodes {
             1 => text.push_str("\nNote: the chain halts while its only validator is down. Four validators tolerate one failure.\n"),
             validators if validators <= self.status.quorum => text.push_str(&format!(

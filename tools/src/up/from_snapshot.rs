@@ -278,6 +278,7 @@ impl NewSite<'_> {
         }
         home.describe(&Description {
             nodes: validators.len(),
+            spares: self.args.spares,
             registry_port: self.args.registry_port,
             port: self.args.port,
             detached: self.args.detach,

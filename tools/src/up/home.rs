@@ -44,6 +44,9 @@ pub(super) struct Home {
 pub(super) struct Description {
     /// Validators of the genesis, or of a restart from a snapshot.
     pub(super) nodes: usize,
+    /// The last `--spares`, which applies unless `SPARE_NODES` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) spares: Option<u8>,
     /// Port of the registry.
     pub(super) registry_port: u16,
     /// Port on which clients find the chain.
@@ -365,6 +368,7 @@ mod tests {
         let lock = home.lock("start").unwrap().unwrap();
         let description = Description {
             nodes: 4,
+            spares: Some(1),
             registry_port: 1,
             port: 2,
             detached: true,

@@ -30,6 +30,7 @@ use std::{
     time::Duration,
 };
 
+use axolotl_common::registry_api::MAX_SPARES;
 use axolotl_service::telemetry::{self, LogFormat};
 use axolotl_settings::{self as settings, Plan};
 use clap::Args;
@@ -61,6 +62,9 @@ pub struct UpArgs {
     /// Validators of a new chain, 1 to 10 [default: 4, or as many as in the snapshot]. Four tolerate one failure.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
     nodes: Option<u8>,
+    /// Spares: synced nodes that replace a validator at once, 0 to 16. Saved for later starts [default: SPARE_NODES, or 0].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=i64::from(MAX_SPARES)))]
+    spares: Option<u8>,
     /// Genesis template of a custom chain, from `axolotl genesis template`; without one, a new chain is a development
     /// chain.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
@@ -128,6 +132,7 @@ impl UpArgs {
             ("GATEWAY_PORT", Some(self.port.to_string())),
             ("REGISTRY_PORT", Some(self.registry_port.to_string())),
             ("MIN_NODES", self.min_nodes.clone()),
+            ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
             (
                 "GENESIS_TEMPLATE_FILE",
                 template.map(|file| file.to_string_lossy().into_owned()),

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     output, registry,
-    status::{gateway::GatewayStatus, too_few},
+    status::{gateway::GatewayStatus, has_target_nodes, too_few},
 };
 
 /// Interval at which a starting chain is checked.
@@ -65,7 +65,7 @@ pub(super) async fn wait(
             let is_whole = match needs_take_over(status) {
                 // No missing node is replaced before a takeover. New validators need none, so the warning passes.
                 true => args.restart.from_snapshot.is_none(),
-                false => status.healthy_nodes >= status.target_nodes,
+                false => has_target_nodes(status),
             };
             if is_whole && status.consensus_possible {
                 let gateway = GatewayStatus::local(services.gateway.address, CALL_TIMEOUT).await?;

@@ -137,6 +137,10 @@ fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Re
     launch.set("NODE_BINARY", launch.program.clone());
     launch.set("GENESIS_NODES", description.nodes.to_string());
     launch.set("MIN_NODES", args.min_nodes.as_ref().unwrap_or(&least));
+    let given = args.plan.text(settings::Role::Registry, "SPARE_NODES");
+    if let (None, Some(spares)) = (given, description.spares) {
+        launch.set("SPARE_NODES", spares.to_string());
+    }
     match args.template() {
         Some(file) => launch.set("GENESIS_TEMPLATE_FILE", std::path::absolute(file)?),
         None => launch.unset("GENESIS_TEMPLATE_FILE"),

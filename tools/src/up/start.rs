@@ -96,6 +96,9 @@ pub(super) async fn start(
     report(&services::unapplied(&args.plan, &running), Vec::new())?;
     let mut description = Description {
         nodes: made.or(asked).unwrap_or(DEFAULT_NODES),
+        spares: args
+            .spares
+            .or(known.as_ref().and_then(|known| known.spares)),
         // What runs keeps its ports, whatever the settings say now.
         registry_port: registry.map_or(args.registry_port, |registry| registry.address.port()),
         port: gateway.map_or(args.port, |gateway| gateway.address.port()),

@@ -21,6 +21,7 @@ node_registry_url: registry.service.clusterIP
 port: ""
 registry_url: registry.service.clusterIP
 runtime: ""
+spare_nodes: nodes.spares
 tls_port: ""
 {{- if .Values.genesis }}
 genesis_template_file: genesis

@@ -27,6 +27,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - {name: KUBERNETES_IMAGE, value: {{ include "axolotl.image" (list $ .Values.images.node) | quote }}}
+            - {name: SPARE_NODES, value: {{ .Values.nodes.spares | default 0 | int | quote }}}
             - {name: KUBERNETES_NODE_MEMORY, value: {{ quote .Values.nodes.memory }}}
             - {name: KUBERNETES_STORAGE_SIZE, value: {{ quote .Values.nodes.storage.size }}}
             - {name: KUBERNETES_ACCESS_MODE, value: {{ .Values.nodes.storage.accessMode }}}

@@ -7,7 +7,7 @@ use axolotl_common::{
 
 use crate::{
     MAX_NODE_NUMBER, Now,
-    fleet::{START_GRACE, STOP_GRACE, backoff::Urgency, lifecycle::Managed},
+    fleet::{START_GRACE, backoff::Urgency, lifecycle::Managed},
     observe::{archives, expiry, fences, refusals, snapshot},
     state::State,
     types::{
@@ -210,7 +210,7 @@ impl Instances<'_> {
         if managed.is_running() {
             self.ended(label, Exit::Clean);
         }
-        self.state.fleet.hands_off(self.out.at.now, STOP_GRACE);
+        self.state.fleet.note_stop(self.out.at.now);
         self.state.fleet.stopped(label, Stop::Removed, self.out);
     }
 

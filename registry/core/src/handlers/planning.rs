@@ -3,8 +3,8 @@
 use super::upgrading;
 use crate::{
     Now,
-    observe::{history, snapshot},
-    planner,
+    observe::{history, snapshot, spares},
+    planner::{self, desired::Desired, observed::Observed},
     state::State,
     types::{plan::Plan, reason::Fence},
 };
@@ -14,6 +14,7 @@ pub(crate) fn plan(state: &mut State, now: Now, fence: Option<Fence>) -> Plan {
     upgrading::follow_turn(state, now);
     let desired = snapshot::desired(state);
     let mut observed = snapshot::observe(state, now, fence);
+    review_spares(state, &desired, &observed, now);
     let mut surplus = planner::surplus(&desired, &observed);
     let verdicts = state.verdicts(now);
     surplus.retain(|label| !history::serves_history(state, label, &verdicts));
@@ -22,4 +23,19 @@ pub(crate) fn plan(state: &mut State, now: Now, fence: Option<Fence>) -> Plan {
         candidate.surplus_since = state.fleet.surplus().get(&candidate.label).copied();
     }
     planner::plan(&desired, &observed, now)
+}
+
+/// Remembers which nodes are the spares, and follows their progress.
+fn review_spares(state: &mut State, desired: &Desired, observed: &Observed, now: Now) {
+    if state.rules.spare_nodes == 0 {
+        return;
+    }
+    let kept = planner::spares::kept(desired, observed);
+    state
+        .spares
+        .keep(kept.map(|spare| spare.label.clone()).collect());
+    let reports = spares::reports(state, &observed.candidates, now);
+    // Long enough for two restarts with their back-off.
+    let timeout = 2 * state.rules.timings.unhealthy_after;
+    state.spares.review(reports, timeout, now);
 }

@@ -39,8 +39,12 @@ pub(super) fn look_back(
             let has_data = record.origin == Origin::Given || data.contains(&record.label);
             // A stale store does not know who has a seat.
             let may_vote = is_stale || state.is_member(&record.label);
+            // A stopped spare would be removed, and its successor copy the state.
+            let may_be_spare = state.rules.spare_nodes > 0
+                && record.origin == Origin::Registry
+                && !record.observer;
             has_data
-                && may_vote
+                && (may_vote || may_be_spare)
                 && record.stopped.is_some_and(|how| how != Stop::Drained)
                 && !mutant!(StartKeepsStopped)
         };

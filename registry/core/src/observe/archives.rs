@@ -50,7 +50,7 @@ pub(crate) fn reserve_seat(state: &State, observed: &mut Observed) {
         return;
     };
     let qualifies = |candidate: &Candidate| is_archive(state, &candidate.label);
-    let can_add = observed.runs_nodes && observed.living <= observed.rules.max_nodes;
+    let can_add = observed.runs_nodes && observed.living <= observed.rules.max_living();
     if is_inherited(state, observed, &seat.member.node_id)
         && !observed.is_refused
         && (can_add || observed.candidates.iter().any(qualifies))

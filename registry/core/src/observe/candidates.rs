@@ -59,6 +59,9 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
                 Stage::Coming(Reason::CrashLoop)
             } else if !state.speaks_with_validators(record) {
                 Stage::Coming(Reason::OtherProtocol)
+            } else if is_overdue(state, node, now) {
+                // It may have failed together with the validator that it would replace.
+                Stage::Coming(Reason::Unheard)
             } else {
                 stage(node, health)
             },
@@ -90,6 +93,12 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
         }
     }
     candidates
+}
+
+/// Whether a node has missed a heartbeat.
+fn is_overdue(state: &State, node: &Node, now: Now) -> bool {
+    let heard = node.live.heard.filter(|_| node.live.beat.is_some());
+    heard.is_some_and(|at| !state.rules.is_news(at, now))
 }
 
 /// Whether a node of a compose file is in a crash loop, and has no seat: then it is not started again.

@@ -43,8 +43,8 @@ pub(crate) fn place(state: &State, managed: &Managed, verdicts: &Verdicts, now: 
     }
 }
 
-/// Returns why an instance that does not vote is useless, if it is: it must not vote, or it runs and sends no
-/// reports.
+/// Returns why an instance that does not vote is useless, if it is: it must not vote, it runs and sends no
+/// reports, or it is a spare that has stalled.
 fn uselessness(
     state: &State,
     managed: &Managed,
@@ -70,6 +70,9 @@ fn uselessness(
         }
         if state.conduct.is_muted(&node.record) {
             return Some(Removal::VotesLost);
+        }
+        if state.spares.is_stalled(&node.record.label) {
+            return Some(Removal::Stalled);
         }
     }
     let label = &managed.record.label;

@@ -6,7 +6,7 @@ use axolotl_common::{Height, NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
     archives, candidates, candidates::stage, expiry, fences, forks, forming, history, load, places,
-    refusals, rollout, seats,
+    refusals, rollout, seats, spares,
 };
 use crate::{
     Now,
@@ -68,6 +68,7 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
     let mut candidates = candidates::candidates(state, &verdicts, now);
     let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
     placement::sort(&mut candidates, &seats, rule, state.membership.target());
+    let spares = spares::limits(state, &seats, &candidates, now);
     let dismissed = places::dismissed(state, &verdicts).into_iter();
     let (serving, dismissed) =
         dismissed.partition(|label| history::serves_history(state, label, &verdicts));
@@ -112,6 +113,7 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
         no_contact,
         spawn_not_before: state.fleet.spawn_not_before(),
         observers: load::observers(state, &verdicts),
+        spares,
         rollout: rollout::rollout(state, now),
         rules: state.rules.clone(),
         kept: expiry::kept_places(state, &verdicts, now),

@@ -1,4 +1,5 @@
 mod living;
+mod spares;
 
 use std::time::Duration;
 

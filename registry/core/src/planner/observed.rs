@@ -1,7 +1,7 @@
 //! The observed state of the cluster at one moment, the input of the planner. Built for each plan, never
 //! changed.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use axolotl_common::{
     Epoch, ForkChange, Member, NodeId, QuorumRule, Zone, registry_api::UpgradePhase,
@@ -241,6 +241,8 @@ pub struct Observed {
     pub spawn_not_before: Option<Now>,
     /// Observers that the registry started, and how many there are to be.
     pub observers: ObserverFleet,
+    /// What restricts changes of the spares.
+    pub spares: SpareLimits,
     /// The upgrade under way.
     pub rollout: Option<Rollout>,
     /// Whether the runtime cannot start a new node.
@@ -296,6 +298,17 @@ impl Observed {
         let heard = |seat: &Seat| seat.heard.is_some_and(|at| at >= since);
         self.seats.iter().any(heard) || !self.seats.iter().any(|seat| seat.running == Some(true))
     }
+}
+
+/// What restricts changes of the spares; nothing where none are kept.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SpareLimits {
+    /// Set while a node that is down or silent may be about to return: until then no spare is added, and no such node removed.
+    pub paused_until: Option<Now>,
+    /// How many more spares fit on the disk, where the nodes share one.
+    pub disk_room: Option<usize>,
+    /// Nodes that keep the state of every block.
+    pub archives: BTreeSet<NodeId>,
 }
 
 /// An observer that the registry started.

@@ -1,7 +1,8 @@
 //! Where validators are placed: fewest validators first, and at most as many in a zone as may fail, where there are enough
 //! zones. A replacement belongs in the zone that lost a validator, unless nothing is heard of that zone.
 //!
-//! Placement is a preference. It never delays a replacement, and no validator that votes is moved for it.
+//! Placement is a preference. It never delays a replacement, and only a spare displaces a validator that votes
+//! ([`super::spares`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,6 +68,13 @@ impl<'a> Occupancy<'a> {
         self.zones.get(&zone).map_or(0, |tally| tally.stays)
     }
 
+    /// Whether one zone holds more validators than may fail, and would still hold no fewer than another zone after it gave a
+    /// seat to that one.
+    pub fn is_relieved(&self, from: &Zone, to: &Zone) -> bool {
+        let held = self.staying(Some(from));
+        held > self.most && held > self.staying(Some(to)) + 1
+    }
+
     /// Returns how good a place a zone is for one more validator.
     pub fn rank(&self, zone: Option<&Zone>) -> Rank {
         let tally = self.zones.get(&zone).copied().unwrap_or_default();
@@ -81,20 +89,27 @@ impl<'a> Occupancy<'a> {
 }
 
 /// Sorts candidates into the order in which they are used: those that have caught up first, then those in the best zone,
-/// then those that are never removed, then by number. There are to be `wanted` validators.
+/// then those that are never removed, then by number. Each counts as seated for the ones behind it, so that any number of the
+/// first is spread over the zones. There are to be `wanted` validators.
 pub fn sort(candidates: &mut [Candidate], seats: &[Seat], rule: QuorumRule, wanted: usize) {
-    let occupancy = Occupancy::of(seats, rule, wanted);
-    candidates.sort_by_key(|candidate| {
-        let given = |(_, origin): &(NodeId, Origin)| *origin == Origin::Given;
-        let kept = candidate.instance.as_ref().is_none_or(given);
-        let rank = occupancy.rank(candidate.zone.as_ref());
-        (
-            candidate.stage != Stage::Ready,
-            rank,
-            !kept,
-            candidate.number,
-        )
-    });
+    let zones: BTreeSet<Zone> = candidates.iter().filter_map(|c| c.zone.clone()).collect();
+    let mut occupancy = Occupancy::of(seats, rule, wanted);
+    for next in 0..candidates.len() {
+        candidates[next..].select_nth_unstable_by_key(0, |candidate| {
+            let given = |(_, origin): &(NodeId, Origin)| *origin == Origin::Given;
+            let kept = candidate.instance.as_ref().is_none_or(given);
+            let rank = occupancy.rank(candidate.zone.as_ref());
+            (
+                candidate.stage != Stage::Ready,
+                rank,
+                !kept,
+                candidate.number,
+            )
+        });
+        let zone = candidates[next].zone.as_ref();
+        let zone = zone.and_then(|zone| zones.get(zone));
+        occupancy.zones.entry(zone).or_default().coming += 1;
+    }
 }
 
 /// Returns the zones for one more node, the best first. Nodes on their way count as if they had a seat.

@@ -3,6 +3,7 @@
 //! the page of `planner` hold, and when nothing fails any more the wanted state comes about.
 
 mod observers;
+mod spares;
 mod world;
 mod zones;
 
@@ -115,9 +116,11 @@ proptest! {
     fn whatever_happens_the_rules_hold_and_it_heals(
         n in 1..=7u64,
         given in any::<bool>(),
+        spares in prop_oneof![Just(0), 1..=2usize],
         history in events(10),
     ) {
         let mut world = World::new(n, 10, given);
+        world.rules.spare_nodes = spares;
         for event in &history {
             happen(&mut world, event)?;
         }
@@ -147,7 +150,10 @@ proptest! {
         let own = world.nodes.iter().filter(|(number, node)| {
             node.origin == Origin::Registry && !world.set.contains(number)
         });
-        prop_assert_eq!(own.count(), 0, "left over: {:?}, set {:?}", world.nodes, world.set);
+        // Standbys that others run are spares, too.
+        let (own, all) = (own.count(), world.observe().candidates.len());
+        let missing = spares.saturating_sub(all - own);
+        prop_assert_eq!(own, missing, "without a seat: {:?}, set {:?}", world.nodes, world.set);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //! A validator that votes is restarted only while all others vote by recent reports, the rest is a quorum or the operator has
 //! allowed the chain to stop, and nothing else is being done about nodes or validators. So no other disruption is voluntary
 //! at that time, and a failure meanwhile meets a chain that was whole. Nodes that do not vote come first, then validators that
-//! are behind, then followers, the newest first, then the leader.
+//! are behind, then followers, the newest first, then the leader. A spare that is still syncing comes last, and
+//! finishes that first.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -12,6 +13,7 @@ use axolotl_common::NodeId;
 use super::{
     View, failed,
     observed::{NEWS_GRACE, Place, Rollout, Seat, Turn, TurnStage},
+    spares,
 };
 use crate::{
     mutant,
@@ -96,7 +98,15 @@ fn cost(view: View<'_>, place: &Place) -> RestartCost {
 fn next<'a>(view: View<'a>, rollout: &Rollout) -> Option<&'a Place> {
     let places = view.observed.places.iter();
     let others = places.filter(|place| rollout.others.contains(&place.label));
-    others.min_by_key(|place| (cost(view, place), place.leads, Reverse(place.number)))
+    others.min_by_key(|place| {
+        let is_syncing = spares::is_syncing(view, &place.label);
+        (
+            is_syncing,
+            cost(view, place),
+            place.leads,
+            Reverse(place.number),
+        )
+    })
 }
 
 /// Returns why a node must not be restarted now.
@@ -114,6 +124,7 @@ fn hold(view: View<'_>, rollout: &Rollout, place: &Place, plan: &Plan) -> Option
     let is_busy = observed.pending.is_some()
         || observed.recovering.is_some()
         || hands_off.is_some()
+        || spares::is_syncing(view, &place.label)
         || plan.actions.iter().any(changes);
     if is_busy && !mutant!(UpgradeBesideChange) {
         return Some(Hold::UpgradeNeedsCalm { node });

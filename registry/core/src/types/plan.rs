@@ -43,6 +43,13 @@ pub enum Need {
         /// Desired number of validators.
         wanted: usize,
     },
+    /// The desired number of spares is higher.
+    Spares {
+        /// Spares, ready or joining.
+        have: usize,
+        /// Desired number of spares.
+        wanted: usize,
+    },
     /// The desired number of observers is higher.
     Observers {
         /// Observers.
@@ -60,6 +67,7 @@ impl fmt::Display for Need {
             Self::Failed { node, why } => write!(f, "replaces {node}: {why}"),
             Self::Leaving { node } => write!(f, "replaces {node}, which is leaving"),
             Self::More { have, wanted } => write!(f, "{have} of {wanted} desired validators"),
+            Self::Spares { have, wanted } => write!(f, "{have} of {wanted} desired spares"),
             Self::Observers { have, wanted } => write!(f, "{have} of {wanted} desired observers"),
         }
     }
@@ -80,6 +88,13 @@ pub enum SeatChange {
         /// The validator.
         node: NodeId,
         /// The node.
+        by: NodeId,
+    },
+    /// A spare takes the place of a validator whose zone holds more validators than may fail.
+    Moved {
+        /// The validator.
+        node: NodeId,
+        /// The spare.
         by: NodeId,
     },
     /// A node is added.
@@ -110,6 +125,9 @@ impl fmt::Display for SeatChange {
         match self {
             Self::Leaves { node } => write!(f, "{node} leaves"),
             Self::Replaced { node, by } => write!(f, "{by} replaces {node}"),
+            Self::Moved { node, by } => {
+                write!(f, "{by} replaces {node}, whose zone holds too many validators")
+            }
             Self::Added { node } => write!(f, "{node} joins"),
             Self::Surplus { node, have, wanted } => {
                 write!(f, "{node} leaves: {have} validators, {wanted} desired")
@@ -269,6 +287,18 @@ pub enum Waiting {
         /// Progress of the node.
         why: Reason,
     },
+    /// A spare cannot replace a validator yet.
+    SpareNotReady {
+        /// Label of the node.
+        node: NodeId,
+        /// Progress of the node.
+        why: Reason,
+    },
+    /// Further spares would leave too little space on the disk that the nodes share.
+    SpareSpace {
+        /// Number of spares that are not added.
+        missing: usize,
+    },
     /// A node that has caught up may become a validator once an operator approves it.
     Approval {
         /// Label of the node.
@@ -368,7 +398,10 @@ impl Waiting {
     /// Whether this most likely resolves by itself: then it is shown, but is no event.
     pub fn is_passing(&self) -> bool {
         match self {
-            Self::Validator { .. } | Self::Confirmation { .. } | Self::Contact { .. } => true,
+            Self::Validator { .. }
+            | Self::Confirmation { .. }
+            | Self::Contact { .. }
+            | Self::SpareNotReady { .. } => true,
             Self::Upgrade(hold) => hold.is_passing(),
             _ => false,
         }
@@ -409,6 +442,12 @@ impl fmt::Display for Waiting {
                 "every validator was stopped or removed manually: start them with `axolotl registry nodes start NODE...`",
             ),
             Self::Candidate { node, why } => write!(f, "{node} is joining: {why}"),
+            Self::SpareNotReady { node, why } => write!(f, "spare {node} is not ready: {why}"),
+            Self::SpareSpace { missing } => write!(
+                f,
+                "spares not added: {missing}; they would leave less free space on the nodes' disk than one node's data takes. \
+                 Enlarge the disk, or lower SPARE_NODES"
+            ),
             Self::Approval { node } => write!(
                 f,
                 "{node} has caught up and is waiting for approval: axolotl registry nodes approve {node}"

@@ -59,6 +59,8 @@ pub enum Removal {
     Equivocated,
     /// The node was replaced because its votes were lost.
     VotesLost,
+    /// The node was a spare, fell behind, and makes no progress.
+    Stalled,
 }
 
 impl fmt::Display for Removal {
@@ -72,6 +74,7 @@ impl fmt::Display for Removal {
             Self::Conflict => f.write_str("its chain contradicts a record of the authority"),
             Self::Equivocated => f.write_str("it signed two conflicting messages"),
             Self::VotesLost => f.write_str("its votes did not reach the other validators"),
+            Self::Stalled => f.write_str("it is a spare that no longer follows the chain"),
         }
     }
 }

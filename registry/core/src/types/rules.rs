@@ -19,6 +19,8 @@ pub struct Rules {
     pub max_nodes: usize,
     /// Desired number of voting members.
     pub target_nodes: usize,
+    /// Synced nodes that are kept to replace validators. They come on top of `max_nodes`.
+    pub spare_nodes: usize,
     /// Nodes that must register before the genesis is built.
     pub genesis_nodes: usize,
     /// Timers of failure detection and recovery.
@@ -40,6 +42,8 @@ pub struct Rules {
     pub observers: ObserverRules,
     /// Space that the data of one node may take, bytes: the registry warns before it is used up.
     pub node_disk: Option<u64>,
+    /// Whether the runtime keeps the data of all its nodes on one disk.
+    pub shares_disk: bool,
     /// Zones in which the runtime can start nodes; none where it has no choice.
     pub zones: BTreeSet<Zone>,
     /// Whether a lease decides which of several running registries may act: see [`Core::hold_lease`].
@@ -54,6 +58,7 @@ impl Rules {
             min_nodes: 1,
             max_nodes: 10,
             target_nodes: n,
+            spare_nodes: 0,
             genesis_nodes: n,
             timings: Timings::PRODUCTION,
             genesis_timeout: Duration::ZERO,
@@ -64,9 +69,15 @@ impl Rules {
             keep_replaced: Duration::from_secs(3_600),
             observers: ObserverRules::default(),
             node_disk: None,
+            shares_disk: false,
             zones: BTreeSet::new(),
             takes_lease: false,
         }
+    }
+
+    /// Returns how many nodes may be alive, besides observers and one replacement.
+    pub fn max_living(&self) -> usize {
+        self.max_nodes + self.spare_nodes
     }
 
     /// Whether a report of this time is no older than a heartbeat, with some slack.

@@ -11,6 +11,8 @@ use axolotl_common::{
 use crate::{
     Now, Timings,
     nodes::Node,
+    observe::candidates,
+    planner::observed::Stage,
     state::State,
     types::{
         node::{NodeRecord, parse_address},
@@ -29,6 +31,9 @@ fn is_awaited(state: &State, node: &Node) -> bool {
     }
     if state.membership.has_or_gets_seat(&node.record.public_key) {
         return !node.live.beat.as_ref().is_some_and(|(_, beat)| beat.voting);
+    }
+    if state.spares.is_kept(&node.record.label) {
+        return candidates::stage(node, Some(NodeState::Healthy)) != Stage::Ready;
     }
     !node.record.observer && !state.fleet.surplus().contains_key(&node.record.label)
 }

@@ -6,7 +6,7 @@ use axolotl_common::{
     Fork, Height, NodeId, PublicKey, Versions,
     registry_api::{
         Coded, Event, NodeState, NodeStatus, Notice, ProposalFaultReport, ProposalFaults,
-        RecoveryStatus, Role, StatusResponse, UpgradeStatus,
+        RecoveryStatus, Role, SpareStatus, StatusResponse, UpgradeStatus,
     },
 };
 
@@ -15,7 +15,7 @@ use crate::{
     Now,
     fleet::lifecycle::Managed,
     nodes::{Node, liveness::Verdict},
-    observe::{expiry, forming, load},
+    observe::{expiry, forming, load, spares},
     state::State,
     types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
 };
@@ -210,6 +210,10 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
     let mut nodes = BTreeMap::new();
     let verdicts = state.verdicts(now);
     let observers = load::observers_shown(state, &verdicts, now);
+    let spares = SpareStatus {
+        target: state.rules.spare_nodes,
+        ready: spares::count(state, &verdicts, now).0,
+    };
     for (label, verdict) in verdicts {
         let status = match (
             state.nodes.all().get(&label),
@@ -271,6 +275,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         decisions: overview.decisions,
         kept_data: expiry::kept_shown(state, now),
         observers,
+        spares,
         zones: zones::zones(state, |label| nodes.get(label).is_some_and(votes)),
         upgrade: upgrade_shown(state),
         nodes,

@@ -12,7 +12,7 @@ use strum::{IntoStaticStr, VariantNames};
 use super::zones;
 use crate::{
     Now,
-    observe::{fences, refusals},
+    observe::{fences, refusals, spares},
     recovery::Recovery,
     state::State,
     types::{rules::Trust, text::names},
@@ -44,6 +44,15 @@ pub enum Warning {
         quorum: usize,
         /// What the loss of the zone means.
         loss: ZoneLoss,
+    },
+    /// Fewer nodes than `SPARE_NODES` stand by, and the registry is not syncing the rest.
+    SparesMissing {
+        /// Nodes that could replace a validator now.
+        ready: usize,
+        /// Desired number of spares.
+        wanted: usize,
+        /// Whether the registry starts nodes.
+        managed: bool,
     },
     /// The operator stopped everything.
     ShutDown,
@@ -129,6 +138,17 @@ impl fmt::Display for Warning {
                     most => write!(f, "; with at most {most} per zone it keeps running"),
                 }
             }
+            Self::SparesMissing {
+                ready,
+                wanted,
+                managed,
+            } => {
+                write!(f, "{ready} of {wanted} spares are ready; ")?;
+                f.write_str(match managed {
+                    true => "more are added once no validator is down and there is room: see `plan` in GET /status",
+                    false => "this registry does not start nodes (RUNTIME=none): start and approve more",
+                })
+            }
             Self::ShutDown => {
                 f.write_str("shut down: no node is started until the registry restarts")
             }
@@ -206,6 +226,22 @@ pub(crate) fn warnings(state: &State) -> Vec<Warning> {
         state.fleet.is_shut_down().then_some(Warning::ShutDown),
     ];
     warnings.into_iter().flatten().collect()
+}
+
+/// Returns a warning if spares are missing. A registry that has just started has not heard from them yet.
+pub(crate) fn spare_warning(state: &State, now: Now) -> Option<Warning> {
+    let wanted = state.rules.spare_nodes;
+    if wanted == 0 || state.membership.chain().is_none() || state.rules.is_news(Now::ZERO, now) {
+        return None;
+    }
+    let (ready, joining) = spares::count(state, &state.verdicts(now), now);
+    let managed = state.fleet.runs_nodes();
+    let expected = if managed { ready + joining } else { ready };
+    (expected < wanted).then_some(Warning::SparesMissing {
+        ready,
+        wanted,
+        managed,
+    })
 }
 
 /// Returns a warning about the fullest zone, if the chain stands still without it although all others vote. A single

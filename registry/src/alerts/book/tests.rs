@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     Epoch, Height, Versions,
-    registry_api::{NodeStatus, Notice, ObserverStatus, Role, Symptom},
+    registry_api::{NodeStatus, Notice, ObserverStatus, Role, SpareStatus, Symptom},
 };
 
 use super::*;
@@ -78,6 +78,7 @@ fn status(failed: u64) -> StatusResponse {
         decisions: Vec::new(),
         kept_data: Vec::new(),
         observers: ObserverStatus::default(),
+        spares: SpareStatus::default(),
         zones: None,
         upgrade: None,
         nodes,

@@ -50,6 +50,10 @@ export const codes = {
   upgrade_needs_validator: "{node} sẽ được khởi động lại với bản khác khi {validator} bỏ phiếu hoặc được thay", upgrade_started: "nâng cấp {nodes} nút lên {release}, lần lượt từng nút",
   node_upgraded: "{node} bỏ phiếu với bản của nó", upgrade_failed: "nâng cấp dừng ở {node} và được hoàn tác", upgrade_completed: "mọi nút chạy {release}", upgrade_rolled_back: "mọi nút lại chạy bản trước",
 
+  // Spares
+  spare_not_ready: "nút dự phòng {node} chưa sẵn sàng: {why}", spare_space: "chưa thêm {missing} nút dự phòng vì đĩa không đủ chỗ; hãy tăng dung lượng đĩa hoặc giảm SPARE_NODES",
+  spares_missing: "{ready} trên {wanted} nút dự phòng sẵn sàng",
+
   // Observers and disks
   observers_requested: "chạy ít nhất {requested} nút quan sát", observers_scaled: "muốn có {wanted} nút quan sát thay vì {before}: tải là {load}",
   disk_fills_up: "{node} hết chỗ cho dữ liệu sau khoảng {hours} giờ, theo xu hướng vài giờ qua", disk_nearly_full: "{node} chỉ còn {left_mb} MB cho dữ liệu",

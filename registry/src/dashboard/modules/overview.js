@@ -36,11 +36,13 @@ export function showFigures(status, height, rates) {
   const { all, voting } = quorum(status);
   const { pool, queued } = largestPool(status);
   const { healthy, target } = status.observers;
+  const { spares } = status;
   const figures = [
     ["height", number(height)],
     ["blocks_rate", rates ? rate(rates.blocks) : "–"],
     ["transactions_rate", rates ? rate(rates.transactions) : "–"],
     ["voting", t("members", { voting, all })],
+    ...(spares.target ? [["spares", t("members", { voting: spares.ready, all: spares.target })]] : []),
     ...(healthy || target ? [["observers", t("members", { voting: healthy, all: target })]] : []),
     ["pool", number(pool)],
     ["queued", number(queued)],

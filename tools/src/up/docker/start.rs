@@ -27,7 +27,7 @@ use crate::{
     config::{Settings, report},
     genesis::read_template,
     output::{self, Usage},
-    status::gateway::GatewayStatus,
+    status::{gateway::GatewayStatus, has_target_nodes},
     up::{
         UpArgs,
         chain::Chain,
@@ -74,6 +74,9 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     match args.template() {
         Some(file) if is_kept => drop(read_template(file)?),
         file => template::check(file, None)?,
+    }
+    if let Some(spares) = args.spares {
+        compose.keep("SPARE_NODES", &spares.to_string())?;
     }
     if is_news {
         args.site.remember(&settings.sources)?;
@@ -309,7 +312,7 @@ async fn wait(
                 .into_iter()
                 .map(|(_, text)| text)
                 .collect();
-            if status.healthy_nodes >= status.target_nodes && status.consensus_possible {
+            if has_target_nodes(&status) && status.consensus_possible {
                 let gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
                     return Ok((status, gateway));

@@ -11,7 +11,8 @@ use crate::{
     planner::{
         desired::{Desired, Wish},
         observed::{
-            Candidate, Condition, Observed, ObserverFleet, PendingChange, Place, Seat, Stage,
+            Candidate, Condition, Observed, ObserverFleet, PendingChange, Place, Seat, SpareLimits,
+            Stage,
         },
         placement, plan, surplus,
     },
@@ -324,6 +325,7 @@ impl World {
             silent: None,
             spawn_not_before: None,
             observers: ObserverFleet::default(),
+            spares: SpareLimits::default(),
             rollout: None,
         }
     }
@@ -365,14 +367,19 @@ impl World {
             "cut off, and does {planned:?}"
         );
         if spawns > 0 {
-            let needed = failed.max(self.target.saturating_sub(self.set.len()));
+            let spares = if failed == 0 {
+                self.rules.spare_nodes
+            } else {
+                0
+            };
+            let needed = failed.max(self.target.saturating_sub(self.set.len())) + spares;
             prop_assert!(
                 observed.candidates.len() + spawns <= needed,
                 "{spawns} more beside {:?} for {failed} failures",
                 observed.candidates
             );
             prop_assert!(
-                observed.living + spawns <= self.rules.max_nodes + 1,
+                observed.living + spawns <= self.rules.max_nodes + self.rules.spare_nodes + 1,
                 "above MAX_NODES"
             );
         }

@@ -6,13 +6,13 @@ use axolotl_common::Zone;
 
 use super::*;
 
-fn zones(count: usize) -> Vec<Zone> {
+pub(super) fn zones(count: usize) -> Vec<Zone> {
     let names = (0..count).map(|number| format!("z{number}"));
     names.map(|name| name.parse().unwrap()).collect()
 }
 
 /// Returns how many validators the fullest zone holds.
-fn fullest(world: &World) -> usize {
+pub(super) fn fullest(world: &World) -> usize {
     let mut held = BTreeMap::<Option<&Zone>, usize>::new();
     for number in &world.set {
         let zone = world.nodes.get(number).and_then(|node| node.zone.as_ref());

@@ -1,0 +1,88 @@
+//! What the planner and `/status` need to know about spares.
+
+use std::time::Duration;
+
+use axolotl_common::registry_api::CatchUp;
+
+use super::{candidates, rollout};
+use crate::{
+    Now,
+    fleet::spares::SpareReport,
+    nodes::liveness::Verdicts,
+    planner::observed::{Candidate, Seat, SpareLimits, Stage},
+    state::State,
+    types::reason::Reason,
+};
+
+/// Time in which a node that was stopped can return as a spare, with its data. Its successor would have to copy the state.
+const RETURN_GRACE: Duration = Duration::from_secs(5);
+
+/// Returns what restricts changes of the spares.
+pub(crate) fn limits(
+    state: &State,
+    seats: &[Seat],
+    candidates: &[Candidate],
+    now: Now,
+) -> SpareLimits {
+    if state.rules.spare_nodes == 0 {
+        return SpareLimits::default();
+    }
+    let returns_until = state.fleet.last_stop().map(|at| at + RETURN_GRACE);
+    // Hands-off also follows a partition or a suspend, after which a spare has not had the time to report.
+    let paused_until = returns_until.max(state.fleet.hands_off_until());
+    let nodes = state.nodes.all().iter();
+    let archives = nodes.filter(|(_, node)| node.record.archive);
+    SpareLimits {
+        paused_until: paused_until.filter(|until| now < *until),
+        disk_room: disk_room(state, seats, candidates),
+        archives: archives.map(|(label, _)| label.clone()).collect(),
+    }
+}
+
+/// Returns how many more spares fit on a shared disk, by the report of the validator with the median data size. The space of one
+/// more node stays free: a spare that filled the disk would stop every validator.
+fn disk_room(state: &State, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
+    if !state.rules.shares_disk {
+        return None;
+    }
+    let managed = seats.iter().filter(|seat| seat.instance.is_some());
+    let reports = managed.filter_map(|seat| {
+        let node = state.nodes.by_key(&seat.member.public_key)?;
+        node.live.beat.as_ref()?.1.resources
+    });
+    // Some file systems report no size at all.
+    let mut reports: Vec<_> = reports.filter(|one| one.disk_total_bytes > 0).collect();
+    reports.sort_by_key(|one| one.data_bytes);
+    let typical = reports.get(reports.len().saturating_sub(1) / 2)?;
+    let copies = typical.disk_free_bytes.checked_div(typical.data_bytes)?;
+    let joining = candidates.iter().filter(|one| one.stage != Stage::Ready);
+    let copies = usize::try_from(copies).unwrap_or(usize::MAX);
+    Some(copies.saturating_sub(1 + joining.count()))
+}
+
+/// Returns the progress of the registered candidates.
+pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<SpareReport> {
+    let report = |candidate: &Candidate| {
+        let node = state.nodes.all().get(&candidate.label)?;
+        let loops = candidate.stage == Stage::Coming(Reason::CrashLoop);
+        let beat = node.live.beat.as_ref().filter(|_| !loops);
+        Some(SpareReport {
+            label: candidate.label.clone(),
+            is_sound: candidate.stage == Stage::Ready
+                || rollout::is_excused(state, &node.record, now),
+            has_voted: state.membership.has_named(&node.record.public_key),
+            position: beat.map(|(_, beat)| match beat.catching_up {
+                Some(CatchUp::State { accounts, .. }) => (beat.height, accounts),
+                _ => (beat.height, 0),
+            }),
+        })
+    };
+    candidates.iter().filter_map(report).collect()
+}
+
+/// Returns how many nodes could replace a validator now, and how many more are on their way.
+pub(crate) fn count(state: &State, verdicts: &Verdicts, now: Now) -> (usize, usize) {
+    let all = candidates::candidates(state, verdicts, now);
+    let ready = all.iter().filter(|one| one.stage == Stage::Ready).count();
+    (ready, all.len() - ready)
+}

@@ -1,0 +1,169 @@
+//! Spares: the first `SPARE_NODES` candidates that no seat needs. They have no mark of their own, so a replacement, a recovery
+//! and a higher number of validators use them like any candidate, and a validator that lost its seat can become one.
+//!
+//! Validators come first. A new spare copies the state from them, and the runtime starts one node at a time, so none is added
+//! while a seat is to be filled.
+//!
+//! A spare takes a seat in whichever zone it runs. If that zone then holds more validators than may fail, the next spare, which
+//! is started in the emptiest zone, takes a seat back there.
+
+use axolotl_common::NodeId;
+
+use super::{
+    View,
+    desired::Desired,
+    is_victim,
+    observed::{Candidate, Condition, Observed, Seat, Stage},
+    placement::Occupancy,
+    propose, ready_member, swapped, upgrades, vacancies, victims,
+};
+use crate::{
+    mutant,
+    types::{
+        plan::{Action, Need, Plan, SeatChange, Waiting},
+        reason::Reason,
+    },
+};
+
+/// Returns how many candidates the seats need.
+fn for_seats(desired: &Desired, observed: &Observed) -> usize {
+    vacancies::newcomers(desired, observed, victims(observed).len())
+        .max(vacancies::of_locked_record(observed))
+}
+
+/// Returns the spares, ready or not.
+pub fn kept<'a>(desired: &Desired, observed: &'a Observed) -> impl Iterator<Item = &'a Candidate> {
+    let rest = observed.candidates.iter();
+    rest.skip(for_seats(desired, observed))
+        .take(observed.rules.spare_nodes)
+}
+
+/// Whether an instance runs a spare that is still syncing, which may take longer than its turn of an upgrade.
+pub(super) fn is_syncing(view: View<'_>, label: &NodeId) -> bool {
+    // The upgrade may be the remedy for a release that the runtime cannot start.
+    !view.observed.is_refused
+        && kept(view.desired, view.observed).any(|spare| {
+            let syncs = matches!(
+                spare.stage,
+                Stage::Coming(Reason::Starting | Reason::NoHeartbeatYet | Reason::Syncing)
+            );
+            syncs && spare.instance.as_ref().is_some_and(|(own, _)| own == label)
+        })
+}
+
+/// Adds the spares that are missing, or else uses one to relieve a zone.
+pub(super) fn maintain(view: View<'_>, plan: &mut Plan) {
+    let observed = view.observed;
+    for spare in kept(view.desired, observed) {
+        if let Stage::Coming(why) = &spare.stage {
+            let (node, why) = (spare.label.clone(), why.clone());
+            plan.waiting.push(Waiting::SpareNotReady { node, why });
+        }
+    }
+    if let Some(until) = observed.spares.paused_until {
+        plan.look_at(until);
+    } else if is_calm(view) || mutant!(SpareBeforeValidator) {
+        replenish(view, plan);
+        rebalance(view, plan);
+    }
+}
+
+fn is_calm(view: View<'_>) -> bool {
+    let observed = view.observed;
+    observed.no_contact.is_none()
+        && observed.recovering.is_none()
+        && observed.voting() >= observed.quorum_now()
+        && !observed.seats.iter().any(is_victim)
+        && !upgrades::has_turn(view)
+}
+
+fn replenish(view: View<'_>, plan: &mut Plan) {
+    let View {
+        desired,
+        observed,
+        now,
+    } = view;
+    let (there, wanted) = (observed.candidates.len(), observed.rules.spare_nodes);
+    // With fewer candidates than the seats need, this plan adds those, and the next one the spares.
+    let Some(have) = there.checked_sub(for_seats(desired, observed)) else {
+        return;
+    };
+    if have >= wanted || observed.is_refused {
+        return;
+    }
+    if let Some(at) = observed.spawn_not_before.filter(|at| *at > now) {
+        plan.look_at(at);
+        plan.waiting.push(Waiting::SpawnPause);
+        return;
+    }
+    let missing = wanted - have;
+    let room = observed.rules.max_living().saturating_sub(observed.living);
+    let disk_room = observed.spares.disk_room.unwrap_or(missing);
+    if disk_room < missing {
+        let missing = missing - disk_room;
+        plan.waiting.push(Waiting::SpareSpace { missing });
+    } else if room < missing {
+        plan.waiting.push(Waiting::Room {
+            missing,
+            living: observed.living,
+            most: observed.rules.max_nodes,
+        });
+    }
+    for have in (have..wanted).take(room.min(disk_room)) {
+        let why = Need::Spares { have, wanted };
+        plan.actions.push(Action::Spawn { why });
+    }
+}
+
+/// Gives a spare the seat of a validator in a zone that is too full, while all validators vote and nothing else is going on.
+/// Each such move evens out the zones, so the moves end.
+fn rebalance(view: View<'_>, plan: &mut Plan) {
+    let View {
+        desired, observed, ..
+    } = view;
+    let votes = |seat: &Seat| seat.lately && seat.condition == Condition::Live;
+    let is_at_rest = observed.pending.is_none()
+        && observed.rollout.is_none()
+        && plan
+            .actions
+            .iter()
+            .all(|action| matches!(action, Action::Dismiss(_)))
+        && observed.seats.len() == desired.validators
+        && observed.seats.iter().all(votes);
+    if !is_at_rest {
+        return;
+    }
+    let occupancy = Occupancy::of(&observed.seats, observed.quorum, desired.validators);
+    let mut spares = kept(desired, observed);
+    let found = spares.find_map(|spare| {
+        let newcomer = ready_member(spare)?;
+        Some((displaced_by(spare, observed, &occupancy)?, newcomer))
+    });
+    if let Some((seat, newcomer)) = found {
+        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
+        let members = swapped(observed, seat, newcomer);
+        propose(observed, members, SeatChange::Moved { node, by }, plan);
+    }
+}
+
+/// Returns the validator whose seat is better off with this spare: in the fullest zone, a follower, the newest. Nodes that others
+/// run are left alone, and an archive gives way only to another archive.
+fn displaced_by<'a>(
+    spare: &Candidate,
+    observed: &'a Observed,
+    occupancy: &Occupancy<'_>,
+) -> Option<&'a Seat> {
+    let to = spare.zone.as_ref().filter(|_| spare.instance.is_some())?;
+    let archives = &observed.spares.archives;
+    let gives_way = |seat: &&Seat| {
+        let is_relieved = |from| occupancy.is_relieved(from, to) || mutant!(MovedInVain);
+        seat.instance.is_some()
+            && seat.zone.as_ref().is_some_and(is_relieved)
+            && (archives.contains(&spare.label) || !archives.contains(&seat.member.node_id))
+    };
+    let seats = observed.seats.iter().filter(gives_way);
+    seats.max_by_key(|seat| {
+        let neighbours = occupancy.staying(seat.zone.as_ref());
+        (neighbours, !seat.leads, seat.number)
+    })
+}
