@@ -113,6 +113,18 @@ def test_queued_transactions_are_counted_apart(open_page):
     assert page.evaluate(figures) == ["700", "200"]
 
 
+def test_spares_are_shown_where_some_are_desired(open_page):
+    page = open_page()
+    figure = """async (spares) => {
+        const { showFigures } = await import("/dashboard/modules/overview.js");
+        showFigures({ ...(await (await fetch("/status")).json()), spares }, 1, null);
+        return document.querySelector("[data-figure=spares] dd")?.textContent ?? null;
+    }"""
+    expect(page.locator("[data-figure=queued] dd")).to_have_text("0")
+    assert page.evaluate(figure, {"ready": 1, "target": 2}) == "1 of 2"
+    assert page.evaluate(figure, {"ready": 1, "target": 0}) is None
+
+
 def test_blocks_rise(open_page):
     page = open_page()
     expect(page.locator("[data-figure=voting] dd")).to_have_text("4 of 4")

@@ -128,6 +128,7 @@ fn every_alert_has_a_runbook_and_tests() {
         "system/docker_healing",
         "system/lying_proposer",
         "system/observers",
+        "own_chain/spares",
         "quorum_loss",
         "system/registry_failures",
         "system/rolling_upgrade",

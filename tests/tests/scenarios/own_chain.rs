@@ -3,6 +3,7 @@
 mod foreign_genesis;
 mod restore;
 mod settings;
+mod spares;
 mod supervision;
 mod through_the_gateway;
 

@@ -411,6 +411,18 @@ fn never_above_the_maximum() {
 }
 
 #[test]
+fn validators_come_before_spares() {
+    let setup = |seed| fleets::stopped_beside_spares(seed, 2);
+    finds(OfRegistry::SpareBeforeValidator, "spares", 4, setup);
+}
+
+#[test]
+fn a_seat_moves_only_to_even_out_the_zones() {
+    let setup = |seed| fleets::stopped_beside_spares(seed, 1);
+    finds(OfRegistry::MovedInVain, "moves", 4, setup);
+}
+
+#[test]
 fn numbers_only_grow() {
     finds(
         OfRegistry::NumberReused,

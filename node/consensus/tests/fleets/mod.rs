@@ -192,6 +192,36 @@ fn observers_follow_the_load_whatever_fails_meanwhile() {
     }
 }
 
+/// See `check_spares` and `has_spares` in `sim/world/spares.rs`.
+#[test]
+fn spares_are_kept_whatever_fails_meanwhile() {
+    let seeds = SEEDS / 6;
+    let (runs, tally) = run_all(seeds, fleets::random_spares);
+    println!("{tally:#?}");
+    let wanted = ["spare added", "validator restarted for an upgrade"];
+    let happened = |what: &&str| tally.contains_key(*what);
+    assert!(
+        (runs as u64) < seeds || wanted.iter().all(happened),
+        "not all of {wanted:?} happened"
+    );
+    run_all(seeds / 2, |seed| {
+        fleets::with_spares(outages::random_outages(seed), 1)
+    });
+}
+
+/// No node is added for a seat, neither for a replacement nor for a recovery. Seats that changed their zone move back.
+#[test]
+fn spares_fill_the_seats_and_are_replenished() {
+    for spares in [1, 2] {
+        let (runs, tally) = run_all(4, |seed| fleets::stopped_beside_spares(seed, spares));
+        let count = |what| tally.get(what).copied().unwrap_or_default();
+        let added = ["node added", "spare added"].map(count);
+        assert_eq!(added, [2 * spares * runs; 2], "{tally:#?}");
+        assert_eq!(count("recovery record") > 0, spares == 2, "{tally:#?}");
+        assert!(runs < 4 || count("seat moved") > 0, "{tally:#?}");
+    }
+}
+
 #[test]
 fn after_outages_a_start_revives_the_chain() {
     let (runs, tally) = run_all(SEEDS, outages::random_outages);

@@ -95,6 +95,7 @@ pub(crate) fn random_fleet(seed: u64) -> Setup {
         origin,
         is_watched: false,
         zones: 0,
+        spares: 0,
     };
     Setup {
         copying,
@@ -120,6 +121,7 @@ fn given(
         origin: Origin::Given,
         is_watched: false,
         zones: 0,
+        spares: 0,
     };
     let events = events
         .into_iter()
@@ -252,6 +254,7 @@ fn lost_zone(seed: u64, n: usize, zones: usize, lost: usize, back: Micros) -> Se
         origin: Origin::Registry,
         is_watched: false,
         zones,
+        spares: 0,
     };
     let events = vec![
         (3 * SECOND, Fault::Fleet(FleetFault::LoseZone(lost))),
@@ -318,6 +321,43 @@ pub(crate) fn random_operations(seed: u64) -> Setup {
         fleet.zones = 4;
     }
     setup
+}
+
+/// The same setup with spares.
+pub(crate) fn with_spares(mut setup: Setup, spares: usize) -> Setup {
+    if let Some(fleet) = &mut setup.fleet {
+        fleet.spares = spares;
+    }
+    setup
+}
+
+/// The faults of [`random_fleet`] with one or two spares; in every other run those of [`random_operations`].
+pub(crate) fn random_spares(seed: u64) -> Setup {
+    let setup = match seed.is_multiple_of(2) {
+        true => random_fleet(seed),
+        false => random_operations(seed),
+    };
+    with_spares(setup, 1 + usize::from(seed % 4 >= 2))
+}
+
+/// Of four validators in four zones, as many are stopped as there are spares, once those are ready.
+pub(crate) fn stopped_beside_spares(seed: u64, spares: usize) -> Setup {
+    let fleet = Fleet {
+        max_nodes: 4,
+        origin: Origin::Registry,
+        is_watched: false,
+        zones: 4,
+        spares,
+    };
+    let first = usize::try_from(seed % 4).unwrap();
+    let stop = |more| {
+        (
+            15 * SECOND,
+            Fault::Fleet(FleetFault::Stop((first + more) % 4)),
+        )
+    };
+    let events = (0..spares).map(stop).collect();
+    setup(seed, 4, fleet, events, Vec::new(), 60 * SECOND)
 }
 
 /// Upgrades all nodes meanwhile: in every third run to a release that ends at once.

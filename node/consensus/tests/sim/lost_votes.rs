@@ -29,6 +29,7 @@ fn watched(seed: u64, n: usize, events: Vec<(Micros, Fault)>, until: Micros) -> 
         },
         is_watched: true,
         zones: 0,
+        spares: 0,
     };
     fleets::setup(seed, n, fleet, events, Vec::new(), until)
 }

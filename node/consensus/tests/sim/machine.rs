@@ -18,6 +18,8 @@ pub(crate) struct Fleet {
     pub(crate) is_watched: bool,
     /// Zones in which the runtime can start nodes; 0: it knows none.
     pub(crate) zones: usize,
+    /// Spares (`SPARE_NODES`).
+    pub(crate) spares: usize,
 }
 
 /// Faults of instances and of the runtime. A place counts instances, modulo their number.
@@ -127,7 +129,7 @@ pub(crate) struct Machine {
     pub(crate) swapped: Option<(Micros, usize)>,
     /// Nodes that were added.
     pub(crate) added: usize,
-    /// Number of reasons to add a node: failures, departures, and additional desired validators.
+    /// Number of reasons to add a node: failures, departures, spares, and additional desired validators.
     pub(crate) reasons: usize,
     /// See [`Outage::Unattended`].
     pub(crate) is_unattended: bool,

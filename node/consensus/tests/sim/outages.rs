@@ -53,6 +53,7 @@ fn unattended(seed: u64, n: usize, faults: &[(u64, FleetFault)]) -> Setup {
         origin: Origin::Registry,
         is_watched: false,
         zones: 0,
+        spares: 0,
     };
     let all = [(0, Outage::Unattended.into())]
         .into_iter()

@@ -68,6 +68,7 @@ pub(crate) fn settings(n: usize, trust: Trust, fleet: Option<Fleet>) -> Settings
     Settings {
         rules: Rules {
             max_nodes: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
+            spare_nodes: fleet.map_or(0, |fleet| fleet.spares),
             timings: Timings {
                 heartbeat_interval: HEARTBEAT,
                 ..Timings::PRODUCTION

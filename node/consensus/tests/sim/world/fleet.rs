@@ -57,7 +57,7 @@ impl World {
     pub(super) fn host_genesis(&mut self) {
         if let Some(fleet) = self.setup.fleet {
             // Liars may be replaced.
-            self.machine.reasons = self.setup.plan.actors.len();
+            self.machine.reasons = self.setup.plan.actors.len() + fleet.spares;
             self.spread_genesis(fleet.zones);
             for node in 0..self.setup.n {
                 let hosted = Hosted::new(fleet.origin, 1);
@@ -121,6 +121,9 @@ impl World {
             self.look_at_instances(which, looked.is_none())?;
         }
         let plan = self.input(which, false, Core::plan)?;
+        if let Some(plan) = &plan {
+            self.check_spares(which, plan)?;
+        }
         if let (Some(plan), Some(process)) = (plan, self.process(which)) {
             process.actions = plan.actions.into();
         }
@@ -280,10 +283,10 @@ impl World {
             self.broken("numbers", what)?;
         }
         let running = self.running_instances();
-        if running > fleet.max_nodes && !self.machine.observers.contains(&node) {
+        if running > fleet.max_nodes + fleet.spares && !self.machine.observers.contains(&node) {
             let what = format!(
-                "one more than {running} nodes, MAX_NODES is {}",
-                fleet.max_nodes
+                "one more than {running} nodes, MAX_NODES is {} and SPARE_NODES {}",
+                fleet.max_nodes, fleet.spares
             );
             self.broken("room", what)?;
         }
@@ -592,12 +595,6 @@ impl World {
         let members: Vec<usize> = chain.validators.members().iter().map(number_of).collect();
         let votes =
             |node: &usize| self.nodes[*node].running.is_some() && !self.nodes[*node].is_unfit();
-        let hosted = self.machine.hosted.iter();
-        let mut made = hosted.filter(|(node, hosted)| {
-            let runs = self.nodes[**node].running.is_some();
-            let is_observer = self.machine.observers.contains(node);
-            hosted.origin == Origin::Registry && runs && !is_observer
-        });
         !self.machine.awaits_take_over
             && members
                 .iter()
@@ -605,6 +602,6 @@ impl World {
             && members.len() == state.membership.target()
             && members.iter().all(votes)
             && self.has_observers(state)
-            && made.all(|(node, _)| members.contains(node))
+            && self.has_spares(&members)
     }
 }

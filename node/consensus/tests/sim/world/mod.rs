@@ -21,6 +21,7 @@ mod phases;
 mod reads;
 mod registries;
 mod removals;
+mod spares;
 mod sync;
 mod thief;
 pub(crate) mod turns;
