@@ -7,6 +7,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib/growth.sh"
 # shellcheck source=scripts/lib/fleet.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/fleet.sh"
+# shellcheck source=scripts/lib/spares.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/spares.sh"
 # shellcheck source=scripts/lib/speed.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/speed.sh"
 # shellcheck source=scripts/lib/compare.sh
@@ -43,6 +45,8 @@ everything but compare, memory, speed, steady, scale, simulated, distance, metho
   growth      on chains of 10,000 to 1,000,000 blocks, accounts and slots, under 100 transfers per second: start after
               kill -9, from the end of a validator until another one votes, how fast a state is copied, memory; an estimated
               20 minutes. Writes the plot of all chains so far to docs/growth.svg
+  spares      with spares, under 100 transfers per second: a stopped leader's replacement among 10,000 and 1,000,000 accounts
+              (FIGURES_SIZES), and the next receipt after two of four are stopped; three times each (FIGURES_ROUNDS); 4 minutes
   serving     transfers per second and latency while a state of 3,000,000 accounts and slots is copied from the
               validators, over those without; 6 minutes
   memory      memory of every process under steady load; an hour. Writes the samples to
@@ -445,7 +449,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        compare | speed | steady | scale | simulated | distance | methods | reads | releases) ;;
+        spares | compare | speed | steady | scale | simulated | distance | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2
@@ -453,7 +457,7 @@ for argument in "$@"; do
         ;;
     esac
 done
-(($#)) || set -- load highest growth serving state-root hostile scenarios gateway subscribers logs \
+(($#)) || set -- load highest growth spares serving state-root hostile scenarios gateway subscribers logs \
     traces metrics dashboards reads
 
 say "commit $(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \

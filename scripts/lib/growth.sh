@@ -128,12 +128,12 @@ start_filled() {
     await_replacement nobody || die "the validators do not vote: $(voters)"
 }
 
-# Sends 100 transfers a second to two validators, until it is ended.
+# Sends 100 transfers a second to these addresses, until it is ended.
 keep_sending() {
     local load=
     trap 'kill "$load" 2>/dev/null; exit 0' TERM
     while :; do
-        "$bin/axolotl" bench --rpc "$(rpc_of 3),$(rpc_of 4)" --rate 100 --duration 30s --json >"$scratch/load" &
+        "$bin/axolotl" bench --rpc "$1" --rate 100 --duration 30s --json >"$scratch/load" &
         load=$!
         wait "$load" || warn "something was not final"
         mv -- "$scratch/load" "$scratch/load.json"
@@ -178,7 +178,7 @@ growth() {
         end_nodes
 
         start_filled "$chain" "$blocks"
-        keep_sending &
+        keep_sending "$(rpc_of 3),$(rpc_of 4)" &
         load=$!
         # From here on one validator is a process of the registry, which sees at once that it has ended.
         "$bin/axolotl" registry nodes drain node1 --data-dir "$registry_data" --port "$registry_port" >/dev/null
