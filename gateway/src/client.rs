@@ -17,11 +17,12 @@ use axolotl_jsonrpc::error::ErrorKind;
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{self, Trust, read_body},
+    registry_urls::{RegistryUrls, Retry, SendError},
     request_id::{REQUEST_ID_HEADER, RequestId},
     user_file,
 };
 use bytes::Bytes;
-use reqwest::{RequestBuilder, StatusCode, header::CONTENT_TYPE};
+use reqwest::{RequestBuilder, Response, StatusCode, header::CONTENT_TYPE};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
@@ -76,15 +77,23 @@ pub(crate) enum StatusError {
     Unauthorized,
     #[error(transparent)]
     Http(#[from] reqwest::Error),
+    #[error(transparent)]
+    Send(#[from] SendError),
+    #[error("{url} returned {status}")]
+    Failed { url: String, status: StatusCode },
     #[error("its response exceeds {MAX_STATUS_BYTES} bytes")]
     TooLarge,
     #[error("its response is not a valid status: {0}")]
     Json(#[from] serde_json::Error),
 }
 
-/// Asks the registry or a node for its status.
+/// Asks a node for its status.
 async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, StatusError> {
-    let response = request.timeout(STATUS_TIMEOUT).send().await?;
+    read_status(request.timeout(STATUS_TIMEOUT).send().await?).await
+}
+
+/// Reads the status of the registry or a node.
+async fn read_status<T: DeserializeOwned>(response: Response) -> Result<T, StatusError> {
     if response.status() == StatusCode::UNAUTHORIZED {
         return Err(StatusError::Unauthorized);
     }
@@ -252,17 +261,29 @@ impl Client {
         Probe::Unavailable
     }
 
-    /// Asks a registry for its status.
+    /// Asks one replica of the registry for its status. The next poll asks the next one if this fails: trying them all now
+    /// would delay the probes of nodes, which may have failed with the same machine.
     pub(crate) async fn registry_status(
         &self,
-        url: &str,
+        urls: &RegistryUrls,
         token_file: Option<&OsStr>,
     ) -> Result<StatusResponse, StatusError> {
-        let mut request = self.http.get(format!("{url}/status"));
         // Read each time: a registry that starts beside the gateway may not have made the file yet.
-        if let Some(file) = token_file {
-            request = request.bearer_auth(user_file::read(file.as_ref())?.trim());
+        let token = token_file.map(|file| user_file::read(file.as_ref()));
+        let token = token.transpose()?;
+        let request = |url: &str| {
+            let request = self.http.get(format!("{url}/status"));
+            let request = request.timeout(STATUS_TIMEOUT);
+            match &token {
+                Some(token) => request.bearer_auth(token.trim()),
+                None => request,
+            }
+        };
+        let (url, response) = urls.send(Retry::Never, STATUS_TIMEOUT, request).await?;
+        let (url, status) = (url.to_owned(), response.status());
+        if status.is_server_error() {
+            return Err(StatusError::Failed { url, status });
         }
-        status(request).await
+        read_status(response).await
     }
 }

@@ -5,6 +5,7 @@ use std::{error::Error, ffi::OsString, net::IpAddr, path::Path, str::FromStr, ti
 use axolotl_service::{
     bearer::BearerToken,
     origins::Origins,
+    registry_urls::{InvalidUrl, RegistryUrls},
     rpc_access::{AllowedMethods, JwtSecret, RpcAccess},
     telemetry::{LogFormat, check_filter},
     tls::{CertificateFault, ServerTls},
@@ -34,8 +35,8 @@ pub struct GatewayArgs {
         value_name = "ADDR"
     )]
     pub bind_addr: IpAddr,
-    /// Registry URL for node discovery [default: http://127.0.0.1:9090, unless --nodes is set].
-    #[arg(long, env = "REGISTRY_URL", value_name = "URL")]
+    /// Registry URL for node discovery, or those of its replicas, comma-separated [default: http://127.0.0.1:9090, unless --nodes is set].
+    #[arg(long, env = "REGISTRY_URL", value_parser = registry_urls, value_name = "URL")]
     pub registry_url: Option<String>,
     /// Comma-separated JSON-RPC URLs of nodes, for use without a registry.
     #[arg(
@@ -165,13 +166,15 @@ impl GatewayArgs {
             .map(Path::new)
     }
 
-    /// Returns the address of the registry, if one is to be asked.
-    pub(crate) fn registry(&self) -> Option<&str> {
+    /// Returns the URLs of the registry, if one is to be asked.
+    pub(crate) fn registry(&self) -> Option<RegistryUrls> {
         let named = self.registry_url.as_deref().filter(|url| !url.is_empty());
         let usual = self.named_nodes().next().is_none();
-        named
-            .or(usual.then_some(DEFAULT_REGISTRY_URL))
-            .map(|url| url.trim_end_matches('/'))
+        let list = named.or(usual.then_some(DEFAULT_REGISTRY_URL))?;
+        Some(
+            list.parse()
+                .expect("checked when the arguments were parsed"),
+        )
     }
 
     /// Returns the addresses of nodes that were named.
@@ -179,6 +182,14 @@ impl GatewayArgs {
         let nodes = self.nodes.iter().map(|url| url.trim());
         nodes.filter(|url| !url.is_empty())
     }
+}
+
+/// Checks the URLs of the registry; an empty value counts as unset.
+fn registry_urls(list: &str) -> Result<String, InvalidUrl> {
+    if !list.is_empty() {
+        list.parse::<RegistryUrls>()?;
+    }
+    Ok(list.to_owned())
 }
 
 /// Parses the delay of receipts: requests wait as long.

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use axolotl_service::{telemetry::LogThrottle, tls::Expiry};
+use axolotl_service::{registry_urls::RegistryUrls, telemetry::LogThrottle, tls::Expiry};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -35,7 +35,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The gateway's background task.
 pub(crate) struct Watch {
     gateway: Gateway,
-    registry: Option<String>,
+    registry: Option<RegistryUrls>,
     token_file: Option<OsString>,
     data_dir: Option<PathBuf>,
     certificate: Expiry,
@@ -64,7 +64,7 @@ impl Watch {
         let listed = args.registry().and(saved.as_ref());
         Self {
             gateway,
-            registry: args.registry().map(str::to_owned),
+            registry: args.registry(),
             token_file: args.read_token_file.clone().filter(|file| !file.is_empty()),
             data_dir: args.data_dir().map(Into::into),
             certificate,
@@ -108,10 +108,10 @@ impl Watch {
         let pinned = relay.client.genesis();
         let nodes = relay.nodes.all();
         let probes = join_all(nodes.iter().map(|node| probe(relay, node)));
-        let status = self.registry.as_ref().map(|url| {
+        let status = self.registry.as_ref().map(|urls| {
             relay
                 .client
-                .registry_status(url, self.token_file.as_deref())
+                .registry_status(urls, self.token_file.as_deref())
         });
         let (mut warnings, status) = join(probes, OptionFuture::from(status)).await;
         match status {
@@ -123,7 +123,7 @@ impl Watch {
                 self.follow().await;
             }
             // Usual while the registry starts.
-            Some(Err(StatusError::Http(error))) => {
+            Some(Err(error @ (StatusError::Http(_) | StatusError::Send(_)))) => {
                 tracing::debug!(%error, "the registry is unreachable");
             }
             Some(Err(error)) => self.registry_errors.log(

@@ -127,7 +127,7 @@ pub struct NodeArgs {
     /// Failure zone of this machine, such as `eu-west-1a`. The registry spreads validators across zones.
     #[arg(long, env = "ZONE")]
     zone: Option<Given<Zone>>,
-    /// Registry URL; if unset, the node runs standalone from GENESIS_FILE and BOOTSTRAP_PEERS.
+    /// Registry URL, or those of its replicas, comma-separated; if unset, the node runs standalone from GENESIS_FILE and BOOTSTRAP_PEERS.
     #[arg(long, env = "REGISTRY_URL")]
     registry_url: Option<String>,
     /// Discover admitted peers through the registry: `true` or `false`.

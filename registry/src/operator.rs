@@ -1,17 +1,24 @@
-//! Commands of the operator: calls to the registry of this machine, by the socket in its directory, or else with its admin token.
+//! Commands of the operator: calls to the registry by the socket in its directory, or else by HTTP with its admin token.
+//!
+//! Most commands are not idempotent. So a read picks a replica that works, and the command is sent there exactly once.
 
-use std::{fmt::Write as _, net::SocketAddr, time::Duration};
+use std::{fmt::Write as _, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use axolotl_common::{
     ForkActivation, Height, NodeId,
     registry_api::{
         MembershipResponse, Notice, Problem, RecoverRequest, ScaleRequest, StatusResponse,
         TokenIssued, TokenRequest, TokensResponse, UpgradeRequest,
     },
-    tokens::TokenId,
+    tokens::{TokenId, ca_hash_in},
 };
-use axolotl_service::{bearer::BearerToken, control_socket, http_client};
+use axolotl_service::{
+    bearer::BearerToken,
+    control_socket,
+    http_client::{self, Trust, root_cause},
+    registry_urls::{NO_REPLICA_ADVICE, Retry},
+};
 use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 
@@ -23,6 +30,11 @@ use crate::{
 
 /// Timeout of a call.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that each replica of a list has to show that it works.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Advice after a command whose outcome is unknown.
+const UNKNOWN_OUTCOME: &str =
+    "The command may have taken effect; check `axolotl status` before you repeat it";
 
 struct Client {
     http: reqwest::Client,
@@ -32,12 +44,14 @@ struct Client {
 }
 
 impl Client {
-    fn new(args: &OperatorArgs) -> anyhow::Result<Self> {
-        let http = http_client::builder().timeout(TIMEOUT).no_proxy();
-        // A container publishes no socket, and another user may not use it.
-        if let Ok(socket) = control_socket::find(&args.token.data_dir) {
+    async fn connect(args: &OperatorArgs) -> anyhow::Result<Self> {
+        let builder = |trust| http_client::trusting(trust).timeout(TIMEOUT).no_proxy();
+        // A standby has no socket, a container publishes none, and another user may not use it.
+        if args.remote.registry.is_none()
+            && let Ok(socket) = control_socket::find(&args.token.data_dir)
+        {
             return Ok(Self {
-                http: http.unix_socket(socket).build()?,
+                http: builder(Trust::System).unix_socket(socket).build()?,
                 url: "http://localhost".to_owned(),
                 token: None,
             });
@@ -46,13 +60,25 @@ impl Client {
         let token = read_bearer_token(&path)?.with_context(|| {
             format!(
                 "{}: there is no admin token; run this on the registry's machine, and specify its directory with \
-                 --data-dir (for `axolotl up`: ~/.axolotl/chain/registry)",
+                 --data-dir (for `axolotl up`: ~/.axolotl/chain/registry), or the token with --admin-token-file",
                 path.display()
             )
         })?;
+        let urls = args.urls()?;
+        let http = builder(trust(args, urls.all())?).build()?;
+        if urls.is_list() {
+            let probe = |url: &str| {
+                http.get(format!("{url}/status"))
+                    .bearer_auth(token.reveal())
+            };
+            let probed = urls.send(Retry::OtherUrls, PROBE_TIMEOUT, probe).await;
+            probed.map_err(|error| {
+                anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}")
+            })?;
+        }
         Ok(Self {
-            http: http.build()?,
-            url: format!("http://{}", SocketAddr::new(args.at.addr, args.at.port)),
+            http,
+            url: urls.current().to_owned(),
             token: Some(token),
         })
     }
@@ -67,21 +93,32 @@ impl Client {
 
     /// Sends a request; returns the body of the answer.
     async fn send(&self, request: RequestBuilder) -> anyhow::Result<Vec<u8>> {
-        let answer = request.send().await.with_context(|| {
-            format!(
-                "no registry is reachable at {}; is it running, and is PORT its port?",
-                self.url
-            )
-        })?;
+        let (request, url) = (request.build()?, &self.url);
+        let is_read = request.method().is_safe();
+        let interrupted = |error: reqwest::Error| {
+            let cause = root_cause(&error);
+            match is_read || error.is_connect() {
+                true => anyhow!(
+                    "no registry is reachable at {url}: {cause}; is it running, and is PORT or --registry right?"
+                ),
+                false => anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME}"),
+            }
+        };
+        let answer = self.http.execute(request).await.map_err(interrupted)?;
         let status = answer.status();
-        let body = answer.bytes().await?;
+        let body = answer.bytes().await.map_err(interrupted)?;
         if status.is_success() {
             return Ok(body.into());
         }
-        match serde_json::from_slice::<Problem>(&body) {
-            Ok(problem) => bail!("{}", problem.detail),
-            Err(_) => bail!("{} returned {status}", self.url),
+        let refusal = match serde_json::from_slice::<Problem>(&body) {
+            Ok(problem) => problem.detail,
+            Err(_) => format!("{url} returned {status}"),
+        };
+        // A standby may have forwarded the command before the active replica failed.
+        if status.is_server_error() && !is_read {
+            bail!("{refusal}\n{UNKNOWN_OUTCOME}");
         }
+        bail!("{refusal}")
     }
 
     async fn read<T: DeserializeOwned>(&self, request: RequestBuilder) -> anyhow::Result<T> {
@@ -99,9 +136,20 @@ impl Client {
     }
 }
 
+/// Returns the CAs to trust at these URLs.
+fn trust(args: &OperatorArgs, urls: &[String]) -> anyhow::Result<Trust> {
+    let own = Some(args.token.data_dir.join("ca.pem")).filter(|file| file.is_file());
+    match args.remote.ca.clone().or(own) {
+        Some(file) if urls.iter().any(|url| url.starts_with("https:")) => {
+            Trust::from_file(&file, ca_hash_in).context("--ca")
+        }
+        _ => Ok(Trust::System),
+    }
+}
+
 /// Returns a copy of the store of a running registry.
 pub(crate) async fn copied_store(args: &OperatorArgs) -> anyhow::Result<StoreCopy> {
-    let client = Client::new(args)?;
+    let client = Client::connect(args).await?;
     client.read(client.request(Method::GET, "/backup")).await
 }
 
@@ -128,7 +176,7 @@ pub(crate) async fn nodes(command: &NodesCommand) -> anyhow::Result<String> {
             (labels, post, what, operator)
         }
     };
-    let client = Client::new(args)?;
+    let client = Client::connect(args).await?;
     let mut text = String::new();
     for label in labels {
         let request = client.request(method.clone(), &format!("/nodes/{label}{what}"));
@@ -144,7 +192,7 @@ pub(crate) async fn nodes(command: &NodesCommand) -> anyhow::Result<String> {
 
 /// Runs `axolotl-registry scale`; returns what it prints.
 pub(crate) async fn scale(args: &ScaleArgs) -> anyhow::Result<String> {
-    let client = Client::new(&args.operator)?;
+    let client = Client::connect(&args.operator).await?;
     let wish = ScaleRequest {
         target_nodes: args.validators,
         target_observers: args.observers,
@@ -155,7 +203,7 @@ pub(crate) async fn scale(args: &ScaleArgs) -> anyhow::Result<String> {
 
 /// Runs `axolotl-registry take-over`; returns what it prints.
 pub(crate) async fn take_over(args: &OperatorArgs) -> anyhow::Result<String> {
-    let client = Client::new(args)?;
+    let client = Client::connect(args).await?;
     let chain: MembershipResponse = client
         .read(client.request(Method::GET, "/membership"))
         .await?;
@@ -183,12 +231,12 @@ pub(crate) async fn upgrade(command: &UpgradeCommand) -> anyhow::Result<String> 
                 allow_stop: *allow_stop,
                 node_timeout_s: node_timeout.as_secs(),
             };
-            let client = Client::new(operator)?;
+            let client = Client::connect(operator).await?;
             let post = client.request(Method::POST, "/upgrade").json(&request);
             return client.decide(post).await;
         }
         UpgradeCommand::Status { json, operator } => {
-            let client = Client::new(operator)?;
+            let client = Client::connect(operator).await?;
             return match (json, client.status().await?.upgrade) {
                 (true, upgrade) => Ok(serde_json::to_string_pretty(&upgrade)? + "\n"),
                 (false, Some(upgrade)) => Ok(format!("{upgrade}\n")),
@@ -199,13 +247,13 @@ pub(crate) async fn upgrade(command: &UpgradeCommand) -> anyhow::Result<String> 
         UpgradeCommand::Resume(args) => ("/upgrade/resume", args),
         UpgradeCommand::Abort(args) => ("/upgrade/abort", args),
     };
-    let client = Client::new(args)?;
+    let client = Client::connect(args).await?;
     client.decide(client.request(Method::POST, path)).await
 }
 
 /// Runs `axolotl-registry forks`; returns what it prints.
 pub(crate) async fn forks(args: &ForksArgs) -> anyhow::Result<String> {
-    let client = Client::new(&args.operator)?;
+    let client = Client::connect(&args.operator).await?;
     let request = match (args.fork, args.height) {
         (Some(fork), Some(height)) => {
             let height = Height(height);
@@ -228,7 +276,7 @@ pub(crate) async fn forks(args: &ForksArgs) -> anyhow::Result<String> {
 
 /// Runs `axolotl-registry shutdown`; returns what it prints.
 pub(crate) async fn shutdown(args: &OperatorArgs) -> anyhow::Result<String> {
-    let client = Client::new(args)?;
+    let client = Client::connect(args).await?;
     client
         .decide(client.request(Method::POST, "/shutdown"))
         .await
@@ -238,7 +286,7 @@ pub(crate) async fn shutdown(args: &OperatorArgs) -> anyhow::Result<String> {
 pub(crate) async fn tokens(command: &TokensCommand) -> anyhow::Result<String> {
     match command {
         TokensCommand::List { operator, json } => {
-            let client = Client::new(operator)?;
+            let client = Client::connect(operator).await?;
             let tokens: TokensResponse =
                 client.read(client.request(Method::GET, "/tokens")).await?;
             match json {
@@ -256,27 +304,35 @@ pub(crate) async fn tokens(command: &TokensCommand) -> anyhow::Result<String> {
                 key: *key,
                 valid_for_s: valid_for.as_secs(),
             };
-            let client = Client::new(operator)?;
+            let client = Client::connect(operator).await?;
             let post = client.request(Method::POST, "/tokens").json(&request);
             let issued: TokenIssued = client.read(post).await?;
             let token = authority.derive().await?.tokens.token(issued.id);
             Ok(format!("{}\n", *token.reveal()))
         }
         TokensCommand::Revoke { operator, id } => {
-            let client = Client::new(operator)?;
+            let client = Client::connect(operator).await?;
             let path = format!("/tokens/{id}");
             client.send(client.request(Method::DELETE, &path)).await?;
             Ok(format!("{id} is revoked\n"))
         }
         TokensCommand::Rotate { operator } => {
-            let client = Client::new(operator)?;
+            let client = Client::connect(operator).await?;
             let post = client.request(Method::POST, "/tokens/rotate");
             let issued: TokenIssued = client.read(post).await?;
-            let file = operator.token.data_dir.join("join_token");
+            // Only the active registry rewrites its file, and only the socket shows that this directory is that one's.
+            let file = match client.token {
+                None => operator
+                    .token
+                    .data_dir
+                    .join("join_token")
+                    .display()
+                    .to_string(),
+                Some(_) => "join_token from the active registry's data directory".to_owned(),
+            };
             let id: TokenId = issued.id;
             Ok(format!(
-                "{id} is the join token now; copy {} to machines whose nodes are to join\n",
-                file.display()
+                "{id} is the join token now; copy {file} to machines whose nodes are to join\n"
             ))
         }
     }

@@ -37,7 +37,8 @@ pub async fn run(args: LogLevelArgs) -> anyhow::Result<ExitCode> {
             if [ErrorKind::NotFound, ErrorKind::ConnectionRefused].contains(&error.kind()) =>
         {
             bail!(
-                "{directory}: no node or registry is running in this directory; specify the right one with --data-dir"
+                "{directory}: no node or registry is running in this directory; specify the right one with --data-dir. \
+                 For a standby replica, set RUST_LOG and restart it"
             )
         }
         Err(error) => return Err(error).with_context(|| directory.to_string()),

@@ -65,7 +65,7 @@ pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Memb
 /// When neither the registry nor the node can be asked.
 pub async fn run(args: NodesArgs) -> anyhow::Result<ExitCode> {
     check_url("--rpc", &args.rpc.rpc)?;
-    check_url("--registry", args.registry.url())?;
+    args.registry.urls()?;
     let colours = args.colour.on();
     let asked = registry::status(&args.registry, CALL_TIMEOUT).await;
     let away = match asked {

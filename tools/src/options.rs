@@ -12,7 +12,11 @@ use alloy_primitives::Address;
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
-    bearer::BearerToken, http_client::Trust, rpc_access::Unauthorized, user_file,
+    bearer::BearerToken,
+    http_client::Trust,
+    registry_urls::{InvalidUrl, RegistryUrls},
+    rpc_access::Unauthorized,
+    user_file,
 };
 use clap::Args;
 
@@ -132,7 +136,7 @@ fn wants_token(reason: &str) -> bool {
 /// Which registry is asked.
 #[derive(Args, Clone, Debug)]
 pub struct RegistryArgs {
-    /// Registry URL; also read from REGISTRY_URL [default: http://127.0.0.1:9090].
+    /// Registry URL, or those of its replicas, comma-separated; also read from REGISTRY_URL [default: http://127.0.0.1:9090].
     #[arg(long, env = "AXOLOTL_REGISTRY", value_name = "URL")]
     pub registry: Option<String>,
     /// Alias of --registry, under the name that nodes use.
@@ -178,9 +182,18 @@ impl RegistryArgs {
         given.find(|url| !url.is_empty())
     }
 
-    /// Returns the registry's address.
+    /// Returns the registry's address, or the list of them, as given.
     pub fn url(&self) -> &str {
         self.named().unwrap_or(DEFAULT_REGISTRY_URL)
+    }
+
+    /// Returns the registry's URLs.
+    ///
+    /// # Errors
+    /// A [`Usage`] error that names the entry that is not a URL.
+    pub fn urls(&self) -> Result<RegistryUrls, Usage> {
+        let urls = self.url().parse();
+        urls.map_err(|InvalidUrl(url)| not_an_address("--registry", &url))
     }
 }
 
@@ -222,13 +235,17 @@ pub fn check_url(option: &str, url: &str) -> Result<(), Usage> {
     if rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(['/', ':'])) {
         return Ok(());
     }
+    Err(not_an_address(option, url))
+}
+
+fn not_an_address(option: &str, url: &str) -> Usage {
     let example = match option {
         "--registry" => DEFAULT_REGISTRY_URL,
         _ => DEFAULT_RPC_URL,
     };
-    Err(Usage(format!(
+    Usage(format!(
         "{option} {url:?}: expected an address such as {example}"
-    )))
+    ))
 }
 
 #[cfg(test)]

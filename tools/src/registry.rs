@@ -4,10 +4,13 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow, bail};
 use axolotl_common::registry_api::{Problem, StatusResponse};
-use axolotl_service::user_file;
+use axolotl_service::{
+    registry_urls::{NO_REPLICA_ADVICE, Retry, SendError},
+    user_file,
+};
 use serde_json::Value;
 
-use super::options::{RegistryArgs, check_url};
+use super::options::RegistryArgs;
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -17,31 +20,56 @@ pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
 /// # Errors
 /// When the registry cannot be asked or refuses; the message says what to do.
 pub async fn status_json(registry: &RegistryArgs, timeout: Duration) -> anyhow::Result<Value> {
-    Ok(status_and_date(registry, timeout).await?.0)
+    get(registry, "/status", timeout).await?.json()
 }
 
-/// As [`status_json`], with the time of the registry's clock, if the answer contains one.
-///
-/// # Errors
-/// As [`status_json`].
-pub async fn status_and_date(
-    registry: &RegistryArgs,
-    timeout: Duration,
-) -> anyhow::Result<(Value, Option<SystemTime>)> {
-    let base = registry.url().trim_end_matches('/');
-    check_url("--registry", base)?;
-    let mut request = registry.client(timeout)?.get(format!("{base}/status"));
-    if let Some(file) = &registry.read_token_file {
-        let token = user_file::read(file);
-        let token = token.with_context(|| format!("--read-token-file {}", file.display()))?;
-        request = request.bearer_auth(token.trim());
+/// A successful response of the registry.
+pub(crate) struct Fetched {
+    /// The URL of the replica that responded.
+    pub(crate) url: String,
+    /// The time on the registry's clock, if the response has it.
+    pub(crate) date: Option<SystemTime>,
+    pub(crate) body: Vec<u8>,
+}
+
+impl Fetched {
+    pub(crate) fn json(&self) -> anyhow::Result<Value> {
+        serde_json::from_slice(&self.body).with_context(|| {
+            let url = &self.url;
+            format!("the server at {url} is not an Axolotl registry; check --registry")
+        })
     }
-    let response = request.send().await.map_err(|error| {
+}
+
+/// Reads `path` from the first replica that serves it; `timeout` applies to each.
+pub(crate) async fn get(
+    registry: &RegistryArgs,
+    path: &str,
+    timeout: Duration,
+) -> anyhow::Result<Fetched> {
+    let (urls, http) = (registry.urls()?, registry.client(timeout)?);
+    let token = registry.read_token_file.as_deref().map(|file| {
+        user_file::read(file).with_context(|| format!("--read-token-file {}", file.display()))
+    });
+    let token = token.transpose()?;
+    let request = |url: &str| {
+        let request = http.get(format!("{url}{path}"));
+        match &token {
+            Some(token) => request.bearer_auth(token.trim()),
+            None => request,
+        }
+    };
+    let sent = urls.send(Retry::OtherUrls, timeout, request).await;
+    let (base, response) = sent.map_err(|error| {
+        let cause = match &error {
+            SendError::Http(error) => super::cause(error),
+            SendError::Late => error.to_string(),
+            SendError::NoReplica(_) => return anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}"),
+        };
         anyhow!(
-            "no registry is reachable at {base}: {}\n\
+            "no registry is reachable at {urls}: {cause}\n\
                  Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another \
-                 registry with --registry or REGISTRY_URL.",
-            super::cause(&error)
+                 registry with --registry or REGISTRY_URL."
         )
     })?;
     let code = response.status();
@@ -64,10 +92,11 @@ pub async fn status_and_date(
             }),
         });
     }
-    let status = serde_json::from_slice(&body).with_context(|| {
-        format!("the server at {base} is not an Axolotl registry; check --registry")
-    })?;
-    Ok((status, date))
+    Ok(Fetched {
+        url: base.to_owned(),
+        date,
+        body: body.into(),
+    })
 }
 
 /// Returns `GET /status`.

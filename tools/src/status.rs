@@ -54,10 +54,11 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     if let Some(url) = &args.gateway {
         options::check_url("--gateway", url)?;
     }
-    let mut value = registry::status_json(&args.registry, args.timeout).await?;
+    let fetched = registry::get(&args.registry, "/status", args.timeout).await?;
+    let mut value = fetched.json()?;
     let gateway = match &args.gateway {
         Some(url) => Some(GatewayStatus::at(url, args.timeout).await?),
-        None => GatewayStatus::of(&args.registry, args.timeout).await?,
+        None => GatewayStatus::of(&args.registry, &fetched.url, args.timeout).await?,
     };
     if args.output.json {
         if let Some(fields) = value.as_object_mut() {

@@ -5,6 +5,7 @@
 //! | [`fake`] | node and registry that answer as the real ones, with faults to choose |
 //! | [`tool`] | runs the program in a directory of its own |
 //! | `wallet`, `chain`, `doctor`, `files`, `settings`, `alerts` | the commands |
+//! | `replicas` | commands with a list of registry URLs |
 //! | `saved_files` | files as editors and shells save them |
 //! | `gateway_tls` | a gateway with a certificate, and the commands that ask it |
 //! | `docs` | docs/cli.md against the program |
@@ -23,6 +24,7 @@ mod fake;
 mod files;
 mod gateway_tls;
 mod metrics;
+mod replicas;
 mod saved_files;
 mod settings;
 mod tool;

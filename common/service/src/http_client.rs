@@ -257,6 +257,18 @@ pub async fn read_body(
     Ok(Some(body))
 }
 
+/// Returns the innermost cause of a failed call, such as "Connection refused", or the advice for a [`ServerFault`].
+pub fn root_cause(error: &reqwest::Error) -> String {
+    if let Some(fault) = ServerFault::behind(error) {
+        return fault.to_string();
+    }
+    let mut cause: &dyn Error = error;
+    while let Some(inner) = cause.source() {
+        cause = inner;
+    }
+    cause.to_string()
+}
+
 /// Why a client does not believe a server, or does not understand it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ServerFault {

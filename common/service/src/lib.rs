@@ -14,6 +14,7 @@
 //! | [`origins`] | which web pages may call a server |
 //! | [`tls`] | certificates and handshakes of servers |
 //! | [`proc_fs`] | what Linux reports about processes |
+//! | [`registry_urls`] | failover of a client between registry replicas |
 //! | [`request_id`] | ids of requests, in log lines and answers |
 //! | [`traces`] | spans on their way to a collector |
 //! | [`rpc_access`] | who may call JSON-RPC, and which methods |
@@ -31,6 +32,7 @@ pub mod origins;
 pub mod panics;
 pub mod password;
 pub mod proc_fs;
+pub mod registry_urls;
 pub mod request_id;
 pub mod rpc_access;
 pub mod telemetry;

@@ -47,12 +47,7 @@ const NODES_ON_REQUEST: [&str; 6] = [
     "ZONE",
 ];
 /// Settings of the registry's Docker runtime, besides `DOCKER_*`.
-const OF_DOCKER: [&str; 4] = [
-    "GENESIS_TIMEOUT",
-    "NODE_REGISTRY_URL",
-    "PORT_START",
-    "RPC_PORT_START",
-];
+const OF_DOCKER: [&str; 3] = ["GENESIS_TIMEOUT", "PORT_START", "RPC_PORT_START"];
 /// Settings of its process runtime.
 const OF_PROCESSES: [&str; 4] = [
     "HTTP_PORT_BASE",
@@ -89,7 +84,8 @@ impl Launcher {
             (_, _, "DATA_DIR" | "NODES_DIR" | "GATEWAY_DATA_DIR") => {
                 "the chain lives in AXOLOTL_HOME, or in volumes"
             }
-            (_, _, "NODE_BINARY" | "REGISTRY_URL" | "GATEWAY_NODES") => "the chain uses its own",
+            (_, _, "NODE_BINARY" | "REGISTRY_URL" | "GATEWAY_NODES")
+            | (Self::Processes, _, "NODE_REGISTRY_URL") => "the chain uses its own",
             _ if name.starts_with("KUBERNETES_") => "it applies on Kubernetes only",
             (Self::Processes, _, "GENESIS_NODES") => "use --nodes",
             (Self::Processes, ..) if is_of_docker => "it applies with --docker only",

@@ -50,6 +50,24 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
 }
 
 #[tokio::test]
+async fn nodes_are_found_behind_replicas_that_hang_or_are_unavailable() {
+    let node = Node::start(5);
+    let status = status(json!({ "node1": listed("node1", &node, true) }));
+    let replicas = [
+        Router::new().fallback(std::future::pending::<()>),
+        Router::new().fallback(async || StatusCode::SERVICE_UNAVAILABLE),
+        Router::new().route("/status", get(async move || Json(status))),
+    ];
+    let urls = replicas.map(|routes| format!("http://{}", serve(routes).0));
+    let client = Client::with(&[], |args| args.registry_url = Some(urls.join(","))).await;
+    until("a node is found", || client.gateway.relay.nodes.count() > 0).await;
+    assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
+
+    let mistyped = Line::try_parse_from(["gateway", "--registry-url", "http://a:1,b:1"]);
+    assert!(mistyped.is_err());
+}
+
+#[tokio::test]
 async fn a_node_is_dropped_when_it_is_revoked_or_a_listed_one_answers() {
     let node = Node::start(1);
     let mut known = Vec::new();

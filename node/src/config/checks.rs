@@ -12,7 +12,7 @@ use std::{
 };
 
 use axolotl_common::{Hash, PublicKey, genesis::GenesisDocument};
-use axolotl_service::{password, user_file};
+use axolotl_service::{password, registry_urls, user_file};
 use axolotl_storage::{DataDir, genesis_file::MAX_DOCUMENT_BYTES};
 
 use super::{SettingFault, ValueFault};
@@ -21,8 +21,16 @@ use super::{SettingFault, ValueFault};
 /// Larger ones are read as a stream, when the node starts.
 const MAX_CHECKED_BYTES: u64 = 4 << 20;
 
-/// Checks for `http://host:port` or `https://host:port`: anything after it would be ignored silently.
-pub(super) fn registry_url(url: &str) -> Result<(), SettingFault> {
+/// Checks each URL of a comma-separated list.
+pub(super) fn registry_url(list: &str) -> Result<(), SettingFault> {
+    match registry_urls::split(list).next() {
+        Some(_) => registry_urls::split(list).try_for_each(origin),
+        None => origin(list),
+    }
+}
+
+/// Checks for `http://host:port` or `https://host:port`, with nothing after it.
+fn origin(url: &str) -> Result<(), SettingFault> {
     let fault = |why: &dyn fmt::Display| {
         let expected = "http://host:port or https://host:port";
         Err(ValueFault::wrong(why, expected).of("REGISTRY_URL", url))
@@ -34,7 +42,7 @@ pub(super) fn registry_url(url: &str) -> Result<(), SettingFault> {
             fault(&"it is not an HTTP URL")
         }
         Ok(parsed) if parsed.host_str().is_none() => fault(&"no host"),
-        Ok(parsed) if parsed.path() != "/" || parsed.query().is_some() => fault(&"it has a path"),
+        Ok(parsed) if parsed.path() != "/" || url.contains(['?', '#']) => fault(&"it has a path"),
         Ok(parsed) if !parsed.username().is_empty() => fault(&"it has a user name"),
         Ok(_) => Ok(()),
     }
@@ -186,11 +194,14 @@ mod tests {
             "http://127.0.0.1:1/",
             "http://[::1]:9",
             "https://registry:9443",
+            "https://a:9443, https://b:9443/",
         ] {
             assert_eq!(registry_url(url), Ok(()), "{url}");
         }
         for (url, why) in [
             ("registry:9090", "does not begin with http://"),
+            ("https://a:9443,b:9443", "REGISTRY_URL=b:9443"),
+            (",", "relative URL"),
             ("registry", "relative URL"),
             ("ftp://registry:9090", "not an HTTP URL"),
             ("http://", "empty host"),

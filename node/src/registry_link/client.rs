@@ -1,9 +1,8 @@
-//! Single calls to the registry, signed with the node's key. Each has a timeout of [`CALL_TIMEOUT`].
+//! Single calls to the registry, signed with the node's key. Each has a timeout of [`CALL_TIMEOUT`] per replica.
 
 use std::{
     io,
     path::{Path, PathBuf},
-    str::FromStr,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -21,12 +20,14 @@ use axolotl_common::{
     tokens::{HEADER_TOKEN, ParseTokenError, Token},
 };
 use axolotl_service::{
-    http_client::{ServerFault, Trust, read_body, trusting},
+    http_client::{Trust, read_body, root_cause, trusting},
+    registry_urls::{InvalidUrl, RegistryUrls, Retry, SendError},
     request_id::REQUEST_ID_HEADER,
     user_file,
 };
 use axolotl_storage::genesis_file::GenesisSummary;
-use reqwest::{Method, Response, StatusCode, Url, header};
+use axum::body::Bytes;
+use reqwest::{Method, RequestBuilder, Response, StatusCode, header};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::Mutex;
 use zeroize::Zeroizing;
@@ -90,31 +91,27 @@ impl CallError {
     }
 }
 
+impl From<SendError> for CallError {
+    fn from(error: SendError) -> Self {
+        match error {
+            SendError::Http(error) => unreachable(&error),
+            SendError::Late => Self::Late,
+            SendError::NoReplica(_) => Self::Unreachable {
+                detail: error.to_string(),
+            },
+        }
+    }
+}
+
 /// Why there is no client.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
     /// Not an address of a registry.
-    #[error("REGISTRY_URL={url:?}: {why}")]
-    Url {
-        /// The given text.
-        url: String,
-        /// Cause.
-        why: UrlFault,
-    },
+    #[error("REGISTRY_URL: {0}")]
+    Url(#[from] InvalidUrl),
     /// The HTTP client cannot be set up.
     #[error("the HTTP client cannot be set up: {0}")]
     Setup(Arc<reqwest::Error>),
-}
-
-/// A fault of the address of a registry.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum UrlFault {
-    /// The text is not a URL.
-    #[error(transparent)]
-    Unreadable(<Url as FromStr>::Err),
-    /// The URL has another scheme than `http` and `https`, or no host.
-    #[error("expected http://host:port or https://host:port")]
-    Kind,
 }
 
 /// Why there is no token.
@@ -126,9 +123,40 @@ enum TokenFault {
     Content(#[from] ParseTokenError),
 }
 
+/// A request before it is signed.
+struct Call<'a> {
+    method: Method,
+    path: &'a str,
+    body: Option<Bytes>,
+    /// A token whose possession the request proves.
+    token: Option<Token>,
+    retry: Retry,
+}
+
+impl<'a> Call<'a> {
+    fn get(path: &'a str) -> Self {
+        Self {
+            method: Method::GET,
+            path,
+            body: None,
+            token: None,
+            retry: Retry::OtherUrls,
+        }
+    }
+
+    fn post(path: &'a str, body: &impl Serialize) -> Result<Self, CallError> {
+        let body = serde_json::to_vec(body).map_err(|e| CallError::unreadable(&e))?;
+        Ok(Self {
+            method: Method::POST,
+            body: Some(body.into()),
+            ..Self::get(path)
+        })
+    }
+}
+
 struct Inner {
     http: reqwest::Client,
-    base: Url,
+    urls: RegistryUrls,
     key: KeyPair,
     join_token_file: Option<PathBuf>,
     /// Counter of the last signed call. Held while a signed call is under way, because the
@@ -136,7 +164,7 @@ struct Inner {
     counter: Mutex<u64>,
 }
 
-/// Calls one registry in the name of one key. Clones are cheap and share the counter.
+/// Calls one registry in the name of one key. Clones are cheap, and share the counter and the choice of replica.
 #[derive(Clone)]
 pub struct RegistryClient(Arc<Inner>);
 
@@ -146,15 +174,7 @@ fn wall_ms() -> u64 {
 }
 
 fn unreachable(error: &reqwest::Error) -> CallError {
-    let mut text = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        text = cause.to_string();
-        source = cause.source();
-    }
-    if let Some(fault) = ServerFault::behind(error) {
-        text = fault.to_string();
-    }
+    let mut text = root_cause(error);
     if let Some(url) = error.url() {
         text = format!("{}: {text}", url.origin().ascii_serialization());
     }
@@ -171,24 +191,17 @@ fn token_in(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
 }
 
 impl RegistryClient {
-    /// A client of the registry at `url` (`http://host:port` or `https://host:port`). The token is read from its
+    /// A client of the registry at `urls`, a value of `REGISTRY_URL`. The token is read from its
     /// file at each registration, and at each handshake for the CA that it names: it may be written after the node has started.
     ///
     /// # Errors
-    /// When the text is not a URL with one of these schemes and a host.
+    /// When an entry is not an HTTP URL.
     pub fn new(
-        url: &str,
+        urls: &str,
         key: KeyPair,
         join_token_file: Option<PathBuf>,
     ) -> Result<Self, ClientError> {
-        let fault = |why: UrlFault| ClientError::Url {
-            url: url.to_owned(),
-            why,
-        };
-        let base = Url::parse(url).map_err(|e| fault(UrlFault::Unreadable(e)))?;
-        if !["http", "https"].contains(&base.scheme()) || base.host_str().is_none() {
-            return Err(fault(UrlFault::Kind));
-        }
+        let urls = urls.parse()?;
         let file = join_token_file.clone();
         let ca = move || token_in(file.as_deref()).ok()??.ca();
         let http = trusting(Trust::Registry(Arc::new(ca)))
@@ -200,7 +213,7 @@ impl RegistryClient {
             .map_err(|e| ClientError::Setup(Arc::new(e)))?;
         Ok(Self(Arc::new(Inner {
             http,
-            base,
+            urls,
             key,
             join_token_file,
             counter: Mutex::new(0),
@@ -212,90 +225,59 @@ impl RegistryClient {
         self.0.key.public()
     }
 
-    /// Returns the URL of the registry.
-    pub fn url(&self) -> &Url {
-        &self.0.base
+    /// Returns the URLs of the registry.
+    pub fn urls(&self) -> &RegistryUrls {
+        &self.0.urls
     }
 
-    fn endpoint(&self, path: &str) -> Result<Url, CallError> {
-        let joined = self.0.base.join(path);
-        joined.map_err(|e| CallError::Unreachable {
-            detail: e.to_string(),
-        })
-    }
-
-    fn sign(
-        &self,
-        counter: &mut u64,
-        method: &Method,
-        path: &str,
-        body: &[u8],
-    ) -> RequestSignature {
+    /// Builds a request to one replica. Each attempt has its own signature: an earlier one may have been counted.
+    fn request(&self, url: &str, call: &Call<'_>, counter: &mut u64) -> RequestBuilder {
         let now_ms = wall_ms();
         *counter = (*counter + 1).max(now_ms);
-        let (key, method) = (&self.0.key, method.as_str());
-        RequestSignature::new(key, method, path, body, now_ms, *counter)
-    }
-
-    /// Sends a signed request and returns when its head was answered.
-    async fn send_signed(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<Vec<u8>>,
-        token: Option<Token>,
-    ) -> Result<Response, CallError> {
-        let mut counter = self.0.counter.lock().await;
-        let signed_body = body.as_deref().unwrap_or_default();
-        let signature = self.sign(&mut counter, &method, path, signed_body);
-        let mut request = self.0.http.request(method, self.endpoint(path)?);
+        let Call { method, path, .. } = call;
+        let body = call.body.as_deref().unwrap_or_default();
+        let key = &self.0.key;
+        let signature = RequestSignature::new(key, method.as_str(), path, body, now_ms, *counter);
+        let mut request = self.0.http.request(method.clone(), format!("{url}{path}"));
         for (name, value) in signature.headers() {
             request = request.header(name, value);
         }
-        if let Some(token) = token {
+        if let Some(token) = &call.token {
             request = request.header(HEADER_TOKEN, token.prove(&signature).to_string());
         }
-        if let Some(body) = body {
+        if let Some(body) = &call.body {
             request = request
                 .header(header::CONTENT_TYPE, "application/json")
-                .body(body);
+                .body(body.clone());
         }
-        let answer = tokio::time::timeout(CALL_TIMEOUT, request.send()).await;
+        request
+    }
+
+    /// Sends a call that the registry counts. Returns the replica's URL and the response, once its head has arrived.
+    async fn send_counted(&self, call: Call<'_>) -> Result<(&str, Response), CallError> {
+        let mut counter = self.0.counter.lock().await;
+        let request = |url: &str| self.request(url, &call, &mut counter);
+        let sent = self.0.urls.send(call.retry, CALL_TIMEOUT, request).await;
         drop(counter);
-        let response = answer
-            .map_err(|_| CallError::Late)?
-            .map_err(|e| unreachable(&e))?;
-        refused(response).await
+        let (url, response) = sent?;
+        Ok((url, refused(response).await?))
     }
 
-    /// Reads. The call is signed, because a registry may let only nodes and the holders of a token read; it is not
-    /// counted there, and so waits for no other call.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
-        let answer = tokio::time::timeout(CALL_TIMEOUT, self.open(path)).await;
-        read(answer.map_err(|_| CallError::Late)??).await
+        read(self.open(path).await?).await
     }
 
-    /// Reads an answer whose body the caller takes, and returns when its head has arrived.
+    /// Reads, and returns when the head of the answer has arrived. The call is signed, because a registry may let only nodes
+    /// and the holders of a token read; it is not counted there, and so waits for no other call.
     pub(super) async fn open(&self, path: &str) -> Result<Response, CallError> {
-        let mut request = self.0.http.get(self.endpoint(path)?);
-        let signature = self.sign(&mut *self.0.counter.lock().await, &Method::GET, path, b"");
-        for (name, value) in signature.headers() {
-            request = request.header(name, value);
-        }
-        let response = request.send().await.map_err(|e| unreachable(&e))?;
+        let call = Call::get(path);
+        let request = |url: &str| self.request(url, &call, &mut 0);
+        let (_, response) = self.0.urls.send(call.retry, CALL_TIMEOUT, request).await?;
         refused(response).await
     }
 
-    async fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-        token: Option<Token>,
-    ) -> Result<T, CallError> {
-        let body = serde_json::to_vec(body).map_err(|e| CallError::unreadable(&e))?;
-        let response = self
-            .send_signed(Method::POST, path, Some(body), token)
-            .await?;
+    async fn post<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, CallError> {
+        let (_, response) = self.send_counted(call).await?;
         read(response).await
     }
 
@@ -308,7 +290,8 @@ impl RegistryClient {
             Ok(token) => (token, None),
             Err(fault) => (None, Some(fault)),
         };
-        let mut answer = self.post("/register", request, token).await;
+        let call = Call::post("/register", request)?;
+        let mut answer = self.post(Call { token, ..call }).await;
         // Only a key that the registry does not know needs the token: the fault is reported only
         // then.
         if let (Err(CallError::Refused(problem)), Some(fault)) = (&mut answer, fault)
@@ -329,7 +312,7 @@ impl RegistryClient {
     /// # Errors
     /// See [`CallError`].
     pub async fn heartbeat(&self, beat: &Heartbeat) -> Result<HealthResponse, CallError> {
-        self.post("/health", beat, None).await
+        self.post(Call::post("/health", beat)?).await
     }
 
     /// Returns the nodes that the registry considers alive.
@@ -375,7 +358,7 @@ impl RegistryClient {
     /// # Errors
     /// See [`CallError`].
     pub async fn report_failure(&self, report: &ConsensusFailure) -> Result<String, CallError> {
-        let answer = self.post("/consensus-failure", report, None).await;
+        let answer = self.post(Call::post("/consensus-failure", report)?).await;
         answer.map(|accepted: Notice| accepted.message)
     }
 
@@ -385,7 +368,10 @@ impl RegistryClient {
     /// See [`CallError`].
     pub async fn drain(&self, own: &NodeId) -> Result<PlanResponse, CallError> {
         let path = format!("/nodes/{own}/drain");
-        self.post(&path, &serde_json::json!({}), None).await
+        let mut call = Call::post(&path, &serde_json::json!({}))?;
+        // An operator's command: after an unknown outcome, the operator decides.
+        call.retry = Retry::Never;
+        self.post(call).await
     }
 
     /// Answers a directive.
@@ -393,14 +379,14 @@ impl RegistryClient {
     /// # Errors
     /// See [`CallError`].
     pub async fn answer(&self, answer: &ControlAnswer) -> Result<(), CallError> {
-        let accepted = self.post("/control/answers", answer, None).await;
+        let accepted = self.post(Call::post("/control/answers", answer)?).await;
         accepted.map(|_: Notice| ())
     }
 
-    /// Opens the control stream, for directives with numbers above `after`.
-    pub(super) async fn open_control(&self, after: u64) -> Result<Response, CallError> {
+    /// Opens the control stream, for directives with numbers above `after`. Returns the replica's URL too.
+    pub(super) async fn open_control(&self, after: u64) -> Result<(&str, Response), CallError> {
         let path = control_path(after);
-        self.send_signed(Method::GET, &path, None, None).await
+        self.send_counted(Call::get(&path)).await
     }
 }
 

@@ -166,7 +166,7 @@ pub async fn run(
     directives: mpsc::Sender<SignedDirective>,
     shutdown: CancellationToken,
 ) -> Result<(), ControlError> {
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::of(&client);
     loop {
         let outcome = tokio::select! {
             biased;
@@ -177,6 +177,7 @@ pub async fn run(
         };
         match outcome {
             Ended::NobodyListens => return Ok(()),
+            Ended::Switched => continue,
             Ended::Stream(why) => tracing::debug!(%why, "control stream closed, opened again"),
         }
         tokio::select! {
@@ -189,6 +190,8 @@ pub async fn run(
 
 enum Ended {
     Stream(StreamEnd),
+    /// Other calls found the stream's replica unavailable, and reached another one.
+    Switched,
     NobodyListens,
 }
 
@@ -213,8 +216,8 @@ async fn read_stream(
     directives: &mpsc::Sender<SignedDirective>,
     backoff: &mut Backoff,
 ) -> Result<Ended, ControlError> {
-    let response = match client.open_control(context.last).await {
-        Ok(response) => response,
+    let (url, response) = match client.open_control(context.last).await {
+        Ok(opened) => opened,
         Err(error @ CallError::Refused(_)) => {
             tracing::warn!(%error, "no control stream; retrying");
             return Ok(Ended::Stream(error.into()));
@@ -224,7 +227,12 @@ async fn read_stream(
     let bytes = response.bytes_stream().map_err(io::Error::other);
     let mut lines = lines(StreamReader::new(bytes));
     loop {
-        let line = match tokio::time::timeout(STREAM_SILENCE, lines.next()).await {
+        let next = tokio::select! {
+            biased;
+            next = tokio::time::timeout(STREAM_SILENCE, lines.next()) => next,
+            () = client.urls().switched_from(url) => return Ok(Ended::Switched),
+        };
+        let line = match next {
             Err(_) => return Ok(Ended::Stream(StreamEnd::Silent)),
             Ok(None) => return Ok(Ended::Stream(StreamEnd::Closed)),
             Ok(Some(Err(error))) => return Ok(Ended::Stream(error.into())),

@@ -6,7 +6,7 @@ use axolotl_common::Hash;
 use axolotl_storage::genesis_file::{GenesisSummary, MAX_DOCUMENT_BYTES};
 use tokio::{fs::File, io::AsyncWriteExt, time::timeout};
 
-use super::{Backoff, CallError, RegistryLink, client::CALL_TIMEOUT};
+use super::{Backoff, CallError, RegistryLink};
 
 /// A registry that sends nothing for this long is not waited for.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -75,8 +75,7 @@ impl RegistryLink {
             let path = path.display().to_string();
             DownloadError::File { path, source }
         };
-        let opened = timeout(CALL_TIMEOUT, self.client.open("/genesis")).await;
-        let mut response = opened.map_err(|_| CallError::Late)??;
+        let mut response = self.client.open("/genesis").await?;
         let mut file = File::create(path).await.map_err(failed)?;
         let mut left = MAX_DOCUMENT_BYTES;
         loop {

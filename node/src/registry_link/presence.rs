@@ -21,6 +21,8 @@ use super::{CallError, ObeyedAuthority, RegistryClient};
 const BACKOFF_FIRST: Duration = Duration::from_millis(200);
 /// Longest back-off; it doubles up to this.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Longest back-off where the registry has replicas: an election takes seconds, and a longer pause would add to each failover.
+const BACKOFF_MAX_WITH_REPLICAS: Duration = Duration::from_secs(1);
 /// Interval of registrations while the genesis forms.
 const FORMING_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval of retries after a permanent refusal.
@@ -34,31 +36,47 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest pause between heartbeats, whatever the registry asks for.
 const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Delays between attempts: they double up to [`BACKOFF_MAX`], and half of each is random, so that nodes do not all
+/// Delays between attempts: they double up to a limit, and half of each is random, so that nodes do not all
 /// come back at once.
 #[derive(Debug)]
-pub struct Backoff(ExponentialBackoff);
+pub struct Backoff {
+    delays: ExponentialBackoff,
+    max: Duration,
+}
 
 impl Backoff {
     /// Creates a back-off at its shortest delay.
     pub fn new() -> Self {
+        Self::up_to(BACKOFF_MAX)
+    }
+
+    /// Creates the back-off for calls that must resume soon after a failover.
+    pub(super) fn of(client: &RegistryClient) -> Self {
+        match client.urls().is_list() {
+            true => Self::up_to(BACKOFF_MAX_WITH_REPLICAS),
+            false => Self::new(),
+        }
+    }
+
+    fn up_to(max: Duration) -> Self {
         // The library adds up to as much again to each delay.
         let delays = ExponentialBuilder::new()
             .with_min_delay(BACKOFF_FIRST / 2)
-            .with_max_delay(BACKOFF_MAX / 2)
+            .with_max_delay(max / 2)
             .without_max_times()
-            .with_jitter();
-        Self(delays.build())
+            .with_jitter()
+            .build();
+        Self { delays, max }
     }
 
     /// Returns the delay before the next attempt.
     pub fn next_delay(&mut self) -> Duration {
-        self.0.next().unwrap_or(BACKOFF_MAX)
+        self.delays.next().unwrap_or(self.max)
     }
 
     /// Resets the back-off after a success.
     pub fn reset(&mut self) {
-        *self = Self::new();
+        *self = Self::up_to(self.max);
     }
 }
 
@@ -90,7 +108,7 @@ pub async fn register_until_genesis(
     mut progress: impl FnMut(&str) + Send,
     shutdown: &CancellationToken,
 ) -> Result<Option<RegisterOutcome>, CallError> {
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::of(client);
     let mut last_text = String::new();
     loop {
         let answer = tokio::select! {
@@ -227,7 +245,7 @@ where
     }
 
     async fn work(&mut self) -> CallError {
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::of(&self.client);
         let mut seq = 0;
         loop {
             match self.register(&mut backoff).await {
@@ -370,5 +388,15 @@ mod tests {
             "{one:?}"
         );
         assert_ne!(one, two);
+    }
+
+    #[test]
+    fn with_replicas_delays_stay_short_after_a_reset_too() {
+        let key = axolotl_common::KeyPair::from_seed(&[1; 32]);
+        let client = RegistryClient::new("http://a,http://b", key, None).unwrap();
+        let mut backoff = Backoff::of(&client);
+        backoff.reset();
+        let longest = (0..12).map(|_| backoff.next_delay()).max().unwrap();
+        assert!(longest <= BACKOFF_MAX_WITH_REPLICAS, "{longest:?}");
     }
 }

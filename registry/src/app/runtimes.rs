@@ -48,7 +48,7 @@ pub(super) async fn make(
             }
         }
         RuntimeKind::Kubernetes => {
-            let url = config.docker.registry_url.clone();
+            let url = config.docker.registry_url();
             let (environment, files) = node_settings(config);
             let options = KubernetesOptions {
                 cpus: config.limits.cpus,
@@ -83,13 +83,14 @@ fn process_options(
         host
     };
     let (environment, files) = node_settings(config);
+    let own_url = format!("http://{}", SocketAddr::new(host, address.port()));
     ProcessOptions {
         binary: config.process.binary.clone(),
         nodes_dir: config.process.nodes_dir.clone(),
         store_id,
         host,
         ports: config.process.ports,
-        registry_url: format!("http://{}", SocketAddr::new(host, address.port())),
+        registry_url: config.docker.node_registry_url.clone().unwrap_or(own_url),
         tokens,
         limits: ProcessLimits {
             // Without rights on the machine only whole processors can be kept from a process.
@@ -114,7 +115,7 @@ fn docker_options(config: &Config, store_id: String, tokens: TokenKey) -> Docker
         tokens,
         name_prefix: docker.name_prefix,
         store_id,
-        registry_url: docker.registry_url,
+        registry_url: config.docker.registry_url(),
         p2p_port: docker.p2p_port,
         rpc_port: docker.rpc_port,
         memory: docker.memory,

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use axolotl_common::Zone;
+use axolotl_service::registry_urls::RegistryUrls;
 use clap::Args;
 
 use super::{
@@ -60,13 +61,10 @@ pub struct DockerArgs {
     /// RUNTIME=docker: memory limit per node, such as 512m.
     #[arg(long, env = "DOCKER_NODE_MEMORY", default_value = "512m")]
     pub docker_node_memory: String,
-    /// RUNTIME=docker or kubernetes: URL at which nodes reach this registry.
-    #[arg(
-        long,
-        env = "NODE_REGISTRY_URL",
-        default_value = REGISTRY_URL
-    )]
-    pub node_registry_url: String,
+    /// REGISTRY_URL of the nodes that this registry starts: its URL, or those of all replicas, comma-separated [default:
+    /// http://registry:9090, or its own address with RUNTIME=process].
+    #[arg(long, env = "NODE_REGISTRY_URL")]
+    pub node_registry_url: Option<String>,
     /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' libp2p ports; each node uses the next free
     /// one.
     #[arg(long, env = "PORT_START", default_value = "50054")]
@@ -98,8 +96,8 @@ pub struct DockerConfig {
     pub name_prefix: String,
     /// Most memory of a container, in bytes.
     pub memory: u64,
-    /// URL at which nodes reach the registry.
-    pub registry_url: String,
+    /// URLs at which nodes reach the registry, if they were given.
+    pub node_registry_url: Option<String>,
     /// First port for libp2p.
     pub p2p_port: u16,
     /// First port for JSON-RPC.
@@ -118,7 +116,8 @@ impl DockerConfig {
         }
         let engines = engines::read(&args.docker_hosts, faults);
         let has_engines = engines.as_ref().is_some_and(|engines| !engines.is_empty());
-        if has_engines && args.node_registry_url == REGISTRY_URL {
+        let node_registry_url = args.node_registry_url.as_deref();
+        if has_engines && node_registry_url.is_none_or(|url| url == REGISTRY_URL) {
             faults.add(
                 "NODE_REGISTRY_URL: with DOCKER_HOSTS it must be an address of this registry that all these machines \
                  reach, such as https://10.0.0.9:9443 with TLS_PORT=9443"
@@ -141,13 +140,8 @@ impl DockerConfig {
         if args.docker_image.trim().is_empty() {
             faults.add("DOCKER_IMAGE is empty: expected the name of an image".to_owned());
         }
-        let schemes = ["http://", "https://"];
-        let is_url = |scheme: &&str| args.node_registry_url.starts_with(*scheme);
-        if !schemes.iter().any(is_url) {
-            faults.add(format!(
-                "NODE_REGISTRY_URL={:?}: expected http://host:port or https://host:port",
-                args.node_registry_url
-            ));
+        if let Some(Err(error)) = node_registry_url.map(str::parse::<RegistryUrls>) {
+            faults.add(format!("NODE_REGISTRY_URL={error}"));
         }
         let memory = faults.size("DOCKER_NODE_MEMORY", &args.docker_node_memory, MIN_MEMORY);
         let p2p = faults.port("PORT_START", &args.port_start);
@@ -168,10 +162,16 @@ impl DockerConfig {
             image: args.docker_image.trim().to_owned(),
             name_prefix: args.docker_name_prefix.clone(),
             memory: memory?,
-            registry_url: args.node_registry_url.clone(),
+            node_registry_url: args.node_registry_url.clone(),
             p2p_port: p2p?,
             rpc_port: rpc?,
         })
+    }
+
+    /// Returns `REGISTRY_URL` for containers and pods.
+    pub fn registry_url(&self) -> String {
+        let given = self.node_registry_url.as_deref();
+        given.unwrap_or(REGISTRY_URL).to_owned()
     }
 
     /// Returns the zones in which this runtime can start nodes.

@@ -1,14 +1,21 @@
-//! Commands of the operator, to the registry of this machine.
+//! Commands of the operator.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
 use anyhow::Context;
 use axolotl_common::{Fork, NodeId, PublicKey, tokens::TokenId};
-use axolotl_service::{password::of_keys, user_file};
+use axolotl_service::{password::of_keys, registry_urls::RegistryUrls, user_file};
 use clap::{Args, Subcommand};
 
 use super::{HealthArgs, SigningArgs, TokenArgs};
 use crate::{authority::read_key, signing::AuthorityKey};
+
+/// The defaults of [`HealthArgs`].
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9090);
 
 /// Arguments of `scale`.
 #[derive(Debug, Args)]
@@ -214,6 +221,9 @@ pub struct OperatorArgs {
     /// Address and port.
     #[command(flatten)]
     pub at: HealthArgs,
+    /// A registry on another machine, or its replicas.
+    #[command(flatten)]
+    pub remote: RemoteArgs,
     /// The admin token.
     #[command(flatten)]
     pub token: TokenArgs,
@@ -228,7 +238,51 @@ pub struct OperatorArgs {
     pub signing: SigningArgs,
 }
 
+/// The URLs of a registry. The variables are arguments of their own, since they rank below the control socket and the flag
+/// above it.
+#[derive(Debug, Args)]
+pub struct RemoteArgs {
+    /// Registry URL, or those of its replicas, comma-separated. AXOLOTL_REGISTRY or REGISTRY_URL is used instead if no
+    /// registry is active in the data directory, and --addr and --port have their defaults.
+    #[arg(long, alias = "registry-url", value_name = "URL")]
+    pub registry: Option<RegistryUrls>,
+    /// The variable of the command line tools.
+    #[arg(long, env = "AXOLOTL_REGISTRY", hide = true)]
+    pub registry_of_tools: Option<String>,
+    /// The variable of nodes.
+    #[arg(long, env = "REGISTRY_URL", hide = true)]
+    pub registry_of_nodes: Option<String>,
+    /// For HTTPS: file with the registry's CA, or with a join token, which pins it [default: <DATA_DIR>/ca.pem if it exists,
+    /// or else the system's CAs].
+    #[arg(long, env = "CA_FILE", value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+}
+
 impl OperatorArgs {
+    /// Returns the registry's URLs, for use without its control socket.
+    ///
+    /// # Errors
+    /// When a variable holds something else than URLs.
+    pub fn urls(&self) -> anyhow::Result<RegistryUrls> {
+        if let Some(urls) = &self.remote.registry {
+            return Ok(urls.clone());
+        }
+        let local = SocketAddr::new(self.at.addr, self.at.port);
+        let variable = match (
+            &self.remote.registry_of_tools,
+            &self.remote.registry_of_nodes,
+        ) {
+            _ if local != DEFAULT_ADDRESS => None,
+            (Some(list), _) => Some(("AXOLOTL_REGISTRY", list)),
+            (None, Some(list)) => Some(("REGISTRY_URL", list)),
+            (None, None) => None,
+        };
+        match variable {
+            Some((name, list)) => list.parse::<RegistryUrls>().context(name),
+            None => Ok(format!("http://{local}").parse()?),
+        }
+    }
+
     /// Returns the file of the authority key.
     pub fn key_path(&self) -> PathBuf {
         let file = self.authority_key_file.clone();

@@ -139,6 +139,17 @@ fn all_faults_are_named_at_once() {
 }
 
 #[test]
+fn nodes_may_be_given_the_urls_of_all_replicas() {
+    let list = "https://a:9443,https://b:9443";
+    let config = read(&["--node-registry-url", list]).unwrap();
+    assert_eq!(config.docker.registry_url(), list);
+    assert_eq!(read(&[]).unwrap().docker.node_registry_url, None);
+    let faults = read(&["--node-registry-url", "https://a:9443,b:9443"]).unwrap_err();
+    let is_named = faults.to_string().contains("NODE_REGISTRY_URL=\"b:9443\"");
+    assert!(is_named, "{faults}");
+}
+
+#[test]
 fn several_engines_need_an_address_of_the_registry() {
     let engines = [
         "--runtime",

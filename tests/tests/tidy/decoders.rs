@@ -21,7 +21,7 @@ const CALLS: [&str; 10] = [
 ];
 
 /// Files that need no entry in the list, each with the reason.
-const EXCEPT: [(&str, &str); 31] = [
+const EXCEPT: [(&str, &str); 32] = [
     (
         "node/engine/src/engine/previews.rs",
         "splits blocks that were read before, which `block` covers",
@@ -61,6 +61,10 @@ const EXCEPT: [(&str, &str); 31] = [
     (
         "registry/src/runtime/ports.rs",
         "three numbers of the registry's own; a file that cannot be read counts as none",
+    ),
+    (
+        "common/service/src/registry_urls.rs",
+        "one string of an error response, bounded in size and only printed",
     ),
     (
         "common/service/src/rpc_access.rs",

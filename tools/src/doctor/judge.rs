@@ -8,7 +8,7 @@ use axolotl_common::{
 };
 use serde::Serialize;
 
-use super::observe::{DiskFacts, Facts, Listener, PortFacts, RegistryFacts};
+use super::observe::{DiskFacts, Facts, Listener, PortFacts, RegistryFacts, Unseen};
 use crate::status::too_few;
 
 /// With less free disk than this a node stops soon.
@@ -103,16 +103,18 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
                     "Start the registry, or set REGISTRY_URL; for a standalone node, use --without-registry"
                 }
             };
-            // The first line says what happened; the advice for a node's machine is added here.
-            let why = why.to_string();
-            let why = why.lines().next().unwrap_or_default();
-            return fail("registry", why, advice);
+            let all = [why].into_iter().chain(&registry.replica_faults);
+            return fail("registry", causes(all), advice);
         }
     };
     let counts = format!(
         "{url} answers: {} of {} nodes healthy",
         status.healthy_nodes, status.total_nodes
     );
+    let counts = match registry.replica_faults.is_empty() {
+        true => counts,
+        false => format!("{counts}; {}", causes(&registry.replica_faults)),
+    };
     if let Some(forming) = &status.forming {
         let found = format!("{counts}; the chain is forming: {forming}");
         return warn(
@@ -134,7 +136,21 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
         let found = format!("{counts}; it warns: {}", warnings.join("; "));
         return warn("registry", found, "See `axolotl status`");
     }
+    if !registry.replica_faults.is_empty() {
+        let advice = "Start the missing replicas, or correct REGISTRY_URL";
+        return warn("registry", counts, advice);
+    }
     ok("registry", counts)
+}
+
+/// Joins the first line of each error, which says what happened; `doctor` gives its own advice.
+fn causes<'a>(errors: impl IntoIterator<Item = &'a Unseen>) -> String {
+    let texts: Vec<String> = errors.into_iter().map(ToString::to_string).collect();
+    let lines: Vec<&str> = texts
+        .iter()
+        .filter_map(|text| text.lines().next())
+        .collect();
+    lines.join("; ")
 }
 
 fn judge_dns(registry: &RegistryFacts, rpc: &Listener) -> Finding {

@@ -64,7 +64,7 @@ pub struct DoctorArgs {
 /// # Errors
 /// When an address is invalid, or standard output cannot be written to.
 pub async fn run(args: DoctorArgs) -> anyhow::Result<ExitCode> {
-    super::options::check_url("--registry", args.registry.url())?;
+    args.registry.urls()?;
     let turning = output::spinner("looking");
     let facts = observe::observe(&args).await?;
     turning.finish_and_clear();

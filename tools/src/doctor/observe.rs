@@ -14,8 +14,9 @@ use axolotl_common::{
     registry_api::{NodeSelfStatus, StatusResponse},
 };
 use axolotl_ledger::TemplateFile;
-use axolotl_service::http_client::Trust;
+use axolotl_service::{http_client::Trust, registry_urls::split};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
+use futures::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 
 use super::DoctorArgs;
@@ -84,6 +85,8 @@ pub struct RegistryFacts {
     pub is_name: bool,
     /// Host names of nodes that this machine cannot resolve.
     pub unresolved_nodes: Vec<String>,
+    /// Why other replicas in the list gave no status.
+    pub replica_faults: Vec<Unseen>,
 }
 
 /// Listeners on the node's ports.
@@ -142,7 +145,7 @@ pub async fn observe(args: &DoctorArgs) -> anyhow::Result<Facts> {
         async {
             match args.without_registry {
                 true => None,
-                false => Some(look_at_registry(&args.registry, args.timeout).await),
+                false => look_at_replicas(&args.registry, args.timeout).await,
             }
         },
         http_listener(format!("http://{}/livez", at(args.http_port)), args.timeout),
@@ -205,17 +208,30 @@ async fn template(args: &DoctorArgs) -> Option<Result<Vec<String>, Unseen>> {
             return Ok(Vec::new());
         }
         let template = TemplateFile::read(&text, crate::genesis::now())?;
-        let url = format!("{}/genesis", args.registry.url().trim_end_matches('/'));
-        let answer = args.registry.client(args.timeout)?.get(url).send().await?;
-        let chain = GenesisDocument::parse(&answer.error_for_status()?.bytes().await?)?;
+        let genesis = registry::get(&args.registry, "/genesis", args.timeout).await?;
+        let chain = GenesisDocument::parse(&genesis.body)?;
         let differences = template.differences(&chain);
         anyhow::Ok(differences.iter().map(ToString::to_string).collect())
     };
     Some(compare.await.map_err(Unseen::new))
 }
 
-async fn look_at_registry(registry: &RegistryArgs, timeout: Duration) -> RegistryFacts {
-    let url = registry.url();
+/// Asks all replicas, since failover would hide a dead or mistyped one. Returns the facts of the first that gave a status.
+async fn look_at_replicas(registry: &RegistryArgs, timeout: Duration) -> Option<RegistryFacts> {
+    let looks = split(registry.url()).map(|url| look_at_registry(registry, url, timeout));
+    let mut replicas = join_all(looks).await;
+    replicas.sort_by_key(|replica| replica.status.is_err());
+    let mut replicas = replicas.into_iter();
+    let mut facts = replicas.next()?;
+    facts.replica_faults = replicas.filter_map(|other| other.status.err()).collect();
+    Some(facts)
+}
+
+async fn look_at_registry(all: &RegistryArgs, url: &str, timeout: Duration) -> RegistryFacts {
+    let registry = RegistryArgs {
+        registry: Some(url.to_owned()),
+        ..all.clone()
+    };
     let parsed = reqwest::Url::parse(url).ok();
     let host = parsed
         .as_ref()
@@ -225,14 +241,14 @@ async fn look_at_registry(registry: &RegistryArgs, timeout: Duration) -> Registr
     let is_name = bare.parse::<IpAddr>().is_err();
     let resolved = resolve(bare, timeout).await;
     let asked = SystemTime::now();
-    let answer = registry::status_and_date(registry, timeout).await;
+    let answer = registry::get(&registry, "/status", timeout).await;
     // The answer was written about half-way between request and response.
     let half = asked.elapsed().unwrap_or_default() / 2;
     let (status, ahead_ms) = match answer {
         Err(error) => (Err(Unseen::new(error)), None),
-        Ok((value, date)) => {
-            let ahead = date.map(|date| ahead_ms(asked + half, date));
-            let status = registry::read_status(value).map(Box::new);
+        Ok(fetched) => {
+            let ahead = fetched.date.map(|date| ahead_ms(asked + half, date));
+            let status = fetched.json().and_then(registry::read_status).map(Box::new);
             (status.map_err(Unseen::new), ahead)
         }
     };
@@ -257,6 +273,7 @@ async fn look_at_registry(registry: &RegistryArgs, timeout: Duration) -> Registr
         resolved,
         is_name,
         unresolved_nodes,
+        replica_faults: Vec::new(),
     }
 }
 

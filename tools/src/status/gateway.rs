@@ -57,13 +57,13 @@ struct Settings {
 }
 
 impl GatewayStatus {
-    /// Probes the gateway that a registry is configured with. Returns `None` if there is none, or if it is a port of
+    /// Probes the gateway that the registry at `base` is configured with. Returns `None` if there is none, or if it is a port of
     /// another host, which is usually closed to this one.
     pub(crate) async fn of(
         registry: &RegistryArgs,
+        base: &str,
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
-        let base = registry.url().trim_end_matches('/');
         let http = registry.client(timeout)?;
         let request = http.get(format!("{base}/dashboard/settings.json"));
         let settings = request.send().await?.json::<Settings>().await;

@@ -185,7 +185,21 @@ async fn control(
     .collect::<String>()
 }
 
+async fn serve(router: Router) -> String {
+    let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0))
+        .await
+        .unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    url
+}
+
 async fn start() -> (Fake, RegistryClient, tempfile::TempDir) {
+    start_behind("").await
+}
+
+/// Starts the registry, with a client that tries the URLs in `others` first.
+async fn start_behind(others: &str) -> (Fake, RegistryClient, tempfile::TempDir) {
     let fake = Fake::default();
     let router = Router::new()
         .route("/register", post(register))
@@ -196,17 +210,29 @@ async fn start() -> (Fake, RegistryClient, tempfile::TempDir) {
             get(|| async { problem_of(StatusCode::NOT_FOUND, problem::FORMING) }),
         )
         .with_state(fake.clone());
-    let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0))
-        .await
-        .unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move { axum::serve(listener, router).await });
+    let url = format!("{others},{}", serve(router).await);
     let dir = tempfile::tempdir().unwrap();
     let token = dir.path().join("join_token");
     let line = token_key().token(TokenId::Issued([1; 8])).reveal();
     std::fs::write(&token, format!("{}\n", *line)).unwrap();
     let client = RegistryClient::new(&url, me(), Some(token)).unwrap();
     (fake, client, dir)
+}
+
+fn context() -> DirectiveContext {
+    let authorities = Authorities {
+        first: Some(authority().public()),
+        offline: None,
+    };
+    let chain = ChainRef {
+        id: ChainId(7777),
+        genesis: Hash([7; 32]),
+    };
+    DirectiveContext {
+        key: me().public(),
+        authority: ObeyedAuthority::new(chain, authorities, 0).unwrap(),
+        last: 5,
+    }
 }
 
 fn request() -> RegisterRequest {
@@ -390,22 +416,9 @@ async fn only_good_orders_arrive_each_once_and_numbered_durably() {
             Ok(())
         }
     };
-    let authorities = Authorities {
-        first: Some(authority().public()),
-        offline: None,
-    };
-    let chain = ChainRef {
-        id: ChainId(7777),
-        genesis: Hash([7; 32]),
-    };
-    let context = DirectiveContext {
-        key: me().public(),
-        authority: ObeyedAuthority::new(chain, authorities, 0).unwrap(),
-        last: 5,
-    };
     let task = tokio::spawn(control::run(
         client,
-        context,
+        context(),
         persist,
         orders,
         shutdown.clone(),
@@ -445,4 +458,52 @@ async fn an_absent_registry_is_unreachable_and_a_bad_address_none() {
     for bad in ["", "registry:9090", "ftp://x"] {
         assert!(RegistryClient::new(bad, me(), None).is_err(), "{bad:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_control_stream_follows_other_calls_away_from_a_paused_replica() {
+    // Its stream has keep-alives and never ends, so only the switch can close it. Other calls hang.
+    let (opened, mut is_open) = watch::channel(false);
+    let stream = async move || {
+        opened.send_replace(true);
+        let ticks = tokio::time::interval(Duration::from_millis(100));
+        axum::body::Body::from_stream(futures::stream::unfold(ticks, async |mut ticks| {
+            ticks.tick().await;
+            Some((io::Result::Ok("\n"), ticks))
+        }))
+    };
+    let paused = Router::new()
+        .route("/control", get(stream))
+        .fallback(std::future::pending::<()>);
+    let standby = Router::new().fallback(async || StatusCode::SERVICE_UNAVAILABLE);
+    let others = format!("{},{}", serve(paused).await, serve(standby).await);
+    let (fake, client, _dir) = start_behind(&others).await;
+    let (orders, mut heard) = mpsc::channel(16);
+    let stop = CancellationToken::new();
+    tokio::spawn(control::run(
+        client.clone(),
+        context(),
+        |_| Ok(()),
+        orders,
+        stop,
+    ));
+    let opening = tokio::time::timeout(DEADLINE, is_open.wait_for(|is_open| *is_open));
+    drop(opening.await.unwrap().unwrap());
+
+    // The registry refuses the first registration, having checked its signature and token.
+    let error = client.register(&request()).await.unwrap_err();
+    assert!(matches!(error, CallError::Refused(_)), "{error}");
+    assert_eq!(fake.0.lock().unwrap().registrations, 1);
+    let order = tokio::time::timeout(DEADLINE, heard.recv()).await.unwrap();
+    assert_eq!(order.unwrap().number, 11);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_is_not_repeated_at_another_replica() {
+    let standby = Router::new().fallback(async || StatusCode::SERVICE_UNAVAILABLE);
+    let (_fake, client, _dir) = start_behind(&serve(standby).await).await;
+    // The second replica would respond with 404.
+    let error = client.drain(&NodeId::numbered(1)).await.unwrap_err();
+    let is_first = matches!(&error, CallError::Refused(problem) if problem.status == 503);
+    assert!(is_first, "{error}");
 }

@@ -53,6 +53,7 @@ fn facts() -> Facts {
             resolved: Ok(vec![[10, 0, 0, 2].into()]),
             is_name: true,
             unresolved_nodes: Vec::new(),
+            replica_faults: Vec::new(),
         }),
         ports: PortFacts {
             http: (8080, Listener::Node),

@@ -1,0 +1,216 @@
+//! `REGISTRY_URL`: one registry, or a comma-separated list of its replicas.
+//!
+//! Every replica serves every call, since a standby forwards to the active one. So a client stays with the URL that works, and
+//! tries the next after a connection failure, a timeout, or a status that means "unavailable". Any other response is the
+//! registry's own, and another replica would give the same.
+
+#[cfg(test)]
+mod tests;
+
+use std::{fmt, str::FromStr, sync::Arc, time::Duration};
+
+use reqwest::{RequestBuilder, Response, StatusCode, Url};
+use serde::Deserialize;
+use tokio::{sync::watch, time::timeout};
+
+use crate::http_client::{read_body, root_cause};
+
+/// What a command tells its user after [`SendError::NoReplica`].
+pub const NO_REPLICA_ADVICE: &str = "A failover takes a few seconds; try again. If this persists, check the replicas and etcd's quorum.";
+/// Largest error body that is read for its `detail`; a proxy's error page may be of any size.
+const MAX_PROBLEM_BYTES: usize = 4 << 10;
+
+/// The URLs of a registry, and which of them is in use. Clones share that choice.
+#[derive(Clone, Debug)]
+pub struct RegistryUrls {
+    /// At least one, without trailing slashes.
+    urls: Arc<[String]>,
+    current: watch::Sender<usize>,
+}
+
+/// An entry of the list that is not an HTTP URL.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{0:?}: expected http://host:port or https://host:port, or several such URLs separated by commas"
+)]
+pub struct InvalidUrl(pub String);
+
+/// What happens to a request when its replica is unavailable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retry {
+    /// It is sent to each other URL in turn. It must be idempotent: the first replica may have executed it.
+    OtherUrls,
+    /// It fails, and the next request starts at the next URL.
+    Never,
+}
+
+/// Why a request got no response.
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    /// The only attempt failed.
+    #[error(transparent)]
+    Http(reqwest::Error),
+    /// The only attempt timed out.
+    #[error("request timed out")]
+    Late,
+    /// Every URL of a list was tried.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    NoReplica(Vec<ReplicaFault>),
+}
+
+/// Why one replica is unavailable.
+#[derive(Debug)]
+pub struct ReplicaFault {
+    /// The replica's URL.
+    pub url: String,
+    /// Its status, if it responded.
+    pub status: Option<StatusCode>,
+    /// The cause, for people.
+    pub detail: String,
+}
+
+impl ReplicaFault {
+    async fn new(url: &str, outcome: Result<Response, SendError>, limit: Duration) -> Self {
+        let status = outcome.as_ref().ok().map(Response::status);
+        let detail = match outcome {
+            Ok(response) => {
+                let detail = timeout(limit, problem_detail(response)).await;
+                detail.ok().flatten().unwrap_or_default()
+            }
+            Err(SendError::Http(error)) => root_cause(&error),
+            Err(error) => error.to_string(),
+        };
+        Self {
+            url: url.to_owned(),
+            status,
+            detail,
+        }
+    }
+}
+
+impl fmt::Display for ReplicaFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { url, detail, .. } = self;
+        match self.status {
+            None => write!(f, "{url}: {detail}"),
+            Some(status) if detail.is_empty() => write!(f, "{url}: {status}"),
+            Some(status) => write!(f, "{url}: {status} ({detail})"),
+        }
+    }
+}
+
+/// Returns the `detail` of a problem document, safe to print.
+async fn problem_detail(response: Response) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Problem {
+        detail: String,
+    }
+    let body = read_body(response, MAX_PROBLEM_BYTES).await.ok()??;
+    let problem: Problem = serde_json::from_slice(&body).ok()?;
+    Some(problem.detail.replace(char::is_control, " "))
+}
+
+/// Returns the entries of a list, unchecked.
+pub fn split(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|url| !url.is_empty())
+}
+
+/// Whether a replica served a request. A proxy in front of a dead replica responds with 502 or 504.
+fn is_served(response: &Response) -> bool {
+    !matches!(
+        response.status(),
+        StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
+    )
+}
+
+impl FromStr for RegistryUrls {
+    type Err = InvalidUrl;
+
+    fn from_str(list: &str) -> Result<Self, InvalidUrl> {
+        let check = |url: &str| {
+            let scheme = url
+                .split_once("://")
+                .map(|(scheme, _)| scheme.to_ascii_lowercase());
+            match (scheme.as_deref(), Url::parse(url)) {
+                (Some("http" | "https"), Ok(_)) => Ok(url.trim_end_matches('/').to_owned()),
+                _ => Err(InvalidUrl(url.to_owned())),
+            }
+        };
+        let urls: Arc<[String]> = split(list).map(check).collect::<Result<_, _>>()?;
+        if urls.is_empty() {
+            return Err(InvalidUrl(list.to_owned()));
+        }
+        let current = watch::Sender::new(0);
+        Ok(Self { urls, current })
+    }
+}
+
+impl fmt::Display for RegistryUrls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.urls.join(","))
+    }
+}
+
+impl RegistryUrls {
+    /// Returns all URLs, in the order given.
+    pub fn all(&self) -> &[String] {
+        &self.urls
+    }
+
+    /// Whether there is another URL to fail over to.
+    pub fn is_list(&self) -> bool {
+        self.urls.len() > 1
+    }
+
+    /// Returns the URL at which the next request starts.
+    pub fn current(&self) -> &str {
+        &self.urls[*self.current.borrow()]
+    }
+
+    /// Sends the request that `request` builds for a URL. Returns the URL that responded, and its response once the head has
+    /// arrived, for which each attempt has `limit`.
+    ///
+    /// Where only one attempt is made, its response is returned whatever the status.
+    ///
+    /// # Errors
+    /// When no replica served the request.
+    pub async fn send(
+        &self,
+        retry: Retry,
+        limit: Duration,
+        mut request: impl FnMut(&str) -> RequestBuilder,
+    ) -> Result<(&str, Response), SendError> {
+        let (first, count) = (*self.current.borrow(), self.urls.len());
+        let mut faults = Vec::new();
+        for index in (first..count).chain(0..first) {
+            let url = self.urls[index].as_str();
+            let outcome = match timeout(limit, request(url).send()).await {
+                Ok(outcome) => outcome.map_err(SendError::Http),
+                Err(_) => Err(SendError::Late),
+            };
+            if outcome.as_ref().is_ok_and(is_served) {
+                // Only success moves the choice: when all replicas are slow, an open stream is worth keeping.
+                if let Some(fault) = faults.first()
+                    && self.current.send_replace(index) != index
+                {
+                    tracing::info!(url, %fault, "switched to another registry replica");
+                }
+            } else if retry == Retry::OtherUrls && self.is_list() {
+                faults.push(ReplicaFault::new(url, outcome, limit).await);
+                continue;
+            } else {
+                self.current.send_replace((index + 1) % count);
+            }
+            return outcome.map(|response| (url, response));
+        }
+        Err(SendError::NoReplica(faults))
+    }
+
+    /// Resolves once requests go to another URL than `url`. A stream from a paused or partitioned replica never ends by itself,
+    /// so its reader waits for this too.
+    pub async fn switched_from(&self, url: &str) {
+        let mut current = self.current.subscribe();
+        // Cannot fail: `self` holds the sender.
+        let _ = current.wait_for(|index| self.urls[*index] != url).await;
+    }
+}

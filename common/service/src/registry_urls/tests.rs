@@ -1,0 +1,162 @@
+//! Failover between real servers that refuse connections, hang, or respond with an error.
+
+use std::{
+    future::pending,
+    sync::atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
+};
+
+use axum::{Json, Router};
+use serde_json::json;
+use tokio::net::{TcpListener, TcpSocket};
+
+use super::*;
+use crate::http_client::builder;
+
+/// Long enough for a healthy server on a loaded machine; each hanging one costs this much.
+const LIMIT: Duration = Duration::from_secs(2);
+/// The status of a server that never responds.
+const HANGS: u16 = 0;
+
+struct Server {
+    url: String,
+    status: AtomicU16,
+    requests: AtomicUsize,
+}
+
+async fn server(status: u16) -> Arc<Server> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = Arc::new(Server {
+        url: format!("http://{}", listener.local_addr().unwrap()),
+        status: status.into(),
+        requests: 0.into(),
+    });
+    let state = Arc::clone(&server);
+    let routes = Router::new().fallback(async move || {
+        state.requests.fetch_add(1, SeqCst);
+        let Ok(status) = StatusCode::from_u16(state.status.load(SeqCst)) else {
+            return pending().await;
+        };
+        (status, Json(json!({ "detail": "no\nquorum" })))
+    });
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    server
+}
+
+/// Returns a port that refuses connections for as long as the socket lives.
+fn refusing() -> (TcpSocket, String) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", socket.local_addr().unwrap());
+    (socket, url)
+}
+
+fn list(urls: &[&str]) -> RegistryUrls {
+    urls.join(",").parse().unwrap()
+}
+
+async fn send(urls: &RegistryUrls, retry: Retry) -> Result<(&str, u16), SendError> {
+    let http = builder().no_proxy().build().unwrap();
+    let (url, response) = urls.send(retry, LIMIT, |url| http.get(url)).await?;
+    Ok((url, response.status().as_u16()))
+}
+
+async fn has_switched(urls: &RegistryUrls, from: &str) -> bool {
+    timeout(Duration::ZERO, urls.switched_from(from))
+        .await
+        .is_ok()
+}
+
+#[test]
+fn lists_are_trimmed_and_a_bad_entry_is_named() {
+    let urls: RegistryUrls = " http://a:1/, https://[::1]:2 ,".parse().unwrap();
+    assert_eq!(urls.to_string(), "http://a:1,https://[::1]:2");
+    for (list, entry) in [
+        ("", ""),
+        (" , ", " , "),
+        ("https://a:1,b:2", "b:2"),
+        ("http://a:1 http://b:2", "http://a:1 http://b:2"),
+        ("http://a,ftp://b", "ftp://b"),
+        ("http://,http://b", "http://"),
+    ] {
+        let error = list.parse::<RegistryUrls>().unwrap_err();
+        assert_eq!(error.0, entry, "{list:?}");
+    }
+}
+
+#[tokio::test]
+async fn unavailable_replicas_are_skipped_and_the_working_one_is_kept() {
+    let (_port, refused) = refusing();
+    let (paused, standby, active) = (server(HANGS).await, server(503).await, server(200).await);
+    let urls = list(&[&refused, &paused.url, &standby.url, &active.url]);
+    for _ in 0..2 {
+        let sent = send(&urls.clone(), Retry::OtherUrls)
+            .await
+            .map(|(_, status)| status);
+        assert_eq!((sent.unwrap(), urls.current()), (200, &*active.url));
+    }
+    let requests = [&paused, &standby, &active].map(|server| server.requests.load(SeqCst));
+    assert_eq!(requests, [1, 1, 2]);
+    assert!(has_switched(&urls, &refused).await);
+    assert!(!has_switched(&urls, &active.url).await);
+
+    active.status.store(502, SeqCst);
+    paused.status.store(200, SeqCst);
+    let sent = send(&urls, Retry::OtherUrls).await;
+    assert_eq!(sent.unwrap(), (&*paused.url, 200));
+}
+
+#[tokio::test]
+async fn a_refusal_by_the_registry_is_final() {
+    for status in [401, 404, 429, 500] {
+        let (first, second) = (server(status).await, server(200).await);
+        let urls = list(&[&first.url, &second.url]);
+        let sent = send(&urls, Retry::OtherUrls).await;
+        assert_eq!(sent.unwrap(), (&*first.url, status));
+        assert_eq!(second.requests.load(SeqCst), 0);
+    }
+}
+
+#[tokio::test]
+async fn without_any_replica_each_url_has_its_cause() {
+    let (_port, refused) = refusing();
+    let (paused, standby) = (server(HANGS).await, server(503).await);
+    let urls = list(&[&refused, &paused.url, &standby.url]);
+    let error = send(&urls, Retry::OtherUrls).await.unwrap_err();
+    let expected = format!(
+        "{refused}: Connection refused (os error 111); {}: request timed out; {}: 503 Service Unavailable (no quorum)",
+        paused.url, standby.url
+    );
+    assert_eq!(error.to_string(), expected);
+    assert!(!has_switched(&urls, &refused).await);
+}
+
+#[tokio::test]
+async fn a_request_without_retries_is_sent_once_and_the_next_one_moves_on() {
+    let (paused, active) = (server(HANGS).await, server(200).await);
+    let urls = list(&[&paused.url, &active.url]);
+    let sent = send(&urls, Retry::Never).await;
+    assert!(matches!(sent, Err(SendError::Late)), "{sent:?}");
+    assert_eq!(active.requests.load(SeqCst), 0);
+    assert_eq!(
+        send(&urls, Retry::Never).await.unwrap(),
+        (&*active.url, 200)
+    );
+}
+
+#[tokio::test]
+async fn a_single_url_passes_on_its_own_response_or_error() {
+    let busy = server(503).await;
+    let urls = list(&[&busy.url]);
+    assert_eq!(send(&urls, Retry::OtherUrls).await.unwrap().1, 503);
+    assert_eq!(busy.requests.load(SeqCst), 1);
+    assert!(!has_switched(&urls, &busy.url).await);
+
+    let (_port, refused) = refusing();
+    let error = send(&list(&[&refused]), Retry::OtherUrls)
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(&error, SendError::Http(cause) if cause.is_connect()),
+        "{error}"
+    );
+}
