@@ -179,8 +179,14 @@ pub fn read_key(path: &Path, password: Option<&str>) -> Result<Option<KeyPair>, 
     }
     if mode & 0o070 != 0 {
         // Kubernetes gives the files of a volume to the group of the pod whenever it mounts the volume (fsGroup).
-        tracing::info!(path = %path.display(), "the group could read the authority key; its mode is now 600");
-        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).map_err(io_error(path))?;
+        match fs::set_permissions(path, fs::Permissions::from_mode(0o600)) {
+            Ok(()) => {
+                tracing::info!(path = %path.display(), "the group could read the authority key; its mode is now 600");
+            }
+            // A mounted Secret belongs to root, and the pod reads it through that group.
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
+            Err(error) => return Err(io_error(path)(error)),
+        }
     }
     Ok(Some(key))
 }
