@@ -39,7 +39,8 @@ def render(directory):
 
 
 def pod_templates(objects):
-    return {one["metadata"]["name"]: one["spec"]["template"] for one in objects if one["kind"] == "Deployment"}
+    workloads = [one for one in objects if one["kind"] in ("Deployment", "StatefulSet", "Job")]
+    return {one["metadata"]["name"]: one["spec"]["template"] for one in workloads}
 
 
 def environment(template):

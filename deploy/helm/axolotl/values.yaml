@@ -40,7 +40,21 @@ nodes:
   podTemplate: {}
 
 registry:
-  # The claim survives `helm uninstall`.
+  # More than one needs etcd, a host for each, and the cluster's DNS.
+  replicas: 1
+  etcd:
+    # host:port of each member. Empty: the store is on the registry's volume.
+    endpoints: []
+    # One for each chain.
+    prefix: axolotl
+    # An existing Secret with ca.crt, tls.crt and tls.key. Empty: no TLS.
+    tlsSecret: ""
+    # A Job that runs before the replicas start. `init` creates the store of a new chain, on install only. `move` moves the store
+    # from the volume of a stopped registry. Use `none` to reinstall, and with tools that treat every sync as an install.
+    setup: init
+  # With etcd: an existing Secret with authority_key and admin_token, which all replicas share.
+  keysSecret: ""
+  # The claim survives `helm uninstall`. With etcd, each replica has one.
   storage:
     size: 1Gi
     className: ""

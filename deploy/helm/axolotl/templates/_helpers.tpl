@@ -43,7 +43,7 @@ labels:
 {{- toJson (dict "metadata" ($template.metadata | default dict) "spec" $spec) -}}
 {{- end }}
 
-{{/* Metadata and the common part of the spec of a Deployment's pods. Takes (list $ COMPONENT CHECKSUM). */}}
+{{/* Metadata and the common part of the spec of a workload's pods. Takes (list $ COMPONENT CHECKSUM). */}}
 {{- define "axolotl.pod" -}}
 {{- $root := first . -}}
 {{- $component := index . 1 -}}
@@ -93,10 +93,11 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
+{{/* Takes (list $ SECRET). */}}
 {{- define "axolotl.settingsVolumes" -}}
 - name: settings
-  secret: {secretName: settings, defaultMode: 288}
-{{- with .Values.filesSecret }}
+  secret: {secretName: {{ last . }}, defaultMode: 288}
+{{- with (first .).Values.filesSecret }}
 - name: files
   secret: {secretName: {{ quote . }}, defaultMode: 288}
 {{- end }}

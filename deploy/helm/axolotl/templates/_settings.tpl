@@ -20,9 +20,18 @@ kubernetes_storage_size: nodes.storage.size
 node_registry_url: registry.service.clusterIP
 port: ""
 registry_url: registry.service.clusterIP
+replica_url: registry.replicas
 runtime: ""
 spare_nodes: nodes.spares
+store_ca_file: registry.etcd.tlsSecret
+store_cert_file: registry.etcd.tlsSecret
+store_key_file: registry.etcd.tlsSecret
+store_url: registry.etcd
 tls_port: ""
+{{- if .Values.registry.keysSecret }}
+admin_token_file: registry.keysSecret
+authority_key_file: registry.keysSecret
+{{- end }}
 {{- if .Values.genesis }}
 genesis_template_file: genesis
 {{- end }}

@@ -32,7 +32,7 @@ spec:
           {{- /* Each variable needs an entry in axolotl.ownSettings. */}}
           env:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
-            - {name: REGISTRY_URL, value: "http://{{ include "axolotl.registryHost" . }}:9090"}
+            - {name: REGISTRY_URL, value: "{{ include "axolotl.registryUrls" (list $ "http" 9090) }}"}
             - {name: GATEWAY_DATA_DIR, value: /data}
           ports:
             - {name: json-rpc, containerPort: 8545}
@@ -53,4 +53,4 @@ spec:
             {{- include "axolotl.settingsMounts" . | nindent 12 }}
       volumes:
         - {name: data, emptyDir: {}}
-        {{- include "axolotl.settingsVolumes" . | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}

@@ -1,4 +1,4 @@
-{{- if not .Values.registry.storage.existingClaim }}
+{{- if not (or .Values.registry.storage.existingClaim (include "axolotl.replicas" . | fromJson)) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,19 +1,55 @@
 {{- $checksum := print (include "axolotl.settings" .) (include "axolotl.templates" .) | sha256sum -}}
+{{- $replicas := include "axolotl.replicas" . | fromJson -}}
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ if $replicas }}StatefulSet{{ else }}Deployment{{ end }}
 metadata:
   name: registry
   {{- include "axolotl.metadata" (list $ "registry") | nindent 2 }}
 spec:
+  {{- if $replicas }}
+  replicas: {{ int $replicas.count }}
+  serviceName: registry-replicas
+  {{- /* No replica waits for one that is unready, or on a lost host. */}}
+  podManagementPolicy: Parallel
+  {{- /* The template is immutable, so its labels are only those that never change. */}}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        labels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.registry.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.registry.storage.size | quote }}
+  {{- else }}
   replicas: 1
   strategy:
     type: Recreate
+  {{- end }}
   selector:
     matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
   template:
     {{- include "axolotl.pod" (list $ "registry" $checksum) | nindent 4 }}
       serviceAccountName: registry
       automountServiceAccountToken: true
+      {{- if $replicas }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
+        {{- if .Values.registry.readZones }}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
+        {{- end }}
+      {{- end }}
       containers:
         - name: registry
           image: {{ include "axolotl.image" (list $ .Values.images.registry) | quote }}
@@ -39,9 +75,17 @@ spec:
             - {name: GENESIS_TEMPLATE_FILE, value: /etc/axolotl/templates/genesis.json}
             {{- end }}
             - {name: TLS_PORT, value: "9443"}
-            - {name: NODE_REGISTRY_URL, value: "https://{{ include "axolotl.registryHost" . }}:9443"}
+            - {name: NODE_REGISTRY_URL, value: "{{ include "axolotl.registryUrls" (list $ "https" 9443) }}"}
             {{- /* For probes, metrics and the gateway. */}}
             - {name: INSECURE_HTTP, value: "true"}
+            {{- if $replicas }}
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - {name: REPLICA_URL, value: "https://{{ include "axolotl.replicaHost" (list $ "$(POD_NAME)") }}:9443"}
+            {{- include "axolotl.storeVariables" . | nindent 12 }}
+            {{- end }}
           ports:
             - {name: http, containerPort: 9090}
             - {name: https, containerPort: 9443}
@@ -61,10 +105,17 @@ spec:
             - {name: data, mountPath: /data}
             - {name: templates, mountPath: /etc/axolotl/templates, readOnly: true}
             {{- include "axolotl.settingsMounts" . | nindent 12 }}
+            {{- if $replicas }}
+            {{- include "axolotl.storeMounts" . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- if $replicas }}
+        {{- include "axolotl.storeVolumes" . | nindent 8 }}
+        {{- else }}
         - name: data
           persistentVolumeClaim:
             claimName: {{ .Values.registry.storage.existingClaim | default "registry-data" | quote }}
+        {{- end }}
         - name: templates
           secret: {secretName: registry-templates, defaultMode: 288}
-        {{- include "axolotl.settingsVolumes" . | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
