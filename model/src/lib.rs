@@ -59,6 +59,7 @@
 //!
 //! A thief of the authority's key has worlds of his own: see [`theft`] and [`lockout`]. So have keys that are asked to
 //! sign two decisions of one number ([`signers`]), and a store that learns the epochs that it lacks ([`rebuild`]).
+//! The length of the veto is modelled in [`veto`].
 //!
 //! # Properties
 //!
@@ -125,6 +126,7 @@ pub mod signers;
 pub mod state;
 mod steps;
 pub mod theft;
+pub mod veto;
 
 pub use drafts::Recovery;
 pub use steps::Step;

@@ -69,6 +69,26 @@ pub enum Mutant {
     NewerStoreIgnored,
     /// No veto: a node seals although it reaches a quorum of unsealed members.
     NoVeto,
+    /// A connection that times out counts as an exit.
+    SilenceIsExit,
+    /// A connection that closes is an exit at once.
+    ExitsAtOnce,
+    /// A member counts as exited although it was heard through others afterwards.
+    RelayedCountsAsExited,
+    /// One exit shortens the veto.
+    OneExitSuffices,
+    /// A node takes its own closed connections as proof of exits.
+    LoneWitness,
+    /// A node believes a witness that it no longer hears.
+    StaleWitness,
+    /// The veto runs from the last block, whatever heartbeats came since.
+    ContactIgnored,
+    /// The heartbeats of a sealed member keep the veto up.
+    SealedKeepsContact,
+    /// A heartbeat counts each time it arrives.
+    HeartbeatReplayed,
+    /// Blocks stay rare although a heartbeat is missed.
+    MissedHeartbeatStaysIdle,
     /// Validators vote for changes that an authority signed which the offline keys have replaced, and obey it.
     ReplacedObeyed,
     /// A seat is given to a key that did not accept it.

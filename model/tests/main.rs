@@ -8,3 +8,4 @@ mod recovery;
 mod restart;
 mod signers;
 mod theft;
+mod veto;
