@@ -174,6 +174,8 @@ pub mod domain {
     pub const VOTE: &[u8] = b"axolotl/vote/1\0";
     /// Proposals.
     pub const PROPOSAL: &[u8] = b"axolotl/proposal/1\0";
+    /// Heartbeats between validators.
+    pub const HEARTBEAT: &[u8] = b"axolotl/heartbeat/1\0";
     /// Epoch records.
     pub const RECORD: &[u8] = b"axolotl/record/1\0";
     /// Requests of a node to the registry.

@@ -82,14 +82,20 @@ pub enum FieldFault {
     /// A time is 0 that must not be.
     #[error("no time but roundDeltaMs, minBlockIntervalMs and batchTimeoutMs may be 0")]
     ZeroTime,
-    /// An idle chain would be sealed although it is alive.
-    #[error("{interval_ms} is above a third of sealVetoMs ({seal_veto_ms})")]
+    /// Blocks are too rare to keep the veto up, and heartbeats cannot take their place.
+    #[error(
+        "{interval_ms} is above a third of sealVetoMs ({seal_veto_ms}), which is allowed only up to {MAX_IDLE_INTERVAL_MS} \
+         and with a sealVetoMs of at least {MIN_VETO_MS}; lower the interval or raise sealVetoMs"
+    )]
     EmptyBlockInterval {
         /// The interval.
         interval_ms: u64,
         /// A block that is younger than this prevents a seal.
         seal_veto_ms: u64,
     },
+    /// A single late heartbeat would end the veto.
+    #[error("must be at least {MIN_VETO_MS}; write null to always wait for sealVetoMs")]
+    ShortExitVeto,
     /// Empty blocks would come more often than other blocks may.
     #[error("{interval_ms} is above emptyBlockIntervalMs ({empty_ms})")]
     MinBlockInterval {
@@ -140,9 +146,21 @@ pub struct Timing {
     pub max_timeout_ms: u64,
     /// Interval at which the votes of an unfinished round are sent again.
     pub rebroadcast_ms: u64,
-    /// A node refuses to seal its epoch while votes decided a block within this time.
+    /// A node refuses to seal its epoch for this long after the last block that votes decided, and after the last heartbeats
+    /// of a quorum.
     pub seal_veto_ms: u64,
+    /// The shorter veto that applies where validators have seen so many others exit that no quorum is left. Without it the
+    /// full veto always applies. Release c010081 refuses a genesis with this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exit_veto_ms: Option<u64>,
 }
+
+/// Shortest veto that heartbeats between validators can keep up: they come once a second.
+pub const MIN_VETO_MS: u64 = 3_000;
+/// `exitVetoMs` of a new chain.
+pub const DEFAULT_EXIT_VETO_MS: u64 = MIN_VETO_MS;
+/// Longest interval between empty blocks that needs no longer veto.
+pub const MAX_IDLE_INTERVAL_MS: u64 = 60_000;
 
 impl Timing {
     /// Returns the longest pause after a block while transactions wait.
@@ -151,6 +169,16 @@ impl Timing {
             0 => self.batch_timeout_ms.unwrap_or(0),
             interval => interval,
         }
+    }
+
+    /// Returns whether validators exchange heartbeats between blocks. Earlier releases refuse every genesis for which they do.
+    pub fn has_heartbeats(&self) -> bool {
+        self.exit_veto_ms.is_some() || self.has_rare_blocks()
+    }
+
+    /// Returns whether empty blocks are too rare to keep the veto up by themselves.
+    fn has_rare_blocks(&self) -> bool {
+        self.empty_block_interval_ms > self.seal_veto_ms / 3
     }
 }
 
@@ -167,6 +195,7 @@ impl Default for Timing {
             max_timeout_ms: 3_000,
             rebroadcast_ms: 700,
             seal_veto_ms: 15_000,
+            exit_veto_ms: None,
         }
     }
 }
@@ -438,7 +467,12 @@ impl AxolotlGenesis {
         if timeouts.contains(&0) {
             return fault("axolotl.timing", FieldFault::ZeroTime);
         }
-        if t.empty_block_interval_ms > t.seal_veto_ms / 3 {
+        if t.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
+            return fault("axolotl.timing.exitVetoMs", FieldFault::ShortExitVeto);
+        }
+        if t.has_rare_blocks()
+            && (t.empty_block_interval_ms > MAX_IDLE_INTERVAL_MS || t.seal_veto_ms < MIN_VETO_MS)
+        {
             return fault(
                 "axolotl.timing.emptyBlockIntervalMs",
                 FieldFault::EmptyBlockInterval {

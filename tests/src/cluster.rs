@@ -12,7 +12,10 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{DiscoverResponse, Event, Problem, StatusResponse};
+use axolotl_common::{
+    genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
+    registry_api::{DiscoverResponse, Event, Problem, StatusResponse},
+};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -67,6 +70,37 @@ impl Cluster {
             registry_env: vec![timers.variable()],
         };
         let mut cluster = Self::prepare(options)?;
+        cluster.start_registry()?;
+        cluster.wait_healthy(nodes, START).await?;
+        cluster.wait_rpc(nodes, START).await?;
+        Ok(cluster)
+    }
+
+    /// As [`Self::start_with`], on a development chain with these fields in the `timing` of its genesis.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub async fn start_with_timing(
+        nodes: usize,
+        timers: Timers,
+        timing: serde_json::Value,
+    ) -> anyhow::Result<Self> {
+        let mut cluster = Self::prepare(Options {
+            nodes,
+            registry_env: vec![timers.variable()],
+        })?;
+        let template = serde_json::json!({
+            "config": chain_config(DEV_CHAIN_ID),
+            "alloc": dev_alloc(),
+            "axolotl": { "timing": timing },
+        });
+        let file = cluster.home().join("template.json");
+        fs::write(&file, template.to_string())?;
+        let variable = (
+            "GENESIS_TEMPLATE_FILE".to_owned(),
+            file.display().to_string(),
+        );
+        cluster.options.registry_env.push(variable);
         cluster.start_registry()?;
         cluster.wait_healthy(nodes, START).await?;
         cluster.wait_rpc(nodes, START).await?;

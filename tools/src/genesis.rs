@@ -17,8 +17,8 @@ use anyhow::{Context, ensure};
 use axolotl_common::{
     Member, NodeId, PublicKey, QuorumRule, VolumeId,
     genesis::{
-        DEFAULT_CHANGE_DELAY_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID, GenesisDocument,
-        MAX_TEMPLATE_BYTES, chain_config,
+        DEFAULT_CHANGE_DELAY_MS, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
+        GenesisDocument, MAX_TEMPLATE_BYTES, chain_config,
     },
     ids::ParseIdError,
     limits::{
@@ -409,6 +409,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         "quorum": args.quorum.rule(),
         "maxLogBytes": DEFAULT_MAX_LOG_BYTES,
         "minTermBlocks": DEFAULT_MIN_TERM_BLOCKS,
+        "timing": { "exitVetoMs": DEFAULT_EXIT_VETO_MS },
         "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
     });
     if let Some(key) = args.authority_key {

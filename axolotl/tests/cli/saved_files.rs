@@ -145,12 +145,16 @@ async fn a_template_keeps_roles_and_makes_room_for_rare_blocks() {
     ))
     .await;
     let second = home
-        .succeed("genesis template --chain-id 5 --alloc 1.json --empty-block-interval 60s")
+        .succeed("genesis template --chain-id 5 --alloc 1.json --empty-block-interval 2m")
         .await;
     let template: Value = serde_json::from_str(&second.stdout).unwrap();
     assert_eq!(template["axolotl"]["permissions"], true);
-    assert_eq!(template["axolotl"]["timing"]["sealVetoMs"], 180_000);
-    assert!(second.stderr.contains("at least 3m"), "{second:?}");
+    assert_eq!(template["axolotl"]["timing"]["sealVetoMs"], 360_000);
+    assert!(second.stderr.contains("at least 6m"), "{second:?}");
+    let third = home
+        .succeed("genesis template --chain-id 5 --alloc 1.json --empty-block-interval 60s")
+        .await;
+    assert!(!third.stdout.contains("sealVetoMs"), "{third:?}");
 }
 
 #[tokio::test]

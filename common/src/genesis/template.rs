@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    AxolotlGenesis, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID, FieldFault, GenesisDocument,
-    GenesisError, Timing, chain_config, dev_alloc,
+    AxolotlGenesis, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID, FieldFault,
+    GenesisDocument, GenesisError, Timing, chain_config, dev_alloc,
 };
 use crate::{
     crypto::PublicKey,
@@ -135,11 +135,13 @@ impl GenesisTemplate {
     ) -> Result<GenesisDocument, GenesisError> {
         let mut axolotl = self.axolotl.clone();
         let timing = axolotl.entry("timing").or_insert_with(|| json!({}));
-        if let Value::Object(timing) = timing
-            && !timing.contains_key("minBlockIntervalMs")
-        {
-            let timeout = timing.entry("batchTimeoutMs");
-            timeout.or_insert(DEFAULT_BATCH_TIMEOUT_MS.into());
+        if let Value::Object(timing) = timing {
+            if !timing.contains_key("minBlockIntervalMs") {
+                let timeout = timing.entry("batchTimeoutMs");
+                timeout.or_insert(DEFAULT_BATCH_TIMEOUT_MS.into());
+            }
+            let veto = timing.entry("exitVetoMs");
+            veto.or_insert(DEFAULT_EXIT_VETO_MS.into());
         }
         axolotl
             .entry("maxLogBytes")
@@ -305,10 +307,32 @@ mod tests {
     }
 
     #[test]
+    fn a_new_chain_has_the_exit_veto_unless_its_template_declines() {
+        for (timing, expected) in [
+            (json!({}), Some(json!(3_000))),
+            (json!({ "exitVetoMs": 9_000 }), Some(json!(9_000))),
+            // Left out, so that earlier releases accept the genesis.
+            (json!({ "exitVetoMs": null }), None),
+        ] {
+            let axolotl = json!({ "timing": timing });
+            let own = json!({ "config": chain_config(4242), "alloc": {}, "axolotl": axolotl });
+            let own = template(&own).unwrap();
+            let chain = form(&own).unwrap();
+            let found = chain.value()["axolotl"]["timing"].get("exitVetoMs");
+            assert_eq!(found, expected.as_ref(), "{timing}");
+            assert!(own.differences(&chain).is_empty(), "{timing}");
+        }
+    }
+
+    #[test]
     fn a_development_chain_has_the_ten_accounts() {
         let formed = form(&GenesisTemplate::development(&Timing::default())).unwrap();
         assert_eq!(formed.chain().id.0, DEV_CHAIN_ID);
-        assert_eq!(formed.axolotl().timing, Timing::default());
+        let timing = Timing {
+            exit_veto_ms: Some(DEFAULT_EXIT_VETO_MS),
+            ..Timing::default()
+        };
+        assert_eq!(formed.axolotl().timing, timing);
         let alloc = formed.value()["alloc"].as_object().unwrap();
         assert!(
             DEV_ACCOUNTS

@@ -52,7 +52,7 @@ fn each_wrong_value_is_named() {
         ("/axolotl/timing/proposeMs", 0.into(), "axolotl.timing"),
         (
             "/axolotl/timing/emptyBlockIntervalMs",
-            5001.into(),
+            60_001.into(),
             "emptyBlockIntervalMs",
         ),
     ];
@@ -88,4 +88,29 @@ fn only_a_legacy_genesis_may_name_the_unused_offline_key() {
     let document = GenesisDocument::from_value(value.clone()).unwrap();
     assert_eq!(document.hash(), Hash::sha256(value.to_string().as_bytes()));
     assert_eq!(document.axolotl().offline_keys, None);
+}
+
+#[test]
+fn only_a_genesis_that_earlier_releases_refuse_has_heartbeats() {
+    use serde_json::json;
+    let heartbeats = |timing: &Value| {
+        let mut value = dev_genesis(&sample(), 1);
+        value["axolotl"]["timing"] = timing.clone();
+        let document = GenesisDocument::from_value(value).ok()?;
+        Some(document.axolotl().timing.has_heartbeats())
+    };
+    let (idle, veto) = ("emptyBlockIntervalMs", "sealVetoMs");
+    for (timing, expected) in [
+        (json!({}), Some(false)),
+        (json!({ idle: 120_000, veto: 360_000 }), Some(false)),
+        (json!({ idle: 500, veto: 1_500 }), Some(false)),
+        (json!({ idle: 5_001 }), Some(true)),
+        (json!({ idle: 60_000 }), Some(true)),
+        (json!({ "exitVetoMs": 3_000 }), Some(true)),
+        (json!({ "exitVetoMs": 2_999 }), None),
+        (json!({ idle: 60_001 }), None),
+        (json!({ idle: 5_000, veto: 2_999 }), None),
+    ] {
+        assert_eq!(heartbeats(&timing), expected, "{timing}");
+    }
 }

@@ -12,7 +12,9 @@ pub struct Sight {
     pub running: Duration,
     /// Time since votes last decided a block in this process. Blocks from sync, replay or adoption do not count.
     pub decided: Option<Duration>,
-    /// Time for which such a block prevents a seal; set by the genesis.
+    /// Time since this process last had heartbeats from a quorum that may vote.
+    pub contact: Option<Duration>,
+    /// Time for which either prevents a seal; set by the genesis.
     pub limit: Duration,
     /// Members of the epoch that are not sealed and may vote, and that answered a ping within 5 s, this
     /// node included.
@@ -43,6 +45,17 @@ pub enum Veto {
         /// The epoch's quorum.
         quorum: usize,
     },
+    /// A quorum that may vote sent heartbeats a moment ago.
+    #[error(
+        "a quorum sent heartbeats {:.1} s ago, less than {} s",
+        .age.as_secs_f64(), .limit.as_secs_f64()
+    )]
+    Contact {
+        /// Time since those heartbeats.
+        age: Duration,
+        /// Time for which they prevent a seal.
+        limit: Duration,
+    },
     /// The process started a moment ago.
     #[error(
         "this node started {:.1} s ago, less than {} s",
@@ -57,6 +70,7 @@ impl Veto {
         match self {
             Self::Decided { .. } => "veto_decided",
             Self::QuorumInReach { .. } => "veto_quorum",
+            Self::Contact { .. } => "veto_contact",
             Self::Settling(_) => "veto_settling",
         }
     }
@@ -71,6 +85,9 @@ pub fn veto(sight: &Sight) -> Option<Veto> {
     if unsealed >= quorum {
         return Some(Veto::QuorumInReach { unsealed, quorum });
     }
+    if let Some(age) = sight.contact.filter(|age| *age < limit) {
+        return Some(Veto::Contact { age, limit });
+    }
     (sight.running < SETTLING).then_some(Veto::Settling(sight.running))
 }
 
@@ -83,6 +100,7 @@ mod tests {
         let dead = Sight {
             running: Duration::from_secs(60),
             decided: Some(Duration::from_secs(15)),
+            contact: Some(Duration::from_secs(15)),
             limit: Duration::from_secs(15),
             unsealed: 2,
             quorum: 3,
@@ -110,6 +128,14 @@ mod tests {
                     ..dead
                 },
                 Some("a block was finalised"),
+            ),
+            (
+                Sight {
+                    decided: None,
+                    contact: Some(Duration::from_millis(14_900)),
+                    ..dead
+                },
+                Some("a quorum sent heartbeats 14.9 s ago"),
             ),
             (
                 Sight {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::{
     agent::AgentEffect,
+    heartbeats::SignedHeartbeat,
     input::TimerId,
     log_record::LogRecord,
     message::{Message, SignedVote},
@@ -87,6 +88,8 @@ pub enum Effect {
     Flush,
     /// Send to all validators.
     Broadcast(Message),
+    /// Send to all validators, on the path of votes. Needs no durability.
+    Heartbeat(Box<SignedHeartbeat>),
     /// Set a timer; replaces a timer with the same id.
     SetTimer {
         /// The timer.

@@ -25,8 +25,8 @@
 //! `future`), what is logged and replayed ([`LogRecord`]), and who may sign at all (`amnesia`, `signatures`).
 //!
 //! A height starts with [`Input::Begin`] and rests until there is a reason for the first round: an authenticated
-//! message about the height, work, or the empty-block interval. The core is always started first and receives input
-//! afterwards, since it drops some kinds of messages before its start.
+//! message about the height, work, the empty-block interval, or a missed heartbeat (`heartbeats`). The core is always
+//! started first and receives input afterwards, since it drops some kinds of messages before its start.
 //!
 //! # Invariants
 //! 1. Nothing is sent before it is durable: within the effects of a turn all records come first, then one flush, then
@@ -65,6 +65,7 @@ mod driver;
 mod effect;
 mod epoch;
 mod future;
+mod heartbeats;
 mod input;
 mod known_heads;
 mod latencies;
@@ -93,6 +94,7 @@ pub use budget::build_budget;
 pub use deferred_relays::DeferredRelays;
 pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
 pub use effect::{Effect, FatalError, ProposalFault, in_one_turn};
+pub use heartbeats::{PeerHeartbeat, SignedHeartbeat};
 pub use input::{BlockSummary, Config, HeightStart, Input, Now, TimerId, TimerKind, Verdict};
 pub use known_heads::KnownHeads;
 pub use log_record::{LogEntry, LogRecord};

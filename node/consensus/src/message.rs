@@ -23,8 +23,8 @@ use bytes::Bytes;
 
 /// First byte of every message.
 pub const WIRE_VERSION: u8 = 1;
-/// Versions above [`WIRE_VERSION`] that count as those of newer releases; other first bytes are garbage. The engine
-/// uses the last of them for previews.
+/// Versions above [`WIRE_VERSION`] that count as those of newer releases; other first bytes are garbage. The last two
+/// are used for heartbeats and for the engine's previews.
 const NEWER_VERSIONS: u8 = 14;
 
 /// Meaning of a [`RoundCertificate`].

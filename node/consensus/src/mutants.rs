@@ -19,6 +19,32 @@ axolotl_common::mutants! {
     PrunedAboveHeads,
     /// The node seals even when it sees its chain alive.
     VetoIgnored,
+    /// The node applies the exit veto without any evidence.
+    ExitsAssumed,
+    /// The node takes its own closed connections as proof of exits.
+    LoneWitness,
+    /// The node believes a witness that it no longer hears.
+    StaleWitness,
+    /// A connection that closes is an exit at once.
+    ExitsAtOnce,
+    /// One exit shortens the veto, although the other missing validators are only silent.
+    OneExitSuffices,
+    /// A validator counts as exited although it was heard through others afterwards.
+    RelayedCountsAsExited,
+    /// The veto runs from the last block, whatever heartbeats came since.
+    ContactIgnored,
+    /// The heartbeats of a sealed validator keep the veto up.
+    SealedKeepsContact,
+    /// A heartbeat counts each time it arrives.
+    HeartbeatReplayed,
+    /// Blocks stay rare although a validator's heartbeats are missed.
+    MissedHeartbeatStaysIdle,
+    /// Blocks stay rare although a validator's last votes are missing.
+    MissingVotesStayIdle,
+    /// Blocks stay rare although a record or a fork waits for a height.
+    PendingChangeStaysIdle,
+    /// Blocks stay rare although a restarted validator has yet to show that it votes.
+    RestartStaysIdle,
     /// The node promises to obey no lower ballot, and refuses to seal only then.
     PromisedBeforeVeto,
     /// The node obeys every registry, whichever it has met.

@@ -1,5 +1,5 @@
-//! A validator: the driver that decides blocks, the agent that follows the registry, and the planned records that
-//! wait for a block. Pure: inputs come in, effects come out in order.
+//! A validator: the driver that decides blocks, the agent that follows the registry, the planned records that
+//! wait for a block, and the heartbeats between blocks. Pure: inputs come in, effects come out in order.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,9 +7,10 @@ use axolotl_common::{Epoch, Hash, Height, Round, SignedRecord};
 use bytes::Bytes;
 
 use crate::{
-    agent::{self, Agent, AgentConfig, Situation, Unfitness},
+    agent::{self, Agent, AgentConfig, AgentInput, Notice, SealVeto, Situation, Unfitness},
     driver::{Admission, Driver},
     effect::Effect,
+    heartbeats::{Heartbeats, SignedHeartbeat},
     input::{Config, HeightStart, Input, Now, Verdict},
     log_record::LogRecord,
     message::Message,
@@ -29,6 +30,9 @@ pub struct Validator {
     /// Generation of the authority that this node obeys.
     generation: u64,
     offers: Offers,
+    heartbeats: Option<Heartbeats>,
+    /// Length of the veto unless exits are proven.
+    full_veto: Duration,
 }
 
 /// Records that this node put into its own blocks.
@@ -45,9 +49,10 @@ struct Offers {
 impl Validator {
     /// Creates a validator that waits for its first height; see [`Self::replay`].
     pub fn new(config: Config, agent: AgentConfig) -> Self {
-        let seal_veto = Duration::from_millis(config.timing.seal_veto_ms);
         Self {
-            agent: Agent::new(agent, config.chain, seal_veto),
+            agent: Agent::new(agent, config.chain),
+            heartbeats: Heartbeats::new(&config),
+            full_veto: Duration::from_millis(config.timing.seal_veto_ms),
             driver: Driver::new(config),
             pending: PendingRecords::default(),
             generation: 0,
@@ -64,12 +69,7 @@ impl Validator {
     /// Processes one input. After [`Effect::Fatal`] there must be no further input.
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
         let effects = match input {
-            Input::Agent(input) => {
-                self.generation = input.situation.obeyed_generation();
-                let (driver, pending) = (&mut self.driver, &mut self.pending);
-                driver.note_connected(input.situation.peers.iter().map(|peer| peer.key));
-                self.agent.step(driver, pending, now, *input)
-            }
+            Input::Agent(input) => self.notice(now, *input),
             Input::Checked {
                 height,
                 round,
@@ -95,6 +95,56 @@ impl Validator {
             input => self.driver.step(now, input),
         };
         self.with_records(now, effects)
+    }
+
+    /// Processes a heartbeat of another validator, and returns whether it is to be relayed. It may bring [`Self::wakes_at`]
+    /// forward.
+    pub fn receive_heartbeat(&mut self, now: Now, signed: SignedHeartbeat) -> Admission {
+        match &mut self.heartbeats {
+            Some(heartbeats) => heartbeats.receive(now, &self.driver, signed),
+            None => Admission::Ignore("this chain has no heartbeats"),
+        }
+    }
+
+    fn notice(&mut self, now: Now, input: AgentInput) -> Vec<Effect> {
+        let situation = &input.situation;
+        self.generation = situation.obeyed_generation();
+        let connected = situation.peers.iter().map(|peer| peer.key);
+        self.driver.note_connected(connected);
+        let mut effects = match input.notice {
+            Notice::Wake => self.wake_heartbeats(now, situation),
+            _ => Vec::new(),
+        };
+        let veto = self.seal_veto(now, situation);
+        let (driver, pending) = (&mut self.driver, &mut self.pending);
+        effects.extend(self.agent.step(driver, pending, now, input, veto));
+        effects
+    }
+
+    /// Sends the heartbeat and starts the empty block that are due.
+    fn wake_heartbeats(&mut self, now: Now, situation: &Situation) -> Vec<Effect> {
+        let Some(heartbeats) = &mut self.heartbeats else {
+            return Vec::new();
+        };
+        let has_record = self.pending.newest().is_some();
+        let sent = heartbeats.send(now, &self.driver, situation, has_record);
+        let mut effects = Vec::from_iter(sent.map(|signed| Effect::Heartbeat(Box::new(signed))));
+        if heartbeats
+            .block_due(&self.driver)
+            .is_some_and(|due| due <= now)
+        {
+            effects.extend(self.driver.stop_resting(now));
+        }
+        effects
+    }
+
+    fn seal_veto(&self, now: Now, situation: &Situation) -> SealVeto {
+        let heartbeats = self.heartbeats.as_ref();
+        let shorter = heartbeats.and_then(|own| own.exit_veto(now, &self.driver, situation));
+        SealVeto {
+            limit: shorter.map_or(self.full_veto, |veto| veto.min(self.full_veto)),
+            contact: heartbeats.and_then(|own| own.contact(now)),
+        }
     }
 
     /// Returns why this node does not vote for a valid block, if the block changes the validators.
@@ -180,9 +230,11 @@ impl Validator {
         self.pending.all().iter().map(shown).collect()
     }
 
-    /// Returns the time at which [`Notice::Wake`](crate::agent::Notice::Wake) is due.
+    /// Returns the time at which [`Notice::Wake`] is due.
     pub fn wakes_at(&self) -> Now {
-        self.agent.wakes_at(&self.pending)
+        let agent = self.agent.wakes_at(&self.pending);
+        let heartbeats = self.heartbeats.as_ref();
+        heartbeats.map_or(agent, |own| agent.min(own.wakes_at(&self.driver)))
     }
 
     /// Returns the block of this hash that is in no chain yet: this node is locked on it, or has staged it. A peer

@@ -18,6 +18,7 @@ mod lost_votes;
 mod quorum_loss;
 mod scale;
 mod sim;
+mod vetoes;
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;

@@ -200,6 +200,9 @@ pub struct PeerInfo {
     pub status: Option<PeerStatus>,
     /// Time at which that status arrived.
     pub status_at: Option<Instant>,
+    /// When the peer closed its last working connection, as a process does that exits, if it was redialled since without
+    /// success. `None` after a timeout, and where this node closed the connection.
+    pub closed_at: Option<Instant>,
 }
 
 /// Commands to the service.

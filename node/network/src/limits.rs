@@ -123,6 +123,10 @@ pub const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(5);
 /// A peer counts as connected while its last pong is at most so old.
 pub const PONG_FRESH: Duration = Duration::from_secs(5);
 
+/// A connection that ends counts as closed by its peer only if the last pong is at most so old. Otherwise it may have timed out.
+pub const PONG_BEFORE_CLOSE: Duration = Duration::from_secs(3);
+const _: () = assert!(PONG_BEFORE_CLOSE.as_millis() < UNACKNOWLEDGED_TIMEOUT.as_millis());
+
 /// Interval at which the service checks its timers.
 pub const TICK: Duration = Duration::from_millis(100);
 /// Dials without a growing back-off after a peer closed the connection before it sent its status:

@@ -16,8 +16,9 @@ use super::{
     limits::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
         FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS, MAX_DIALS_PER_TICK,
-        PONG_FRESH, PONG_OVERDUE, RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S, REQUESTS_PER_S,
-        STATUS_DELAY, STATUS_INTERVAL, TRANSACTION_BYTES_PER_S, TRANSACTION_MESSAGES_PER_S,
+        PONG_BEFORE_CLOSE, PONG_FRESH, PONG_OVERDUE, RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S,
+        REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL, TRANSACTION_BYTES_PER_S,
+        TRANSACTION_MESSAGES_PER_S,
     },
     score::{Fault, Rate, Score},
 };
@@ -53,6 +54,10 @@ struct Peer {
     /// Whether the node was notified that the peer is connected.
     announced: bool,
     dialling: bool,
+    /// When the peer closed its last working connection, unless there was another one since.
+    closed_at: Option<Instant>,
+    /// Whether the peer was dialled since then.
+    redialled: bool,
     backoff: Duration,
     /// Connections in a row that ended without a status.
     refusals: u32,
@@ -81,6 +86,8 @@ impl Peer {
             subscribed: false,
             announced: false,
             dialling: false,
+            closed_at: None,
+            redialled: false,
             backoff: Duration::ZERO,
             refusals: 0,
             dial_due: now,
@@ -256,6 +263,7 @@ impl Peers {
                 let addresses = peer.addresses();
                 if !addresses.is_empty() {
                     peer.dialling = true;
+                    self.changed |= !std::mem::replace(&mut peer.redialled, true);
                     dials.push((*key, addresses));
                 }
             }
@@ -290,6 +298,7 @@ impl Peers {
             peer.status_due = now + pause;
         }
         peer.connections.push((id, now));
+        peer.closed_at = None;
         peer.dialling = false;
         if let Some(address) = address.and_then(|address| strip_peer(key, address)) {
             peer.good = Some(address);
@@ -320,6 +329,19 @@ impl Peers {
             }
             self.changed = true;
         }
+    }
+
+    /// Records that the other end closed a connection, or that it broke.
+    pub(crate) fn closed_by_peer(&mut self, now: Instant, key: &PublicKey, id: ConnectionId) {
+        if let Some(peer) = self.map.get_mut(key)
+            && matches!(peer.connections[..], [(last, _)] if last == id)
+            && peer
+                .last_pong
+                .is_some_and(|at| now - at <= PONG_BEFORE_CLOSE)
+        {
+            (peer.closed_at, peer.redialled) = (Some(now), false);
+        }
+        self.disconnected(now, key, id);
     }
 
     /// Returns the connections whose pong is overdue. They count as closed from now on: closing a dead one may
@@ -522,6 +544,7 @@ impl Peers {
             last_pong: peer.last_pong,
             status: peer.status.as_ref().map(|(status, _)| status.clone()),
             status_at: peer.status.as_ref().map(|(_, at)| *at),
+            closed_at: peer.closed_at.filter(|_| peer.redialled),
         };
         Some(shown.map(info).collect())
     }

@@ -349,7 +349,11 @@ impl Service {
             } => {
                 if let Some(key) = public_key(&peer_id) {
                     tracing::debug!(peer = %key, ?cause, "connection closed");
-                    self.parts.peers.disconnected(now, &key, connection_id);
+                    // There is no cause where this node closed the connection.
+                    match cause {
+                        Some(_) => self.parts.peers.closed_by_peer(now, &key, connection_id),
+                        None => self.parts.peers.disconnected(now, &key, connection_id),
+                    }
                     self.announce_changes(now);
                 }
             }

@@ -9,6 +9,8 @@ axolotl_common::mutants! {
     UnmetStart,
     /// The registry recovers although the lease of its cluster names a ballot that its store does not know.
     NewerStoreIgnored,
+    /// The registry skips its probe for validators that crashed and are being restarted.
+    CrashSkipsProbe,
     /// The registry changes the validators although the new ones, or the present ones, are no living quorum.
     QuorumIgnored,
     /// The registry adds a replacement although one is on its way.

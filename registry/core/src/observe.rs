@@ -3,6 +3,7 @@
 pub(crate) mod archives;
 pub(crate) mod budget;
 pub(crate) mod candidates;
+mod exits;
 pub(crate) mod expiry;
 pub(crate) mod fences;
 pub(crate) mod forks;

@@ -198,6 +198,7 @@ impl Core {
         Healing {
             state: &mut self.state,
             recovery: &mut self.recovery,
+            runtime_answers: self.runtime_fault.is_none(),
             logged: &mut self.logged,
             settings: &self.settings,
             out,

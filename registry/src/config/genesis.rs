@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::genesis::{
-    Difference, GenesisDocument, GenesisTemplate, MAX_TEMPLATE_BYTES, Timing,
+    Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES, Timing,
 };
 use axolotl_ledger::{TemplateError, TemplateFile, findings_in};
 use axolotl_service::user_file;
@@ -127,11 +127,11 @@ fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Option
     let (empty, next) = (&args.empty_block_interval, &args.min_block_interval);
     if let Some(empty) = faults.duration("EMPTY_BLOCK_INTERVAL", empty, least) {
         timing.empty_block_interval_ms = empty.as_millis() as u64;
-        if timing.empty_block_interval_ms > timing.seal_veto_ms / 3 {
+        if timing.empty_block_interval_ms > MAX_IDLE_INTERVAL_MS {
             faults.add(format!(
-                "EMPTY_BLOCK_INTERVAL={}: at most {} s, or an idle chain would appear stalled",
+                "EMPTY_BLOCK_INTERVAL={}: at most {} s; a longer interval needs a genesis template",
                 args.empty_block_interval,
-                timing.seal_veto_ms / 3 / 1_000
+                MAX_IDLE_INTERVAL_MS / 1_000
             ));
         }
     }

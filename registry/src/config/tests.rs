@@ -91,7 +91,7 @@ fn all_faults_are_named_at_once() {
         "--docker-image",
         " ",
         "--empty-block-interval",
-        "6s",
+        "61s",
         "--min-block-interval",
         "soon",
         "--log-format",

@@ -21,7 +21,7 @@ use axolotl_common::{
     registry_api as api,
     tokens::{Token, TokenProof},
 };
-use axolotl_consensus::{LogRecord, Message, SignedVote};
+use axolotl_consensus::{LogRecord, Message, SignedHeartbeat, SignedVote};
 use axolotl_engine::engine::record_gossip;
 use axolotl_ledger::{
     Account, Block, ChainSpec, Receipt, TemplateFile, Transaction, read_header, read_planned,
@@ -174,6 +174,13 @@ pub const DECODERS: &[Decoder] = &[
         covers: &["node/consensus/src/message.rs"],
         samples: samples::messages,
         recode: |bytes| Some(Message::decode(bytes, MAX_BLOCK_BYTES).ok()?.encode()),
+        is_canonical: true,
+    },
+    Decoder {
+        name: "peer-heartbeat",
+        covers: &["node/consensus/src/heartbeats/message.rs"],
+        samples: samples::peer_heartbeats,
+        recode: |bytes| Some(SignedHeartbeat::decode(bytes)?.encode()),
         is_canonical: true,
     },
     Decoder {

@@ -27,7 +27,7 @@ use axolotl_common::{
     votes::PolkaCertificate,
 };
 use axolotl_consensus::{
-    LogEntry, LogRecord, Message, SignedVote,
+    LogEntry, LogRecord, Message, PeerHeartbeat, SignedHeartbeat, SignedVote,
     message::{
         Payload, Proposal, RoundCertificate, RoundCertificateKind, RoundSignature, SignedProposal,
         Vote,
@@ -251,6 +251,26 @@ pub(crate) fn messages() -> Vec<Vec<u8>> {
     payloads
         .map(|payload| Message { copy: 5, payload }.encode())
         .into()
+}
+
+pub(crate) fn peer_heartbeats() -> Vec<Vec<u8>> {
+    let heartbeat = PeerHeartbeat {
+        epoch: Epoch(1),
+        height: Height(7),
+        validator: key(1).public(),
+        sequence: 5,
+        votes: true,
+        wants_blocks: false,
+        exited: vec![key(2).public(), key(3).public()],
+    };
+    let signature = vote().signature;
+    vec![
+        SignedHeartbeat {
+            heartbeat,
+            signature,
+        }
+        .encode(),
+    ]
 }
 
 pub(crate) fn log_records() -> Vec<Vec<u8>> {

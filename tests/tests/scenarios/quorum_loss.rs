@@ -24,8 +24,8 @@ use serde_json::json;
 
 /// Blocks come back within this once a quorum of stopped validators is started again.
 const BACK: Duration = Duration::from_secs(10);
-/// An undisturbed recovery, from the loss to the record: kills come within it.
-const WITHIN: Duration = Duration::from_millis(15_500);
+/// An undisturbed recovery, from the loss to the record: kills come within it. Survivors that have just started veto for 10 s.
+const WITHIN: Duration = Duration::from_secs(8);
 
 /// `lost` of `n` validators end at once, their volumes with them. Returns when blocks came again, and the running load.
 async fn lose_once(
@@ -329,7 +329,9 @@ mod system {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_lost_quorum_fires_its_alerts() -> anyhow::Result<()> {
-        let mut cluster = Cluster::start(4).await?;
+        // With the exit veto the chain would be back before any alert fires.
+        let timing = json!({ "exitVetoMs": null, "minBlockIntervalMs": 0 });
+        let mut cluster = Cluster::start_with_timing(4, Timers::Production, timing).await?;
         let gateway = cluster.start_gateway().await?;
         let monitoring = Monitoring::start(&cluster, gateway.url(), 4).await?;
         let (_, traffic) = lose_once(&mut cluster, 4, 2).await?;

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{
-    genesis::{MAX_TEMPLATE_BYTES, Timing, chain_config},
+    genesis::{MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES, chain_config},
     limits::DEFAULT_GAS_LIMIT,
 };
 use axolotl_ledger::TemplateFile;
@@ -45,7 +45,7 @@ pub struct TemplateArgs {
     /// Fixed minimum interval between blocks, instead of --batch-timeout. It limits throughput.
     #[arg(long, conflicts_with = "batch_timeout", value_parser = options::time, value_name = "TIME")]
     min_block_interval: Option<Duration>,
-    /// Interval between empty blocks. Above 5s it delays the recovery of a lost quorum, which waits for three intervals.
+    /// Interval between empty blocks. Above 1m it delays the recovery of a lost quorum, which waits for three intervals.
     #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
     empty_block_interval: Duration,
     /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
@@ -131,11 +131,11 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
             axolotl["timing"][field] = ms(time).into();
         }
     }
-    let veto = ms(args.empty_block_interval).saturating_mul(3);
-    if veto > Timing::default().seal_veto_ms {
+    if ms(args.empty_block_interval) > MAX_IDLE_INTERVAL_MS {
+        let veto = ms(args.empty_block_interval).saturating_mul(3);
         axolotl["timing"]["sealVetoMs"] = veto.into();
         output::note(&format!(
-            "warning: with this --empty-block-interval, recovering a lost quorum takes at least {} (sealVetoMs)",
+            "warning: with this --empty-block-interval, recovering from silent validators takes at least {} (sealVetoMs)",
             humantime::format_duration(Duration::from_millis(veto))
         ));
     }

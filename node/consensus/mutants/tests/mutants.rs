@@ -22,7 +22,7 @@ use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
     byzantine::ActorKind, fleets, losses::random_loss, lost_votes, outages, random_setup, run,
-    schedules, thefts, world::Setup,
+    schedules, thefts, vetoes, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -199,6 +199,72 @@ fn the_veto() {
         "healthy",
         60,
         schedules::cut_off_registry,
+    );
+}
+
+#[test]
+fn only_proven_exits_shorten_the_veto() {
+    finds(Mutant::ExitsAssumed, "sealed", 3, vetoes::two_silent);
+    finds(
+        Mutant::OneExitSuffices,
+        "sealed",
+        3,
+        vetoes::one_exit_one_silent,
+    );
+    finds(Mutant::LoneWitness, "sealed", 3, vetoes::one_node_reset);
+    finds(Mutant::ExitsAtOnce, "sealed", 3, vetoes::briefly_reset);
+    finds(
+        Mutant::RelayedCountsAsExited,
+        "sealed",
+        3,
+        vetoes::relayed_then_silent,
+    );
+    finds(Mutant::StaleWitness, "sealed", 3, vetoes::witness_returns);
+    finds(OfRegistry::CrashSkipsProbe, "probe", 5, vetoes::two_crash);
+}
+
+#[test]
+fn heartbeats_of_a_voting_quorum_keep_the_veto_up() {
+    finds(
+        Mutant::ContactIgnored,
+        "sealed",
+        4,
+        vetoes::cut_off_while_idle,
+    );
+    finds(Mutant::HeartbeatReplayed, "progress", 2, vetoes::replayed);
+    finds(
+        Mutant::SealedKeepsContact,
+        "progress",
+        3,
+        vetoes::one_sealed_two_back,
+    );
+}
+
+#[test]
+fn blocks_are_rare_only_while_nothing_needs_them() {
+    finds(
+        Mutant::MissedHeartbeatStaysIdle,
+        "late",
+        4,
+        vetoes::voiceless_while_idle,
+    );
+    finds(
+        Mutant::MissingVotesStayIdle,
+        "idle",
+        2,
+        vetoes::away_while_idle,
+    );
+    finds(
+        Mutant::PendingChangeStaysIdle,
+        "idle",
+        2,
+        vetoes::fork_while_idle,
+    );
+    finds(
+        Mutant::RestartStaysIdle,
+        "idle",
+        2,
+        vetoes::upgraded_while_idle,
     );
 }
 

@@ -52,6 +52,9 @@ pub struct Situation {
     pub forks: ForkSchedule,
     /// Connected peers whose status is known.
     pub peers: Vec<PeerSeen>,
+    /// Peers that closed a working connection and have not been reached again despite redials, each with the time since the close.
+    /// A connection that timed out is not among them.
+    pub closed: Vec<(PublicKey, Duration)>,
     /// Time since the start of the process.
     pub running: Duration,
     /// Time since votes last decided a block in this process.

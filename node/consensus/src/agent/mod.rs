@@ -33,7 +33,7 @@ mod task;
 mod tests;
 mod turn;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use axolotl_common::{
     ChainRef, Hash, KeyPair, PublicKey, SignedRecord,
@@ -41,7 +41,7 @@ use axolotl_common::{
 };
 use bytes::Bytes;
 
-pub(crate) use self::survivor::unfitness;
+pub(crate) use self::survivor::{SealVeto, unfitness};
 pub use self::{
     effect::{AgentEffect, AuthorityFault, Judgement},
     input::{Activation, AgentInput, Notice, PeerSeen, Situation, Ticket},
@@ -68,17 +68,15 @@ pub struct AgentConfig {
 pub(crate) struct Agent {
     config: AgentConfig,
     chain: ChainRef,
-    seal_veto: Duration,
     tasks: Tasks,
     relay: Relay,
 }
 
 impl Agent {
-    pub(crate) fn new(config: AgentConfig, chain: ChainRef, seal_veto: Duration) -> Self {
+    pub(crate) fn new(config: AgentConfig, chain: ChainRef) -> Self {
         Self {
             config,
             chain,
-            seal_veto,
             tasks: Tasks::default(),
             relay: Relay::default(),
         }
@@ -109,6 +107,7 @@ impl Agent {
         pending: &mut PendingRecords,
         now: Now,
         input: AgentInput,
+        seal_veto: SealVeto,
     ) -> Vec<Effect> {
         let mut turn = Turn {
             now,
@@ -116,7 +115,7 @@ impl Agent {
             situation: &input.situation,
             config: &self.config,
             chain: &self.chain,
-            seal_veto: self.seal_veto,
+            seal_veto,
             tasks: &mut self.tasks,
             relay: &mut self.relay,
             driver,

@@ -24,6 +24,15 @@ pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
     driver.other_volume().map(Unfitness::OtherVolume)
 }
 
+/// What genesis and heartbeats contribute to the veto at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SealVeto {
+    /// Length of the veto.
+    pub(crate) limit: Duration,
+    /// Time since the last heartbeats of a quorum that may vote.
+    pub(crate) contact: Option<Duration>,
+}
+
 /// The state on which the rules of a seal depend.
 pub(super) struct Survivor<'a> {
     pub(super) driver: &'a mut Driver,
@@ -31,7 +40,7 @@ pub(super) struct Survivor<'a> {
     pub(super) chain: &'a ChainRef,
     pub(super) identity: &'a KeyPair,
     pub(super) carries: fn(&[u8]) -> Option<SignedRecord>,
-    pub(super) seal_veto: Duration,
+    pub(super) seal_veto: SealVeto,
 }
 
 impl Survivor<'_> {
@@ -138,7 +147,8 @@ impl Survivor<'_> {
         veto(&Sight {
             running: seen.running,
             decided: seen.decided,
-            limit: self.seal_veto,
+            contact: self.seal_veto.contact,
+            limit: self.seal_veto.limit,
             unsealed: others.count() + usize::from(own),
             quorum: set.quorum(),
         })

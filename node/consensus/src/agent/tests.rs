@@ -1,6 +1,6 @@
 mod planned;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     Appointment, Approval, Authorities, Decision, Epoch, EpochRecord, Fork, ForkSchedule, Height,
@@ -114,6 +114,7 @@ impl Bench {
             data_lost: false,
             forks: ForkSchedule::default(),
             peers: Vec::new(),
+            closed: Vec::new(),
             running: MINUTE,
             decided: None,
         };

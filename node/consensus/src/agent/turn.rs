@@ -16,7 +16,7 @@ use super::{
     Activation, AgentConfig, AgentEffect, AuthorityFault, DirectiveAnswer, DirectiveDone,
     DirectiveError, Judgement, Notice, Repeat, Situation, Ticket, block_at_hand,
     relay::{Relay, lacks},
-    survivor::Survivor,
+    survivor::{SealVeto, Survivor},
     task::{Next, Source, Tasks, Work},
 };
 use crate::{driver::Driver, effect::Effect, input::Now, mutant, pending::PendingRecords};
@@ -31,7 +31,7 @@ pub(super) struct Turn<'a> {
     pub(super) situation: &'a Situation,
     pub(super) config: &'a AgentConfig,
     pub(super) chain: &'a ChainRef,
-    pub(super) seal_veto: std::time::Duration,
+    pub(super) seal_veto: SealVeto,
     pub(super) tasks: &'a mut Tasks,
     pub(super) relay: &'a mut Relay,
     pub(super) driver: &'a mut Driver,

@@ -386,6 +386,24 @@ impl Driver {
         Some(&current.start.validators)
     }
 
+    /// Returns when this node entered the height being decided.
+    pub(crate) fn entered(&self) -> Option<Now> {
+        self.current.as_ref().map(|current| current.entered)
+    }
+
+    /// Returns whether the height waits for nothing but its empty block.
+    pub(crate) fn is_resting(&self) -> bool {
+        let timer = self.timer_id(TimerKind::EmptyBlock, Round(0));
+        !self.dead && self.timers.contains(&timer)
+    }
+
+    /// Starts a resting height before its empty block is due.
+    pub(crate) fn stop_resting(&mut self, now: Now) -> Vec<Effect> {
+        let timer = self.timer_id(TimerKind::EmptyBlock, Round(0));
+        self.out.push(Effect::CancelTimer(timer));
+        self.step(now, Input::Timer(timer))
+    }
+
     /// Records which peers are connected now.
     pub(crate) fn note_connected(&mut self, peers: impl Iterator<Item = PublicKey>) {
         self.attendance.note_connected(peers);

@@ -5,7 +5,7 @@ use axolotl_common::{
     ids::{MAX_HEIGHT, MAX_ROUND},
 };
 use axolotl_consensus::{
-    DecodeError, LogEntry, LogRecord, Message,
+    DecodeError, LogEntry, LogRecord, Message, PeerHeartbeat, SignedHeartbeat,
     log_record::{BlockVerdict, StepTimer},
     message::{
         MAX_MESSAGE_OVERHEAD, Payload, PolkaCertificate, Proposal, RoundCertificate,
@@ -308,5 +308,33 @@ proptest! {
         if let Ok(record) = LogRecord::decode(&bytes) {
             prop_assert_eq!(record.encode(), bytes);
         }
+    }
+}
+
+#[test]
+fn a_heartbeat_has_these_bytes_and_earlier_releases_ignore_it() {
+    let mut signed = SignedHeartbeat {
+        heartbeat: PeerHeartbeat {
+            epoch: Epoch(3),
+            height: Height(9),
+            validator: PublicKey([0xaa; 32]),
+            sequence: 5,
+            votes: true,
+            wants_blocks: false,
+            exited: vec![PublicKey([0xbb; 32])],
+        },
+        signature: Signature([0xcc; 64]),
+    };
+    let bytes = signed.encode();
+    assert_eq!(
+        hex(&bytes),
+        "0e03000000000000000900000000000000[aa*32]0500000000000000010001000000[bb*32][cc*64]"
+    );
+    assert!(Message::is_of_newer_release(&bytes));
+    let most = axolotl_common::membership::MAX_MEMBERS;
+    for (exited, fits) in [(most, true), (most + 1, false)] {
+        signed.heartbeat.exited = vec![PublicKey([0xbb; 32]); exited];
+        let decoded = SignedHeartbeat::decode(&signed.encode());
+        assert_eq!(decoded, fits.then(|| signed.clone()), "{exited} keys");
     }
 }

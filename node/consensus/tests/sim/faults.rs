@@ -6,7 +6,9 @@ use axolotl_common::QuorumRule;
 use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
-use super::{byzantine::ActorKind, losses::LossFault, machine::FleetFault, net::Micros};
+use super::{
+    byzantine::ActorKind, losses::LossFault, machine::FleetFault, net::Micros, vetoes::Pacing,
+};
 
 /// One fault.
 #[derive(Clone, Debug)]
@@ -18,6 +20,10 @@ pub(crate) enum Fault {
     CrashAfter(usize, u32),
     /// All others see their connection to this node close, whether it runs or not.
     Disconnect(usize),
+    /// The connections between two groups are reset, and redials fail until the network is repaired.
+    Reset(Vec<usize>, Vec<usize>),
+    /// A thief of the authority's key tells every node to seal.
+    StolenSeal,
     /// Power is lost everywhere.
     CrashAll,
     /// The volume is copied.
@@ -118,6 +124,8 @@ pub(crate) struct Plan {
     pub(crate) leased: bool,
     /// The quorum rule. Runs with a registry have the byzantine one.
     pub(crate) quorum: QuorumRule,
+    /// The chain's timing, and whether it has work.
+    pub(crate) pacing: Pacing,
 }
 
 const SECOND: Micros = 1_000_000;
@@ -138,6 +146,7 @@ impl Plan {
             costs: None,
             leased: false,
             quorum: QuorumRule::Byzantine,
+            pacing: Pacing::default(),
         }
     }
 
@@ -224,6 +233,7 @@ impl Plan {
             costs: None,
             leased: false,
             quorum: QuorumRule::Byzantine,
+            pacing: Pacing::default(),
         }
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod registry;
 pub(crate) mod schedules;
 pub(crate) mod survivors;
 pub(crate) mod thefts;
+pub(crate) mod vetoes;
 pub(crate) mod world;
 
 use std::{

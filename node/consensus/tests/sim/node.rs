@@ -74,6 +74,8 @@ pub(crate) struct Running {
     pub(crate) since: Micros,
     /// When votes last decided a block in this process.
     pub(crate) decided: Option<Micros>,
+    /// When each peer closed its connection, unless it was reached again.
+    pub(crate) closed: BTreeMap<usize, Micros>,
     /// Builds and checks blocks.
     pub(crate) executor: Executor,
     /// Whether this is a restart.
@@ -107,14 +109,20 @@ impl Node {
     }
 
     /// Starts the node and returns what its log holds.
-    pub(crate) fn boot(&mut self, terms: Terms, seats: SeatRules, now: Micros) -> Vec<LogRecord> {
+    pub(crate) fn boot(
+        &mut self,
+        timing: Timing,
+        terms: Terms,
+        seats: SeatRules,
+        now: Micros,
+    ) -> Vec<LogRecord> {
         self.boot += 1;
         let config = Config {
             chain: ledger::chain_ref(),
             key: self.key.clone(),
             volume: self.disk.volume,
             incarnation: self.boot,
-            timing: Timing::default(),
+            timing,
             terms,
             max_block_bytes: MAX_BLOCK_BYTES,
             summary: ledger::summary,
@@ -136,6 +144,7 @@ impl Node {
             storing: false,
             since: now,
             decided: None,
+            closed: BTreeMap::new(),
             executor: Executor::default(),
             restarted: self.boot > 1,
             fetching: None,

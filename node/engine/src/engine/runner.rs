@@ -16,7 +16,7 @@ use axolotl_chain::{Chain, Head};
 use axolotl_common::{Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS};
 use axolotl_consensus::{
     Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogRecord, Message, Relays,
-    Terms, Validator,
+    SignedHeartbeat, Terms, Validator,
     agent::{AgentConfig, Notice, Ticket, Unfitness},
     in_one_turn,
     message::Payload,
@@ -485,7 +485,10 @@ impl Runner {
                     self.end_turn(turn).await?;
                     return self.on_preview(from, preview).await;
                 }
-                self.on_message(from, &bytes, token, turn);
+                match SignedHeartbeat::decode(&bytes) {
+                    Some(signed) => self.on_heartbeat(from, signed, token),
+                    None => self.on_message(from, &bytes, token, turn),
+                }
                 Ok(())
             }
             Inbound::HighestVote { from, vote, seal } => {
@@ -544,6 +547,17 @@ impl Runner {
             limit,
         })
         .await
+    }
+
+    fn on_heartbeat(&mut self, from: PublicKey, signed: SignedHeartbeat, token: MessageToken) {
+        match self.validator.receive_heartbeat(since(self.start), signed) {
+            Admission::Accept => self.network.accept(token),
+            Admission::Ignore(_) => self.network.ignore(token),
+            Admission::Reject(reason) => {
+                tracing::debug!(%from, reason, "a heartbeat is invalid");
+                self.network.reject(token);
+            }
+        }
     }
 
     fn on_message(&mut self, from: PublicKey, bytes: &[u8], token: MessageToken, turn: &mut Turn) {

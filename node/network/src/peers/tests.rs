@@ -216,3 +216,51 @@ fn too_many_addresses_are_left_out() {
     let (_, addresses) = peers.dials(start).pop().unwrap();
     assert_eq!(addresses.len(), MAX_ADDRESSES_PER_PEER);
 }
+
+#[test]
+fn only_a_working_connection_that_its_peer_closes_is_evidence_of_an_exit() {
+    let start = Instant::now();
+    let (second, late) = (start + Duration::from_secs(1), start + PONG_OVERDUE);
+    let working = || {
+        let mut peers = peers(start);
+        peers.set_allowed(start, &list(&[(1, &[A])]));
+        peers.connected(start, &key(1), connection(1), None);
+        peers.pong(start, &key(1), connection(1), Duration::from_millis(1));
+        peers
+    };
+    let after_redial = |peers: &mut Peers| {
+        let now = late + DIAL_BACKOFF_MAX;
+        peers.dials(now);
+        peers.take_infos(now).unwrap()[0].closed_at
+    };
+
+    let mut exited = working();
+    exited.closed_by_peer(second, &key(1), connection(1));
+    assert_eq!(
+        exited.take_infos(second).unwrap()[0].closed_at,
+        None,
+        "no redial yet"
+    );
+    assert_eq!(after_redial(&mut exited), Some(second));
+    exited.connected(late, &key(1), connection(2), None);
+    exited.closed_by_peer(late, &key(1), connection(2));
+    assert_eq!(
+        after_redial(&mut exited),
+        None,
+        "it accepts connections, and only refuses this node"
+    );
+
+    let mut timed_out = working();
+    timed_out.closed_by_peer(late, &key(1), connection(1));
+    assert_eq!(after_redial(&mut timed_out), None);
+
+    let mut closed_here = working();
+    closed_here.disconnected(second, &key(1), connection(1));
+    assert_eq!(after_redial(&mut closed_here), None);
+
+    let mut one_of_two = working();
+    one_of_two.connected(start, &key(1), connection(2), None);
+    one_of_two.closed_by_peer(second, &key(1), connection(1));
+    one_of_two.take_overdue(late);
+    assert_eq!(after_redial(&mut one_of_two), None);
+}

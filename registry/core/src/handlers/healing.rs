@@ -51,6 +51,8 @@ pub(crate) struct Healing<'a> {
     pub(crate) recovery: &'a mut Recovery,
     /// Progress that was logged last.
     pub(crate) logged: &'a mut Option<Progress>,
+    /// Whether the runtime answers; if not, what it last reported proves nothing.
+    pub(crate) runtime_answers: bool,
     pub(crate) settings: &'a Settings,
     pub(crate) out: &'a mut Output,
 }
@@ -69,7 +71,8 @@ impl Healing<'_> {
         let now = self.out.at.now;
         let fence = fences::outdated(self.state, now);
         let fence = fence.or_else(|| self.state.lapsed(now));
-        let seen = snapshot::seen(self.state, now, fence)?;
+        let mut seen = snapshot::seen(self.state, now, fence)?;
+        seen.exits_proven &= self.runtime_answers;
         Some(look(self.recovery, &seen))
     }
 

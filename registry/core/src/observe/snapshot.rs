@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{Height, NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, candidates, candidates::stage, expiry, fences, forks, forming, history, load, places,
-    refusals, rollout, seats, spares,
+    archives, candidates, candidates::stage, exits, expiry, fences, forks, forming, history, load,
+    places, refusals, rollout, seats, spares,
 };
 use crate::{
     Now,
@@ -169,6 +169,7 @@ pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen
         epochs: chain.epochs(),
         nodes,
         trust: state.rules.trust,
+        exits_proven: exits::are_proven(state, now),
         fence,
     })
 }

@@ -8,7 +8,7 @@ use axolotl_common::{
 };
 
 use super::{
-    ASK_AGAIN, Change, SURVEY_LIFETIME, Seen, Step, draft,
+    ASK_AGAIN, ASK_SOON, Change, SURVEY_LIFETIME, Seen, Step, draft,
     draft::Reached,
     machine::{Asked, Recovery},
     report::Summary,
@@ -158,7 +158,15 @@ impl Recovery {
             epoch: intent.epoch,
         };
         let asked = Asked::SealPreview(intent.ballot);
-        Self::send(self.ask(reached.iter(), asked, ASK_AGAIN, now, &order))
+        let vetoes = |key: &PublicKey| {
+            let survey = self.answers.of(key).and_then(|said| said.survey.as_ref());
+            survey.is_some_and(|(_, survey)| survey.veto.is_some())
+        };
+        let every = match seen.exits_proven && reached.iter().any(vetoes) {
+            true => ASK_SOON,
+            false => ASK_AGAIN,
+        };
+        Self::send(self.ask(reached.iter(), asked, every, now, &order))
     }
 
     /// Returns the nodes that count: members once they have been reachable without a break, and learners.

@@ -55,6 +55,8 @@ use crate::types::{ledger::Ledger, milestone::Milestone, reason::Fence, rules::T
 
 /// A directive without an answer is sent again after this time.
 pub const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// The same for a dry run that a veto holds up although exits are proven: that veto is about to end.
+pub const ASK_SOON: Duration = Duration::from_millis(200);
 /// An answer that has not come within this time is no longer waited for.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The statement that a member would make is valid for this long.
@@ -147,6 +149,8 @@ pub struct Seen<'a> {
     pub nodes: BTreeMap<PublicKey, Facts>,
     /// How far survivors are trusted.
     pub trust: Trust,
+    /// Whether the runtime proves that too many validators have exited for a quorum: then there is no probe.
+    pub exits_proven: bool,
     /// Why the registry must not act at all: cut off, an older store, a shutdown.
     pub fence: Option<Fence>,
 }

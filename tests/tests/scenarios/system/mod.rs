@@ -19,6 +19,7 @@ mod docker_settings;
 mod docker_upgrade;
 mod gateway;
 mod gateway_subscriptions;
+mod idle_chain;
 mod joining;
 mod kubernetes_manifests;
 mod lost_volumes;

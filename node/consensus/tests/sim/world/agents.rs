@@ -48,6 +48,7 @@ fn misplaced(error: PlaceError<Infallible>) -> Misplaced {
 impl World {
     /// Gives the agent an event.
     pub(super) fn notice(&mut self, node: usize, notice: Notice) -> Result<(), Violation> {
+        self.redial(node);
         let Some(situation) = self.situation(node) else {
             return Ok(());
         };
@@ -73,6 +74,8 @@ impl World {
         let since = |at: Micros| {
             Duration::from_micros(self.now.saturating_sub(at)).mul_f64(self.nodes[node].drift)
         };
+        let closed = running.closed.iter();
+        let closed = closed.map(|(peer, at)| (key(*peer).public(), since(*at)));
         Some(Situation {
             promises: disk.promises,
             generation: disk.generation,
@@ -94,6 +97,7 @@ impl World {
             data_lost: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
             peers: self.peers(node),
+            closed: closed.collect(),
             running: since(running.since),
             decided: running.decided.map(since),
         })

@@ -32,6 +32,8 @@ impl World {
                     self.step(other, Input::Disconnected(key))?;
                 }
             }
+            Fault::Reset(left, right) => self.reset(&left, &right),
+            Fault::StolenSeal => self.steal_seals(),
             Fault::CrashAfter(node, effects) => {
                 if let Some(running) = self.nodes[node].running.as_mut() {
                     running.crash_in = Some(effects);
@@ -186,6 +188,7 @@ impl World {
 
     pub(super) fn heal(&mut self) -> Result<(), Violation> {
         self.log(format_args!("all faults are lifted"));
+        self.check_idle()?;
         self.net.heal();
         self.healed = true;
         for node in 0..self.nodes.len() {

@@ -69,6 +69,7 @@ impl World {
             }
             Effect::Flush => self.nodes[node].disk.flush(),
             Effect::Broadcast(message) => self.broadcast(node, message)?,
+            Effect::Heartbeat(signed) => self.send_heartbeat(node, &signed),
             Effect::SetTimer { id, after } => {
                 let after = after.div_f64(self.nodes[node].drift);
                 self.number += 1;

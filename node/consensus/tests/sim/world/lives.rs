@@ -22,7 +22,8 @@ impl World {
             return Ok(());
         }
         let seats = self.seat_rules(node);
-        let records = self.nodes[node].boot(self.setup.turns.terms(), seats, self.now);
+        let timing = self.setup.plan.pacing.timing.clone();
+        let records = self.nodes[node].boot(timing, self.setup.turns.terms(), seats, self.now);
         let boot = self.nodes[node].boot;
         self.after(STATUS_EVERY, Event::Status { node, boot });
         self.after(0, Event::Wake { node, boot });
@@ -66,6 +67,7 @@ impl World {
         if self.nodes[node].running.take().is_some() {
             self.log(format_args!("{node} crashes"));
             self.down_since.insert(node, self.now);
+            self.close_connections(node);
             let rng = &mut self.rng;
             self.nodes[node].disk.crash(rng);
         }

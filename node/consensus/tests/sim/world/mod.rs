@@ -25,6 +25,7 @@ mod spares;
 mod sync;
 mod thief;
 pub(crate) mod turns;
+mod vetoes;
 mod zones;
 
 use std::{
@@ -39,7 +40,7 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, SealNote},
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
-use axolotl_consensus::{Input, SignedVote, TimerId, agent::AgentEffect};
+use axolotl_consensus::{Input, SignedHeartbeat, SignedVote, TimerId, agent::AgentEffect};
 use axolotl_registry_core::instance::{Change, Command};
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
@@ -109,6 +110,12 @@ enum Event {
         boot: u64,
         certificate: CommitCertificate,
         bytes: Bytes,
+    },
+    /// The heartbeat of a validator reaches a node.
+    Heartbeat {
+        to: usize,
+        signed: Box<SignedHeartbeat>,
+        is_replay: bool,
     },
     Transaction(u64),
     Gossip {
@@ -406,11 +413,14 @@ impl World {
             world.net.delay = costs.delay;
         }
         world.host_genesis();
+        world.store_timing();
         for (at, fault) in world.setup.plan.events.clone() {
             world.at(at, Event::Fault(fault));
         }
         world.at(world.setup.plan.heal_at, Event::Heal);
-        world.at(50_000, Event::Transaction(1));
+        let plan = &world.setup.plan;
+        let idle_until = if plan.pacing.is_idle { plan.heal_at } else { 0 };
+        world.at(idle_until + 50_000, Event::Transaction(1));
         world
     }
 
@@ -525,6 +535,11 @@ impl World {
                 self.store(node, bytes, certificate.into())?;
                 self.begin(node)
             }
+            Event::Heartbeat {
+                to,
+                signed,
+                is_replay,
+            } => self.receive_heartbeat(to, signed, is_replay),
             Event::Transaction(transaction) => self.submit(transaction),
             Event::Gossip { to, transaction } => {
                 self.pool(to, transaction);

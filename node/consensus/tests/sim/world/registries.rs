@@ -169,6 +169,7 @@ impl World {
 
     fn write(&mut self, which: Reply, write: &Write) -> Result<(), Violation> {
         self.check_write(write)?;
+        self.check_probe(write)?;
         let Some(process) = self.process(which) else {
             return Ok(());
         };

@@ -123,6 +123,8 @@ impl Runner {
                 unfit: status.unfit,
             })
         });
+        let closed = known.iter();
+        let closed = closed.filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
         Situation {
             promises: self.promises.get(),
             generation: self.generation.load(Ordering::Relaxed),
@@ -145,6 +147,7 @@ impl Runner {
             // A store that fails ends the process elsewhere.
             forks: self.chain.forks().unwrap_or_default(),
             peers: peers.collect(),
+            closed: closed.collect(),
             running: since(self.start),
             decided: decided.map(|at| at.elapsed()),
         }

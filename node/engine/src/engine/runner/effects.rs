@@ -41,6 +41,11 @@ impl Runner {
                 }
                 Effect::Flush => self.log.sync()?,
                 Effect::Broadcast(message) => self.broadcast(&message),
+                Effect::Heartbeat(signed) => {
+                    if let Err(error) = self.network.publish_directly(signed.encode()) {
+                        tracing::debug!(%error, "a heartbeat was not sent");
+                    }
+                }
                 Effect::SetTimer { id, after } => self.timers.set(id, since(self.start) + after),
                 Effect::CancelTimer(id) => self.timers.cancel(id),
                 Effect::BuildBlock {

@@ -213,6 +213,7 @@ impl World {
             epochs: self.epochs(),
             nodes: nodes.collect(),
             trust: self.trust,
+            exits_proven: false,
             fence: None,
         }
     }

@@ -1,0 +1,134 @@
+use std::sync::Arc;
+
+use axolotl_common::{Epoch, Height, VolumeId, genesis::Timing};
+
+use super::*;
+use crate::{
+    input::{HeightStart, Input},
+    proposer::Terms,
+    test_support::{chain, key, set},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Validator 1 of 1 to 4, idle at height 5 since time zero, on a chain with one block a minute.
+fn idle_validator() -> (Heartbeats, Driver) {
+    let config = Config {
+        chain: chain(),
+        key: key(1),
+        volume: VolumeId([1; 16]),
+        incarnation: 1,
+        timing: Timing {
+            empty_block_interval_ms: 60_000,
+            ..Timing::default()
+        },
+        terms: Terms {
+            blocks: 1_000,
+            min_blocks: None,
+        },
+        max_block_bytes: 1_000,
+        summary: |_| None,
+    };
+    let heartbeats = Heartbeats::new(&config).unwrap();
+    let mut driver = Driver::new(config);
+    let start = HeightStart {
+        height: Height(5),
+        validators: Arc::new(set(0, &[1, 2, 3, 4])),
+        last_builder: None,
+        successor: None,
+        previous_validators: None,
+        last_certificate: None,
+    };
+    driver.replay(Now::ZERO, start, Vec::new());
+    for from in [2, 3, 4].map(|number| key(number).public()) {
+        driver.step(Now::ZERO, Input::HighestVoteSeen { from, vote: None });
+    }
+    assert!(driver.votes() && driver.is_resting());
+    (heartbeats, driver)
+}
+
+fn heartbeat(author: u8, sequence: u64) -> PeerHeartbeat {
+    PeerHeartbeat {
+        epoch: Epoch(0),
+        height: Height(5),
+        validator: key(author).public(),
+        sequence,
+        votes: true,
+        wants_blocks: false,
+        exited: Vec::new(),
+    }
+}
+
+fn signed(author: u8, sequence: u64) -> SignedHeartbeat {
+    heartbeat(author, sequence).sign(&chain(), &key(author))
+}
+
+#[test]
+fn only_new_authentic_heartbeats_of_this_height_count() {
+    let (mut heartbeats, driver) = idle_validator();
+    assert_eq!(
+        heartbeats.receive(SECOND, &driver, signed(2, 7)),
+        Admission::Accept
+    );
+    let earlier = PeerHeartbeat {
+        height: Height(4),
+        ..heartbeat(3, 1)
+    };
+    let mut altered = signed(3, 1);
+    altered.heartbeat.exited.push(key(4).public());
+    for (refused, is_fault) in [
+        (earlier.sign(&chain(), &key(3)), false),
+        (signed(1, 1), false),
+        (signed(2, 7), false),
+        (signed(9, 1), true),
+        (heartbeat(3, 1).sign(&chain(), &key(2)), true),
+        (altered, true),
+    ] {
+        let found = heartbeats.receive(2 * SECOND, &driver, refused.clone());
+        assert_ne!(found, Admission::Accept, "{refused:?}");
+        assert_eq!(
+            matches!(found, Admission::Reject(_)),
+            is_fault,
+            "{refused:?}"
+        );
+        assert_eq!(heartbeats.contact(2 * SECOND), None, "{refused:?}");
+    }
+    heartbeats.receive(3 * SECOND, &driver, signed(3, 1));
+    assert_eq!(
+        heartbeats.contact(3 * SECOND),
+        Some(2 * SECOND),
+        "the oldest of the quorum"
+    );
+}
+
+#[test]
+fn a_flood_of_heartbeats_is_not_relayed() {
+    let (mut heartbeats, driver) = idle_validator();
+    let relayed = (0..1_000).filter(|ms| {
+        let now = Duration::from_millis(*ms);
+        heartbeats.receive(now, &driver, signed(2, *ms)) == Admission::Accept
+    });
+    assert_eq!(relayed.count(), 4);
+}
+
+#[test]
+fn a_block_is_due_when_a_heartbeat_is_missed_or_asks_for_one() {
+    let (mut heartbeats, driver) = idle_validator();
+    assert_eq!(heartbeats.block_due(&driver), Some(WATCHFUL_INTERVAL));
+    for (author, at) in [(2, 20), (3, 21), (4, 22)] {
+        heartbeats.receive(at * SECOND, &driver, signed(author, 1));
+    }
+    assert_eq!(
+        heartbeats.block_due(&driver),
+        Some(20 * SECOND + MISSED_AFTER)
+    );
+    for (sequence, votes, wants_blocks) in [(2, true, true), (3, false, false)] {
+        let asks = PeerHeartbeat {
+            votes,
+            wants_blocks,
+            ..heartbeat(4, sequence)
+        };
+        heartbeats.receive(22 * SECOND, &driver, asks.sign(&chain(), &key(4)));
+        assert_eq!(heartbeats.block_due(&driver), Some(WATCHFUL_INTERVAL));
+    }
+}

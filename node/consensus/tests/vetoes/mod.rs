@@ -1,0 +1,74 @@
+//! The exit veto and rare idle blocks: see `sim/vetoes.rs`.
+
+use crate::{
+    holds, outcome,
+    quorum_loss::run_all,
+    sim::{
+        fleets::random_fleet,
+        losses::random_loss,
+        run,
+        vetoes::{self, Pacing, with_heartbeats},
+        world::Setup,
+    },
+};
+
+fn without_heartbeats(mut setup: Setup) -> Setup {
+    setup.plan.pacing = Pacing::default();
+    setup
+}
+
+#[test]
+fn a_thief_gets_no_early_seal_unless_validators_have_exited() {
+    holds(3, vetoes::two_silent);
+    holds(3, vetoes::one_exit_one_silent);
+    holds(3, vetoes::one_node_reset);
+    holds(3, vetoes::briefly_reset);
+    holds(3, vetoes::relayed_then_silent);
+    holds(3, vetoes::witness_returns);
+    holds(4, vetoes::cut_off_while_idle);
+    outcome(without_heartbeats(vetoes::two_exit(0)));
+    let (violation, _) = run(vetoes::two_exit(0)).unwrap_err();
+    assert_eq!(violation.invariant, "sealed");
+}
+
+#[test]
+fn stopped_validators_are_recovered_before_the_full_veto_ends() {
+    let (runs, tally) = run_all(5, vetoes::two_stopped);
+    assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
+    let (_, tally) = run_all(2, |seed| without_heartbeats(vetoes::two_stopped(seed)));
+    assert_eq!(tally.get("seal"), None, "{tally:?}");
+}
+
+#[test]
+fn crashed_validators_are_restarted_first() {
+    let (_, tally) = run_all(5, vetoes::two_crash);
+    assert_eq!(tally.get("seal"), None, "{tally:?}");
+}
+
+#[test]
+fn an_idle_chain_makes_one_block_a_minute() {
+    let blocks =
+        |minutes: u64| outcome(vetoes::nothing_for(0, minutes * 60_000_000)).tally["idle blocks"];
+    assert_eq!(blocks(6) - blocks(1), 5);
+}
+
+#[test]
+fn nothing_waits_for_a_rare_block() {
+    holds(2, vetoes::fork_while_idle);
+    holds(2, vetoes::away_while_idle);
+    holds(2, vetoes::upgraded_while_idle);
+    let (runs, tally) = run_all(4, vetoes::voiceless_while_idle);
+    assert_eq!(tally.get("mute replaced"), Some(&runs), "{tally:?}");
+}
+
+#[test]
+fn heartbeats_hold_up_no_recovery() {
+    holds(2, vetoes::replayed);
+    holds(3, vetoes::one_sealed_two_back);
+}
+
+#[test]
+fn random_histories_hold_with_heartbeats() {
+    run_all(100, |seed| with_heartbeats(random_loss(seed)));
+    run_all(30, |seed| with_heartbeats(random_fleet(seed)));
+}
