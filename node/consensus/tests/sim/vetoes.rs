@@ -77,6 +77,7 @@ fn managed(seed: u64, events: Events, heal_at: Micros) -> Setup {
         origin: Origin::Registry,
         is_watched: true,
         zones: 0,
+        spares: 0,
     };
     with_heartbeats(fleets::setup(seed, 4, fleet, events, Vec::new(), heal_at))
 }
