@@ -21,7 +21,7 @@ Usage: ./scripts/figures.sh [PART]...
 Measures what docs/benchmarks.md shows, on new chains of local validators that are removed
 afterwards, and prints each command with its result. Where a figure has a baseline in the same run,
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
-everything but compare, memory, speed, steady, scale, simulated, distance, methods and releases.
+everything but compare, memory, speed, steady, scale, simulated, distance, failover, methods and releases.
 
   compare     speed on the paths that users take, as medians; with FIGURES_BASELINE beside another release, in alternating
               runs of 15 minutes in all. Fails when a ratio is beyond its bound in scripts/lib/figures.json. Its rows:
@@ -41,6 +41,8 @@ everything but compare, memory, speed, steady, scale, simulated, distance, metho
   scale       finality, CPU and bytes with 4, 7, 10 and 16 validators; 4 minutes
   simulated   the same with up to 100 validators in the simulator, by a model of costs; 1 minute
   distance    finality and throughput with round trips of 50 and 150 ms and 1 % loss; needs root; 3 minutes
+  failover    registry replicas on three machines: time until a standby acts, until blocks follow the loss of a machine, and
+              until healing resumes with etcd's quorum; needs root and micromamba; 6 minutes
   methods     latency of each kind of read, beside few and many transactions; 1 minute
   growth      on chains of 10,000 to 1,000,000 blocks, accounts and slots, under 100 transfers per second: start after
               kill -9, from the end of a validator until another one votes, how fast a state is copied, memory; an estimated
@@ -198,6 +200,13 @@ measured_by() {
 
 scenarios() {
     AXOLOTL_SOAK=1 measured_by --test scenarios -- a_node_with_an_empty_disk the_next_block_comes_soon
+}
+
+failover() {
+    # shellcheck source=scripts/lib/conda.sh
+    . "$repository/scripts/lib/conda.sh"
+    need_etcd
+    AXOLOTL_SOAK=1 measured_by --test scenarios -- replicas::
 }
 
 distance() {
@@ -449,7 +458,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        spares | compare | speed | steady | scale | simulated | distance | methods | reads | releases) ;;
+        spares | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2

@@ -453,9 +453,21 @@ pub struct StatusResponse {
     /// The last upgrade, under way or over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
+    /// The registry's replicas that are alive; absent unless its store is in etcd.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<ReplicaStatus>,
     /// Nodes by label.
     #[schema(value_type = BTreeMap<String, NodeStatus>)]
     pub nodes: BTreeMap<NodeId, NodeStatus>,
+}
+
+/// A replica of the registry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaStatus {
+    /// Its `REPLICA_URL`.
+    pub url: String,
+    /// Whether it is the active one; the others are standbys.
+    pub active: bool,
 }
 
 /// Kind of an event in `GET /events`.

@@ -409,3 +409,39 @@ tests:
               summary: The registry has no record of its nodes' chain
               description: 'registry:9090: restore the registry, adopt the chain, or wipe it'
               runbook: docs/runbooks.md#axolotlorphaneddata
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_store_available{instance="registry:9090", job="axolotl-registry"}'
+        values: '1x11 0x20'
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="no_standby"}'
+        values: '1x32'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: AxolotlStoreUnavailable
+        exp_alerts: []
+      - eval_time: 4m
+        alertname: AxolotlStoreUnavailable
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              severity: critical
+            exp_annotations:
+              summary: A registry replica cannot use etcd
+              description: 'registry:9090 cannot heal the chain'
+              runbook: docs/runbooks.md#axolotlstoreunavailable
+      - eval_time: 4m
+        alertname: AxolotlNoStandbyRegistry
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: AxolotlNoStandbyRegistry
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: no_standby
+              severity: warning
+            exp_annotations:
+              summary: The registry has no standby
+              description: 'registry:9090 is the only replica'
+              runbook: docs/runbooks.md#axolotlnostandbyregistry

@@ -72,6 +72,26 @@ groups:
           summary: The registry is down
           description: "{{ $labels.instance }} is not responding"
           runbook: docs/runbooks.md#axolotlregistrydown
+      - alert: AxolotlStoreUnavailable
+        expr: >-
+          axolotl_registry_store_available == 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: A registry replica cannot use etcd
+          description: "{{ $labels.instance }} cannot heal the chain"
+          runbook: docs/runbooks.md#axolotlstoreunavailable
+      - alert: AxolotlNoStandbyRegistry
+        expr: >-
+          axolotl_registry_warnings{code="no_standby"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The registry has no standby
+          description: "{{ $labels.instance }} is the only replica"
+          runbook: docs/runbooks.md#axolotlnostandbyregistry
       - alert: AxolotlRuntimeUnreachable
         expr: >-
           axolotl_registry_runtime_answers == 0

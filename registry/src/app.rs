@@ -1,21 +1,22 @@
 //! Puts the parts together: store, secrets, runtime, reconciler, HTTP.
 
+mod listeners;
 mod runtimes;
 
-use std::{io::ErrorKind, net::SocketAddr, os::unix::fs::DirBuilderExt, sync::Arc};
+use std::{net::SocketAddr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
 use axolotl_common::PublicKey;
 use axolotl_registry_core::{AuthoritySigner, Settings, Warning};
-use axolotl_service::{control_socket, http_server, password, tls::ServerTls};
+use axolotl_service::{control_socket, password};
 use futures::future::BoxFuture;
-use tokio::{net::TcpListener, task::JoinSet};
+use tokio::task::JoinSet;
 
+pub(crate) use self::listeners::Listeners;
 use crate::{
     adopt::{appointment_path, read_appointment},
     alerts,
-    authority::{load_or_make_key, read_or_make_bearer_token, replace},
-    ca::CertificateAuthority,
+    authority::{load_or_make_key, read_or_make_bearer_token},
     cluster_backup::open_store,
     config::Config,
     http::{self, Api},
@@ -24,6 +25,7 @@ use crate::{
     runtime::change_queue,
     service::{Registry, Setup},
     signing::AuthorityKey,
+    store::Store,
     traces,
 };
 
@@ -36,21 +38,27 @@ pub struct App {
 }
 
 impl App {
-    /// Opens the store, listens, and starts all parts.
+    /// Opens the embedded store, listens, and starts all parts.
     ///
     /// # Errors
     /// When a directory, file or port cannot be used.
     pub fn start(config: Config) -> BoxFuture<'static, anyhow::Result<Self>> {
-        Box::pin(Self::open(config))
+        Box::pin(async {
+            create_data_dir(&config.data_dir)?;
+            let store = open_store(&config).await?;
+            Self::start_on(config, store).await
+        })
     }
 
-    async fn open(config: Config) -> anyhow::Result<Self> {
-        std::fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&config.data_dir)
-            .with_context(|| format!("DATA_DIR {}", config.data_dir.display()))?;
-        let store = open_store(&config).await?;
+    /// Listens, and starts all parts on a store.
+    pub(crate) fn start_on(
+        config: Config,
+        store: Store,
+    ) -> BoxFuture<'static, anyhow::Result<Self>> {
+        Box::pin(Self::open(config, store))
+    }
+
+    async fn open(config: Config, mut store: Store) -> anyhow::Result<Self> {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
         config.genesis.check(chain.as_ref())?;
@@ -68,13 +76,8 @@ impl App {
         let admin_token = read_or_make_bearer_token(&config.admin_token_file)?;
         let read_token = config.read_token_file.as_deref();
         let read_token = read_token.map(read_or_make_bearer_token).transpose()?;
-        let listener =
-            http_server::bind(config.listen).map_err(|error| taken(config.listen, &error))?;
-        let address = listener.local_addr()?;
-        let secured = match config.tls {
-            Some(tls) => Some(listen_with_tls(tls, &derived.ca, &config)?),
-            None => None,
-        };
+        let listeners = Listeners::bind(&config, &derived.ca)?;
+        let (address, tls_address) = listeners.addresses();
 
         config.deprecated.warn();
         let own = config.data_dir.join("join_token");
@@ -89,7 +92,7 @@ impl App {
                 },
                 appointment,
             },
-            token_key: join_token::import(&store, derived.tokens, &own, shared.as_deref())?,
+            token_key: join_token::import(&mut store, derived.tokens, &own, shared.as_deref())?,
             signing: config.signing.clone(),
             join_token_file: own,
             shared_token_file: shared,
@@ -122,8 +125,11 @@ impl App {
             heard,
             config.scale_interval,
         );
-        if runtime.keeps_lease() {
-            // Before the first step of a recovery, which must wait for the lease.
+        // Before the first step of a recovery, which must wait for the lease.
+        if config.replica.is_some() && !config.rules.takes_lease {
+            registry.renew_stored_lease().await?;
+            tasks.spawn(registry.clone().keep_stored_lease());
+        } else if runtime.keeps_lease() {
             registry.read_local_lease(None).await?;
             tasks.spawn(crate::local_lease::keep(
                 registry.clone(),
@@ -149,19 +155,13 @@ impl App {
         let own = http::operators_router(&api, router.clone());
         let ending = registry.ending().clone();
         tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
-        // Both listeners share the places of connections.
-        let server = http::server();
-        let mut tls_address = None;
-        if let Some((listener, tls)) = secured {
-            let address = listener.local_addr()?;
-            tracing::info!(%address, "other machines find the registry at https://…:{}", address.port());
-            tls_address = Some(address);
-            registry.metrics().add_expiry(tls.expiry());
-            let (server, router) = (server.clone(), router.clone());
-            tasks.spawn(server.serve_tls(listener, tls, router, registry.ending().clone()));
+        if let Some(expiry) = listeners.expiry() {
+            registry.metrics().add_expiry(expiry);
         }
-        let ending = registry.ending().clone();
-        tasks.spawn(server.serve(listener, router, ending));
+        if let Some(address) = tls_address {
+            tracing::info!(%address, "other machines find the registry at https://…:{}", address.port());
+        }
+        listeners.serve(&mut tasks, router, registry.ending());
         // The queue stays open for as long as the reconciler listens.
         tasks.spawn({
             let ending = registry.ending().clone();
@@ -229,7 +229,10 @@ impl App {
 }
 
 /// Returns the authority key that the settings name; the store may belong to no other.
-fn authority_key(config: &Config, on_record: Option<PublicKey>) -> anyhow::Result<AuthorityKey> {
+pub(crate) fn authority_key(
+    config: &Config,
+    on_record: Option<PublicKey>,
+) -> anyhow::Result<AuthorityKey> {
     let file = &config.authority_key_file;
     let Some(command) = config.signing.clone() else {
         let password = password::of_keys(config.key_password_file.as_deref())?;
@@ -253,29 +256,11 @@ fn authority_key(config: &Config, on_record: Option<PublicKey>) -> anyhow::Resul
     Ok(AuthorityKey::Outside(command))
 }
 
-/// Opens the listener for other machines, and writes the certificate of its CA for them.
-fn listen_with_tls(
-    address: SocketAddr,
-    ca: &CertificateAuthority,
-    config: &Config,
-) -> anyhow::Result<(TcpListener, ServerTls)> {
-    let listener = http_server::bind(address).map_err(|error| taken(address, &error));
-    let listener = listener.context("TLS_PORT")?;
-    let names = config.hosts.names();
-    let certificate = ca.issue(names).context("a certificate for TLS_PORT")?;
-    let tls = ServerTls::new(move || Ok(certificate.clone()))?;
-    replace(&config.data_dir.join("ca.pem"), 0o644, ca.pem().as_bytes())?;
-    Ok((listener, tls))
-}
-
-/// Returns the error for an address on which the registry cannot listen.
-fn taken(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
-    let advice = match error.kind() {
-        ErrorKind::AddrNotAvailable => {
-            "BIND_ADDR is not an address of this machine; 0.0.0.0 listens on all interfaces"
-        }
-        ErrorKind::PermissionDenied => "choose another PORT: this user may not listen on it",
-        _ => "is another registry running? Choose another PORT",
-    };
-    anyhow::anyhow!("listening on {address}: {error}; {advice}")
+/// Creates the data directory, for its owner alone.
+pub(crate) fn create_data_dir(data_dir: &Path) -> anyhow::Result<()> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(data_dir)
+        .with_context(|| format!("DATA_DIR {}", data_dir.display()))
 }

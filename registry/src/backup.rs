@@ -28,6 +28,7 @@ use crate::{
     authority::{load_or_make_key, replace, write_key, write_new},
     config::{BackUpArgs, HealthArgs},
     operator::copied_store,
+    replica::witness,
     service::wall_ms,
     signing::AuthorityKey,
     store::{self, Store, StoreCopy},
@@ -64,15 +65,16 @@ pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
     let password = read_password(args)?;
     let data_dir = &args.operator.token.data_dir;
     let directory = store::directory(data_dir);
+    let is_replica = witness::path(data_dir).exists();
     ensure!(
-        directory.is_dir(),
+        is_replica || directory.is_dir(),
         "{}: no registry found; specify its directory with --data-dir",
         data_dir.display()
     );
-    let store = match Store::open(&directory) {
-        Ok(store) => store.copy()?,
-        Err(error) if error.is_in_use() => copied_store(&args.operator).await?,
-        Err(error) => return Err(error.into()),
+    let store = match (!is_replica).then(|| Store::open(&directory)) {
+        Some(Ok(store)) => store.copy()?,
+        Some(Err(error)) if !error.is_in_use() => return Err(error.into()),
+        _ => copied_store(&args.operator).await?,
     };
     let authority = args.operator.authority()?;
     ensure!(

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use axolotl_common::{KeyPair, tokens::TokenKey};
 use axolotl_registry_kubernetes::{BackupFiles, read_backup};
 
@@ -17,6 +17,7 @@ use crate::{
     adopt::appointment_path,
     authority::replace,
     config::{Config, RuntimeKind},
+    replica::witness,
     store::{self, Store, StoreCopy},
 };
 
@@ -64,7 +65,7 @@ impl OwnFiles {
     }
 
     /// Writes a back-up into files and store.
-    fn restore(&self, files: &BackupFiles, into: &Store) -> anyhow::Result<()> {
+    fn restore(&self, files: &BackupFiles, into: &mut Store) -> anyhow::Result<()> {
         let store = files.get(STORE).context("it contains no store")?;
         let store: StoreCopy = serde_json::from_str(store).context(STORE)?;
         for (name, path, mode) in self.all() {
@@ -87,10 +88,16 @@ impl OwnFiles {
 /// When the store cannot be opened, or the API server does not say whether there is a back-up: a second chain must not begin.
 pub(crate) async fn open_store(config: &Config) -> anyhow::Result<Store> {
     let directory = store::directory(&config.data_dir);
+    ensure!(
+        !witness::path(&config.data_dir).exists(),
+        "DATA_DIR {} belongs to a registry whose store is in etcd; set STORE_URL, or bring the store back with `axolotl registry \
+         store move --to local`",
+        config.data_dir.display()
+    );
     if config.runtime != RuntimeKind::Kubernetes {
         return Ok(Store::open(&directory)?);
     }
-    let store = Store::open_any(&directory)?;
+    let mut store = Store::open_any(&directory)?;
     if store.is_vacant()? {
         // Reading takes no token.
         let tokens = TokenKey::derive(&KeyPair::generate());
@@ -99,7 +106,7 @@ pub(crate) async fn open_store(config: &Config) -> anyhow::Result<Store> {
         let found = read_backup(&options).await;
         let found = found.context("looking for the registry's in-cluster backup")?;
         if let Some(files) = found {
-            let restored = OwnFiles::of(config).restore(&files, &store);
+            let restored = OwnFiles::of(config).restore(&files, &mut store);
             restored.context("the registry's in-cluster backup")?;
             tracing::warn!(
                 "this registry lost its volume and was restored from its in-cluster backup; nodes reject it until an operator \

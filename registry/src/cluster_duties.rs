@@ -22,9 +22,14 @@ const BACKUP_INTERVAL: Duration = Duration::from_secs(30);
 const BACKUP_PAUSE: Duration = Duration::from_secs(2);
 
 /// Performs the duties until the registry ends.
-pub(crate) async fn perform(runtime: Arc<KubernetesRuntime>, registry: Registry, own: OwnFiles) {
+pub(crate) async fn perform(
+    runtime: Arc<KubernetesRuntime>,
+    registry: Registry,
+    own: OwnFiles,
+    is_replica: bool,
+) {
     let ended = tokio::try_join!(
-        keep_lease(&runtime, &registry),
+        keep_lease(&runtime, &registry, is_replica),
         renew_tokens(&runtime, &registry),
         keep_budget(&runtime, &registry),
         report_events(&runtime, &registry),
@@ -36,11 +41,18 @@ pub(crate) async fn perform(runtime: Arc<KubernetesRuntime>, registry: Registry,
 }
 
 /// Keeps the lease until the registry ends. While the API server does not answer, it lapses by itself.
-async fn keep_lease(runtime: &KubernetesRuntime, registry: &Registry) -> Result<(), ServiceError> {
+async fn keep_lease(
+    runtime: &KubernetesRuntime,
+    registry: &Registry,
+    is_replica: bool,
+) -> Result<(), ServiceError> {
     let Some(me) = registry.start().await? else {
         return Ok(());
     };
     let mut lease = runtime.lease(me);
+    if is_replica {
+        lease.succeed(&registry.starts().await?);
+    }
     let (mut was_held, mut named) = (None, None);
     while !registry.ending().is_cancelled() {
         let sent = registry.now();

@@ -32,6 +32,7 @@ mod limits;
 mod observers;
 mod operator;
 mod signing;
+mod store;
 mod tls;
 mod traces;
 
@@ -51,6 +52,7 @@ pub use operator::{
     BackUpArgs, ForksArgs, NodesCommand, OperatorArgs, ScaleArgs, TokensCommand, UpgradeCommand,
 };
 pub use signing::SigningArgs;
+pub use store::{ReplicaArgs, ReplicaConfig, StoreArgs, StoreCommand, StoreCommandArgs, StoreHome};
 pub use tls::TlsArgs;
 pub use traces::TraceArgs;
 
@@ -126,6 +128,9 @@ Nodes reject the restored registry until an operator runs `take-over`: see docs/
   axolotl registry take-over
 Never run this while the old registry may be alive. `axolotl status` shows which registry the nodes follow.")]
     TakeOver(OperatorArgs),
+    /// Create, move or recover the store in etcd that replicas of the registry share.
+    #[command(subcommand)]
+    Store(StoreCommand),
     /// Run a proxy that allows only the Docker API calls a registry needs, protecting the host if the registry is
     /// compromised.
     #[command(after_help = "See docker-compose.filter.yml.")]
@@ -297,6 +302,9 @@ pub struct ServeArgs {
     /// The listener for other machines.
     #[command(flatten)]
     pub tls: TlsArgs,
+    /// The store in etcd, for replicas.
+    #[command(flatten)]
+    pub replica: ReplicaArgs,
     /// What a genesis formed here is made from.
     #[command(flatten)]
     pub genesis: GenesisArgs,
@@ -382,6 +390,8 @@ pub struct Config {
     pub listen: SocketAddr,
     /// Address to listen on with TLS, for other machines.
     pub tls: Option<SocketAddr>,
+    /// Settings of a replica; `None`: the store is embedded.
+    pub replica: Option<ReplicaConfig>,
     /// Settings of the rules.
     pub rules: Rules,
     /// Where browsers find the gateway.
@@ -509,6 +519,9 @@ impl Config {
         let gateway = GatewayAddress::read(&args.gateway, f);
         let hosts = OwnHosts::read(&args.hosts, f);
         let tls = args.tls.read(f);
+        let replica = args
+            .replica
+            .read(ip.zip(port).map(SocketAddr::from), tls, f);
         let insecure = args.tls.read_insecure(f);
         let formed = GenesisConfig::read(&args.genesis, args.test_timer_divisor, f);
         let keep_replaced = f.duration("KEEP_REPLACED", &args.keep_replaced, Duration::ZERO);
@@ -549,6 +562,7 @@ impl Config {
             Some(Self {
                 listen: SocketAddr::new(ip?, port?),
                 tls,
+                replica,
                 rules: Rules {
                     min_nodes: min?,
                     max_nodes: max?,

@@ -14,7 +14,7 @@ use crate::{
 /// Makes a shared secret the join token: that in `shared` (`JOIN_TOKEN_FILE`), or else that in the `own` file of a migrated
 /// store. Each secret is imported once, so a rotation revokes it even if its file is read-only.
 pub(crate) fn import(
-    store: &Store,
+    store: &mut Store,
     key: TokenKey,
     own: &Path,
     shared: Option<&Path>,
@@ -31,7 +31,7 @@ pub(crate) fn import(
             path.display()
         );
     }
-    if found.is_none() && store.load()?.join_token.is_none() {
+    if found.is_none() && store.join_token()?.is_none() {
         let text = read_if_there(own)?.map(Zeroizing::new);
         found = text.and_then(|text| Token::from_shared_secret(&text));
     }

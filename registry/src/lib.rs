@@ -6,7 +6,7 @@
 //! # How data passes through
 //! ```text
 //! HTTP ──> http ──┐                       ┌──> core (pure: decides, returns effects and an answer)
-//!                 ├──> service (one lock) ┼──> store (sled; synced before anything is visible)
+//!                 ├──> service (one lock) ┼──> store (sled or etcd; synced before anything is visible)
 //! runtime ──> reconciler                  └──> events, control streams
 //!   ^             │
 //!   └─────────────┘
@@ -32,6 +32,7 @@ mod cluster_backup;
 mod cluster_duties;
 pub mod config;
 pub mod docker_filter;
+pub mod etcd;
 pub mod http;
 mod join_token;
 mod local_lease;
@@ -41,8 +42,10 @@ pub mod openapi;
 mod operator;
 pub mod process;
 pub mod reconciler;
+mod replica;
 pub mod runtime;
 pub mod service;
 pub mod signing;
 pub mod store;
+mod store_commands;
 mod traces;

@@ -24,7 +24,7 @@ use prometheus_client::{
 
 pub(crate) use self::healing::{EPOCHS, FAILED, RETURNED};
 use self::healing::{Healed, Healing};
-use crate::margin::QuorumMargin;
+use crate::{margin::QuorumMargin, replica::metrics::ReplicaMetrics};
 
 type Level = Gauge<u64, AtomicU64>;
 
@@ -399,6 +399,12 @@ impl Metrics {
         expiry.declare(&mut Catalog::new(&mut registry));
     }
 
+    /// Adds the metrics of a replica.
+    pub(crate) fn add_replica(&self, replica: &ReplicaMetrics) {
+        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        replica.declare(&mut Catalog::new(&mut registry));
+    }
+
     /// Counts an event; `now` is the time since the start of the registry.
     pub fn event(&self, now: Duration, event: &Event) {
         let labels = EventLabels {
@@ -475,6 +481,7 @@ impl Metrics {
 pub fn declared() -> Vec<Declaration> {
     declarations(|catalog| {
         Series::default().declare(catalog);
+        ReplicaMetrics::default().declare(catalog);
         Expiry::default().declare(catalog);
     })
 }

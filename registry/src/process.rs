@@ -12,6 +12,7 @@ use axolotl_service::{
 };
 use rustix::thread::disable_transparent_huge_pages;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     adopt::{adopt, adopt_outside, adopt_records, adopt_restart},
@@ -23,7 +24,7 @@ use crate::{
         self, AdoptArgs, AlertsCommand, CheckArgs, Command, Config, DockerFilterArgs, HealthArgs,
         KubernetesCommand, ServeArgs, TokenArgs,
     },
-    docker_filter, openapi, operator,
+    docker_filter, openapi, operator, replica, store_commands,
 };
 
 /// Exit code for wrong settings.
@@ -54,6 +55,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Backup(args) => answer(backup::back_up(&args)),
         Command::Restore(args) => answer(backup::restore(&args)),
         Command::TakeOver(args) => answer(operator::take_over(&args)),
+        Command::Store(command) => answer(store_commands::run(&command)),
         Command::DockerFilter(args) => filter_docker(&args),
         Command::Kubernetes(KubernetesCommand::Check(args)) => answer(check(&args)),
         Command::Kubernetes(KubernetesCommand::DestroyKey { data_dir }) => {
@@ -124,7 +126,7 @@ fn print(text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
+pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .max_blocking_threads(BLOCKING_THREADS)
@@ -183,6 +185,21 @@ async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::spawn(log_files::rotate_own());
+    let signalled = async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    };
+    if let Some(settings) = config.replica.clone() {
+        let stop = CancellationToken::new();
+        let stopping = stop.clone();
+        tokio::spawn(async move {
+            signalled.await;
+            stopping.cancel();
+        });
+        return Box::pin(replica::serve(config, settings, stop)).await;
+    }
     let app = {
         // Opening or migrating the store has no time limit.
         let _starting = Watchdog::start(|| async {});
@@ -194,13 +211,7 @@ async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
         // Takes the lock on core and store. An obstacle is no reason for a restart.
         async move { registry.unready().await }
     });
-    app.run_until(async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    })
-    .await
+    app.run_until(signalled).await
 }
 
 fn health(args: &HealthArgs, ready: bool) -> anyhow::Result<()> {

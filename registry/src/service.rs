@@ -11,6 +11,7 @@ mod engine;
 mod lanes;
 mod operators;
 mod outside;
+mod replicas;
 mod signing;
 #[cfg(test)]
 mod tests;
@@ -251,7 +252,7 @@ impl Registry {
         if let Err(error) = &result
             && error.is_fatal()
         {
-            tracing::error!(%error, "the registry is exiting: it cannot persist its state");
+            tracing::error!(%error, "the registry is stopping: it cannot persist its state");
             // Only the first reason counts.
             let _ = outside.fatal.set(error.to_string());
             outside.ending.cancel();
@@ -498,11 +499,15 @@ impl Registry {
         data: Vec<NodeId>,
         missed: bool,
     ) -> Result<Vec<Instance>, ServiceError> {
-        self.call(move |core, at| {
+        let observed = self.call(move |core, at| {
             core.note_data(data);
             core.observe(at, found, missed)
-        })
-        .await
+        });
+        let unexpected = observed.await?;
+        if !unexpected.is_empty() {
+            self.confirm_writer().await?;
+        }
+        Ok(unexpected)
     }
 
     /// Returns the release of a node that is added now; `None`: the one of the settings.
@@ -554,7 +559,11 @@ impl Registry {
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
     pub async fn begin(&self, action: Action) -> Result<Option<Command>, ServiceError> {
-        self.input(move |core, at| core.begin(at, action)).await
+        let command = self.input(move |core, at| core.begin(at, action)).await?;
+        if command.is_some() {
+            self.confirm_writer().await?;
+        }
+        Ok(command)
     }
 
     /// Records that the runtime started an instance.

@@ -1,9 +1,9 @@
-//! The registry's durable memory, in sled.
+//! The registry's durable state: typed tables over sled (`embedded`) or etcd (`shared`).
 //!
 //! [`Store::write`] returns only after the write is durable. Events are synced with the next write or within
 //! half a second. A store of an earlier release is migrated when it is opened.
 //!
-//! | tree | key | value |
+//! | table | key | value |
 //! |---|---|---|
 //! | `meta` | name | format version, store id, genesis (written once), foreign genesis, … |
 //! | `nodes` | label | [`NodeRecord`] |
@@ -18,20 +18,19 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io,
     path::{Path, PathBuf},
 };
 
 use axolotl_common::{
     PublicKey, SignedRecord,
-    recovery::SignedStatement,
+    recovery::{Ballot, SignedStatement},
     registry_api::{Event, EventKind},
-    tokens::Token,
+    tokens::{Token, TokenId},
 };
 use axolotl_registry_core::{
+    failover::Witness,
     instance::ManagedRecord,
-    stored::{StartRecord, Stored, StoredGenesis, WriteRefusal},
+    stored::{StartRecord, Stored, StoredGenesis, Write},
     types::{
         kept::KeptData,
         node::{Equivocation, NodeRecord},
@@ -40,125 +39,38 @@ use axolotl_registry_core::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
+mod backend;
 mod copy;
 mod durability;
+mod embedded;
+mod error;
 mod migration;
+pub(crate) mod shared;
+pub(crate) mod transfer;
 mod writes;
 
-pub use copy::StoreCopy;
-use durability::Syncer;
-use migration::FIRST_FORMAT;
+use self::{
+    backend::{Backend, Batch, Durability, Table},
+    embedded::Embedded,
+    migration::FIRST_FORMAT,
+    shared::SharedTables,
+};
+pub use self::{copy::StoreCopy, error::StoreError};
 
 /// Events kept for `Last-Event-ID`; older ones are dropped.
 pub const MAX_EVENTS: usize = 1_000;
-/// Memory that sled may use for its cache, bytes.
-const CACHE_BYTES: u64 = 2 << 20;
 /// Key of the recoveries' intent and ballots in `meta`.
 const LEDGER: &str = "recovery";
+/// Key in `meta` of the newest ballot, for replicas outside Kubernetes. It is never copied.
+const LEASE: &str = "lease";
 /// Key in `meta` of the last join token that was made from a shared secret.
 const IMPORTED_TOKEN: &str = "imported_join_token";
 /// Version of this layout.
 const FORMAT: u32 = 3;
-/// In place of the version while a back-up is written into the store.
+/// In place of the version while a backup or another store is written into the store.
 const UNFINISHED: u32 = 0;
-
-/// Why the store cannot be used. Always fatal: the registry ends with the reason.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The directory cannot be used.
-    #[error("the store {path}: {source}")]
-    Io {
-        /// Directory.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
-    /// The database failed.
-    #[error("the store {path}: {source}{}", hint(source))]
-    Db {
-        /// Directory.
-        path: PathBuf,
-        /// Cause.
-        source: sled::Error,
-    },
-    /// A value cannot be read.
-    #[error("the store holds an unreadable value in `{tree}`: {source}")]
-    Value {
-        /// Tree.
-        tree: &'static str,
-        /// Cause.
-        source: serde_json::Error,
-    },
-    /// The store is of another version.
-    #[error(
-        "the store has format {found}, this program reads {FIRST_FORMAT} and {FORMAT}; use the release that wrote it, or a newer one"
-    )]
-    Format {
-        /// Version found.
-        found: u32,
-    },
-    /// A back-up was not written into the store to its end.
-    #[error("the store {path} is only partially restored; run `axolotl registry restore` again")]
-    Unfinished {
-        /// Directory.
-        path: PathBuf,
-    },
-    /// A back-up was to be written into a store that is in use, or was.
-    #[error(
-        "the store {path} already exists, with {starts} registry starts; start the registry on it, or move it away to restore \
-         the backup in its place"
-    )]
-    Exists {
-        /// Directory.
-        path: PathBuf,
-        /// Number of starts that it knows.
-        starts: usize,
-    },
-    /// A back-up has parts that this program does not know.
-    #[error("the backup has an unknown entry in `{tree}`; use a newer release")]
-    UnknownEntry {
-        /// Name of the tree.
-        tree: String,
-    },
-    /// The store refuses a write.
-    #[error(transparent)]
-    Refused(#[from] WriteRefusal),
-    /// A test asked for this failure.
-    #[error("write {0} failed because a test asked for it")]
-    Injected(u64),
-}
-
-impl StoreError {
-    /// Whether another process has the store.
-    pub fn is_in_use(&self) -> bool {
-        matches!(self, Self::Db { source, .. } if is_locked(source))
-    }
-}
-
-/// Whether another process has the database. sled does not expose the kind of an error about its lock.
-fn is_locked(error: &sled::Error) -> bool {
-    matches!(error, sled::Error::Io(error) if error.to_string().contains("could not acquire lock"))
-}
-
-/// Returns what a person might do about a fault of the database.
-fn hint(error: &sled::Error) -> &'static str {
-    match error {
-        error if is_locked(error) => {
-            "; another registry is using this directory: stop it, or give this one another DATA_DIR"
-        }
-        sled::Error::Io(error) => match error.kind() {
-            io::ErrorKind::StorageFull => "; free some space and start again",
-            io::ErrorKind::PermissionDenied => {
-                "; the directory must belong to the user running this program"
-            }
-            _ => "",
-        },
-        sled::Error::Corruption { .. } => {
-            "; the store is corrupt: restore the directory from a backup, or create a new store with `axolotl registry adopt`"
-        }
-        _ => "",
-    }
-}
+/// In place of the version once the store was moved away, so that every release refuses it.
+const MOVED: u32 = u32::MAX;
 
 /// Returns the directory of the store in a registry's data directory.
 pub fn directory(data_dir: &Path) -> PathBuf {
@@ -168,18 +80,7 @@ pub fn directory(data_dir: &Path) -> PathBuf {
 /// The open store.
 #[derive(Debug)]
 pub struct Store {
-    path: PathBuf,
-    syncer: Syncer,
-    meta: sled::Tree,
-    nodes: sled::Tree,
-    managed: sled::Tree,
-    records: sled::Tree,
-    starts: sled::Tree,
-    statements: sled::Tree,
-    tokens: sled::Tree,
-    kept: sled::Tree,
-    equivocations: sled::Tree,
-    events: sled::Tree,
+    backend: Box<dyn Backend>,
     writes: u64,
     fail_at: Option<u64>,
 }
@@ -192,8 +93,19 @@ fn decode<T: DeserializeOwned>(tree: &'static str, bytes: &[u8]) -> Result<T, St
     serde_json::from_slice(bytes).map_err(|source| StoreError::Value { tree, source })
 }
 
+/// Fails unless a store with this format can be used as it is.
+fn check_format(format: Option<u32>, location: String) -> Result<(), StoreError> {
+    match format {
+        Some(FORMAT) => Ok(()),
+        None => Err(StoreError::Missing { location }),
+        Some(UNFINISHED) => Err(StoreError::Unfinished { location }),
+        Some(MOVED) => Err(StoreError::Moved { location }),
+        Some(found) => Err(StoreError::Format { found }),
+    }
+}
+
 impl Store {
-    /// Opens the store in `dir`, which is created when missing. A second process is refused.
+    /// Opens the embedded store in `dir`, which is created when missing. A second process is refused.
     ///
     /// # Errors
     /// When the store cannot be opened, or has another format.
@@ -201,103 +113,62 @@ impl Store {
         Self::open_any(dir)?.prepare()
     }
 
-    /// Returns a store of any format once it is complete and of the present one.
-    ///
-    /// # Errors
-    /// When it has another format, or a back-up was not written into it to its end.
-    pub(crate) fn prepare(self) -> Result<Self, StoreError> {
-        match self.get_meta::<u32>("format")? {
-            None => {
-                self.put_meta("format", &FORMAT)?;
-                self.sync()?;
-            }
-            Some(FORMAT) => {}
-            Some(FIRST_FORMAT) => migration::migrate(&self)?,
-            Some(UNFINISHED) => return Err(StoreError::Unfinished { path: self.path }),
-            Some(found) => return Err(StoreError::Format { found }),
+    /// Opens an embedded store of any format.
+    pub(crate) fn open_any(dir: &Path) -> Result<Self, StoreError> {
+        Ok(Self::on(Embedded::open(dir)?))
+    }
+
+    /// Returns the store in etcd, of any format.
+    pub(crate) fn shared(tables: SharedTables) -> Self {
+        Self::on(tables)
+    }
+
+    fn on(backend: impl Backend + 'static) -> Self {
+        Self {
+            backend: Box::new(backend),
+            writes: 0,
+            fail_at: None,
+        }
+    }
+
+    /// Creates or migrates the store, and returns it if it can be used.
+    pub(crate) fn prepare(mut self) -> Result<Self, StoreError> {
+        match self.format()? {
+            None => self.put_meta("format", &FORMAT)?,
+            Some(FIRST_FORMAT) => migration::migrate(&mut self)?,
+            _ => self.check_usable()?,
         }
         if self.get_meta::<String>("store_id")?.is_none() {
             let id = hex::encode(axolotl_common::crypto::random_bytes::<8>());
             self.put_meta("store_id", &id)?;
-            self.sync()?;
         }
-        self.sync_names()?;
         Ok(self)
     }
 
-    /// Whether no chain was formed or adopted with this store, or a back-up was not written into it to its end.
-    ///
-    /// # Errors
-    /// When the store fails.
+    /// Fails unless the store exists, is enabled and has the present format.
+    pub(crate) fn check_usable(&self) -> Result<(), StoreError> {
+        check_format(self.format()?, self.backend.location())
+    }
+
+    fn format(&self) -> Result<Option<u32>, StoreError> {
+        self.get_meta("format")
+    }
+
+    /// Whether no chain was formed or adopted with this store, or a restore into it did not finish.
     pub(crate) fn is_vacant(&self) -> Result<bool, StoreError> {
-        match self.get_meta::<u32>("format")? {
+        match self.format()? {
             None | Some(UNFINISHED) => Ok(true),
             Some(FORMAT) => Ok(self.genesis()?.is_none()),
             Some(_) => Ok(false),
         }
     }
 
-    /// Opens a store of any format.
-    ///
-    /// # Errors
-    /// When the store cannot be opened.
-    pub(crate) fn open_any(dir: &Path) -> Result<Self, StoreError> {
-        let db_error = |source| StoreError::Db {
-            path: dir.to_owned(),
-            source,
-        };
-        let io_error = |source| StoreError::Io {
-            path: dir.to_owned(),
-            source,
-        };
-        durability::discard_unfinished_creation(dir).map_err(io_error)?;
-        durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
-        let db = sled::Config::new()
-            .path(dir)
-            .cache_capacity(CACHE_BYTES)
-            .mode(sled::Mode::LowSpace)
-            .flush_every_ms(None)
-            .open()
-            .map_err(db_error)?;
-        let tree = |name| db.open_tree(name).map_err(db_error);
-        Ok(Self {
-            path: dir.to_owned(),
-            meta: tree("meta")?,
-            nodes: tree("nodes")?,
-            managed: tree("managed")?,
-            records: tree("records")?,
-            starts: tree("starts")?,
-            statements: tree("statements")?,
-            tokens: tree("tokens")?,
-            kept: tree("kept")?,
-            equivocations: tree("equivocations")?,
-            events: tree("events")?,
-            syncer: Syncer::start(db, dir).map_err(io_error)?,
-            writes: 0,
-            fail_at: None,
-        })
+    /// Whether the store was disabled by a move.
+    pub(crate) fn is_moved(&self) -> Result<bool, StoreError> {
+        Ok(self.format()? == Some(MOVED))
     }
 
-    /// Makes the names of new files durable: that takes a sync of their directories.
-    fn sync_names(&self) -> Result<(), StoreError> {
-        for directory in [Some(&*self.path), self.path.parent()]
-            .into_iter()
-            .flatten()
-        {
-            if directory.as_os_str().is_empty() {
-                continue;
-            }
-            File::open(directory)
-                .and_then(|directory| directory.sync_all())
-                .map_err(|source| StoreError::Io {
-                    path: self.path.clone(),
-                    source,
-                })?;
-        }
-        Ok(())
-    }
-
-    /// Makes the `n`th write from now fail, and all after it: the directory is then in the state that a kill
+    /// Makes the `n`th write from now fail, and all after it: the store is then in the state that a kill
     /// at that point would leave. For tests.
     pub fn fail_at(&mut self, n: u64) {
         self.fail_at = Some(self.writes + n);
@@ -308,18 +179,20 @@ impl Store {
         self.writes
     }
 
-    fn db_error(&self, source: sled::Error) -> StoreError {
-        StoreError::Db {
-            path: self.path.clone(),
-            source,
-        }
+    /// Makes a write durable. [`Stored::write`] defines its meaning.
+    ///
+    /// # Errors
+    /// When the store fails or refuses the write.
+    pub fn write(&mut self, write: &Write) -> Result<(), StoreError> {
+        let batch = writes::batch_for(write, self)?;
+        self.commit(batch)
     }
 
-    fn begin_write(&mut self) -> Result<(), StoreError> {
+    fn commit(&mut self, batch: Batch) -> Result<(), StoreError> {
         self.writes += 1;
         match self.fail_at {
             Some(at) if self.writes >= at => Err(StoreError::Injected(self.writes)),
-            _ => Ok(()),
+            _ => self.backend.apply(batch, Durability::Now),
         }
     }
 
@@ -328,32 +201,47 @@ impl Store {
     /// # Errors
     /// When the disk fails.
     pub fn sync(&self) -> Result<(), StoreError> {
-        self.syncer.sync().map_err(|e| self.db_error(e))
+        self.backend.sync()
+    }
+
+    /// Fails unless this process is still the store's only writer.
+    pub(crate) fn confirm_writer(&self) -> Result<(), StoreError> {
+        self.backend.confirm_writer()
+    }
+
+    /// Commits a write that changes nothing, which shows standbys that the store is live.
+    pub(crate) fn touch(&mut self) -> Result<(), StoreError> {
+        self.commit(Batch::default())
     }
 
     fn get_meta<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
-        let bytes = self.meta.get(name).map_err(|e| self.db_error(e))?;
+        let bytes = self.backend.get(Table::Meta, name.as_bytes())?;
         bytes.map(|bytes| decode("meta", &bytes)).transpose()
     }
 
-    fn put_meta<T: Serialize>(&self, name: &str, value: &T) -> Result<(), StoreError> {
-        let inserted = self.meta.insert(name, encode(value));
-        inserted.map_err(|e| self.db_error(e))?;
-        Ok(())
+    fn put_meta<T: Serialize>(&mut self, name: &str, value: &T) -> Result<(), StoreError> {
+        let mut batch = Batch::default();
+        batch.put_meta(name, value);
+        self.commit(batch)
+    }
+
+    /// Returns the values of a table from a key on.
+    fn values<T: DeserializeOwned>(
+        &self,
+        table: Table,
+        from: &[u8],
+    ) -> impl DoubleEndedIterator<Item = Result<T, StoreError>> {
+        let entries = self.backend.range(table, from);
+        entries.map(move |entry| decode(table.name(), &entry?.1))
     }
 
     fn all<K: Ord, T: DeserializeOwned>(
         &self,
-        name: &'static str,
-        tree: &sled::Tree,
+        table: Table,
         key: impl Fn(&T) -> K,
     ) -> Result<BTreeMap<K, T>, StoreError> {
-        tree.iter()
-            .map(|entry| {
-                let (_, bytes) = entry.map_err(|e| self.db_error(e))?;
-                let value = decode(name, &bytes)?;
-                Ok((key(&value), value))
-            })
+        self.values(table, &[])
+            .map(|value| value.map(|value| (key(&value), value)))
             .collect()
     }
 
@@ -364,34 +252,26 @@ impl Store {
     pub fn load(&self) -> Result<Stored, StoreError> {
         Ok(Stored {
             authority: self.authority()?,
-            starts: self.all("starts", &self.starts, StartRecord::start)?,
-            nodes: self.all("nodes", &self.nodes, |r: &NodeRecord| r.label.clone())?,
-            managed: self.all("managed", &self.managed, |r: &ManagedRecord| {
-                r.label.clone()
-            })?,
+            starts: self.all(Table::Starts, StartRecord::start)?,
+            nodes: self.all(Table::Nodes, |r: &NodeRecord| r.label.clone())?,
+            managed: self.all(Table::Managed, |r: &ManagedRecord| r.label.clone())?,
             genesis: self.genesis()?,
             foreign: self.get_meta("foreign_genesis")?,
-            records: self.all("records", &self.records, |signed: &SignedRecord| {
-                signed.record.number
-            })?,
+            records: self.all(Table::Records, |signed: &SignedRecord| signed.record.number)?,
             epoch: self.get_meta("epoch")?.unwrap_or_default(),
             target: self.get_meta("target")?,
             highest_number: self.get_meta("highest_number")?.unwrap_or_default(),
             shutdown: self.get_meta("shutdown")?.unwrap_or_default(),
             ledger: self.get_meta(LEDGER)?.unwrap_or_default(),
-            statements: self.all(
-                "statements",
-                &self.statements,
-                |signed: &SignedStatement| signed.statement.author,
-            )?,
-            join_token: self.get_meta("join_token")?,
-            tokens: self.all("tokens", &self.tokens, |t: &ValidatorToken| t.id.clone())?,
-            kept: self.all("kept", &self.kept, |data: &KeptData| data.node.clone())?,
-            equivocations: self.all(
-                "equivocations",
-                &self.equivocations,
-                |found: &Equivocation| *found.evidence.validator(),
-            )?,
+            statements: self.all(Table::Statements, |signed: &SignedStatement| {
+                signed.statement.author
+            })?,
+            join_token: self.join_token()?,
+            tokens: self.all(Table::Tokens, |t: &ValidatorToken| t.id.clone())?,
+            kept: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
+            equivocations: self.all(Table::Equivocations, |found: &Equivocation| {
+                *found.evidence.validator()
+            })?,
             swap: self.get_meta("swap")?,
             observers: self.get_meta("observers")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
@@ -422,6 +302,11 @@ impl Store {
         self.get_meta("authority")
     }
 
+    /// Returns the id of the token with which any node may connect.
+    pub(crate) fn join_token(&self) -> Result<Option<TokenId>, StoreError> {
+        self.get_meta("join_token")
+    }
+
     /// Returns the last join token that was imported, even if it was rotated since.
     pub(crate) fn imported_join_token(&self) -> Result<Option<Token>, StoreError> {
         let line: Option<String> = self.get_meta(IMPORTED_TOKEN)?;
@@ -429,10 +314,34 @@ impl Store {
     }
 
     /// Makes a token whose secret cannot be derived the join token.
-    pub(crate) fn import_join_token(&self, token: &Token) -> Result<(), StoreError> {
-        let (id, line) = (token.id().to_string(), token.reveal());
-        self.put_all(&self.meta, [("join_token", &id), (IMPORTED_TOKEN, &*line)])?;
-        self.sync()
+    pub(crate) fn import_join_token(&mut self, token: &Token) -> Result<(), StoreError> {
+        let mut batch = Batch::default();
+        batch.put_meta("join_token", &token.id().to_string());
+        batch.put_meta(IMPORTED_TOKEN, &*token.reveal());
+        self.commit(batch)
+    }
+
+    /// Returns the ballot that the lease in the store names.
+    pub(crate) fn lease(&self) -> Result<Option<Ballot>, StoreError> {
+        self.get_meta(LEASE)
+    }
+
+    /// Names a ballot in the lease.
+    pub(crate) fn set_lease(&mut self, ballot: Ballot) -> Result<(), StoreError> {
+        self.put_meta(LEASE, &ballot)
+    }
+
+    /// Drops the lease and suspends an open recovery, if a witness cannot tell this store from a restored snapshot. It must be the
+    /// first write of a term, since any write makes the witness trust what is left.
+    pub(crate) fn drop_unwitnessed(&mut self, witness: &Witness) -> Result<(), StoreError> {
+        if witness.trusts_lease() {
+            return Ok(());
+        }
+        let suspension = witness.suspend_recovery(&self.get_meta(LEDGER)?.unwrap_or_default());
+        let batch = suspension.map(|write| writes::batch_for(&write, self));
+        let mut batch = batch.transpose()?.unwrap_or_default();
+        batch.remove(Table::Meta, LEASE);
+        self.commit(batch)
     }
 
     /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. Does not wait for the disk.
@@ -440,13 +349,13 @@ impl Store {
     /// # Errors
     /// When the store fails.
     pub fn put_event(&mut self, event: &Event) -> Result<(), StoreError> {
-        self.events
-            .insert(event.id.to_be_bytes(), encode(event))
-            .map_err(|e| self.db_error(e))?;
-        while self.events.len() > MAX_EVENTS {
-            self.events.pop_min().map_err(|e| self.db_error(e))?;
+        let mut batch = Batch::default();
+        let surplus = (self.backend.len(Table::Events) + 1).saturating_sub(MAX_EVENTS);
+        for oldest in self.backend.range(Table::Events, &[]).take(surplus) {
+            batch.remove(Table::Events, oldest?.0);
         }
-        self.syncer.sync_soon().map_err(|e| self.db_error(e))
+        batch.put(Table::Events, event.id.to_be_bytes(), event);
+        self.backend.apply(batch, Durability::Soon)
     }
 
     /// Returns events after `id`, oldest first, at most `limit`.
@@ -455,14 +364,7 @@ impl Store {
     /// When the store fails.
     pub fn events_after(&self, id: u64, limit: usize) -> Result<Vec<Event>, StoreError> {
         let from = id.saturating_add(1).to_be_bytes();
-        self.events
-            .range(from..)
-            .take(limit)
-            .map(|entry| {
-                let (_, bytes) = entry.map_err(|e| self.db_error(e))?;
-                decode("events", &bytes)
-            })
-            .collect()
+        self.values(Table::Events, &from).take(limit).collect()
     }
 
     /// Returns the newest events about decisions and changes of the validators, newest first.
@@ -488,18 +390,11 @@ impl Store {
         limit: usize,
         wanted: impl Fn(EventKind) -> bool,
     ) -> Result<Vec<Event>, StoreError> {
-        let mut decisions = Vec::new();
-        for entry in self.events.iter().rev() {
-            let (_, bytes) = entry.map_err(|e| self.db_error(e))?;
-            let event: Event = decode("events", &bytes)?;
-            if wanted(event.kind) {
-                decisions.push(event);
-            }
-            if decisions.len() == limit {
-                break;
-            }
-        }
-        Ok(decisions)
+        self.values::<Event>(Table::Events, &[])
+            .rev()
+            .filter(|event| event.as_ref().map_or(true, |event| wanted(event.kind)))
+            .take(limit)
+            .collect()
     }
 }
 

@@ -45,3 +45,10 @@ conda_environment() { # NAME SPEC...
     fi
     printf '%s\n' "$prefix"
 }
+
+# Puts etcd and etcdctl on the PATH.
+need_etcd() {
+    local prefix
+    prefix=$(conda_environment etcd etcd=3.4.16) || return
+    PATH=$PATH:$prefix/bin
+}

@@ -88,6 +88,7 @@ prepare_system() {
     prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
     export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
     PATH=$prefix/bin:$PATH
+    need_etcd
     "$repository/tests/kubernetes/install.sh"
     need_engine
     uses_system=yes
@@ -190,7 +191,7 @@ leave_nothing() {
             pid=${environ#/proc/}
             pid=${pid%/environ}
             case $(readlink "/proc/$pid/exe" 2>/dev/null) in
-            */axolotl | */axolotl-registry | */prometheus | */prometheus-alertmanager | */systemd-nspawn | \
+            */axolotl | */axolotl-registry | */etcd | */prometheus | */prometheus-alertmanager | */systemd-nspawn | \
                 */deps/* | *' (deleted)')
                 found=yes
                 kill -KILL "$pid" 2>/dev/null || true

@@ -16,6 +16,7 @@ pub mod dice;
 pub mod docker;
 pub mod document;
 pub mod engine_proxy;
+pub mod etcd;
 pub mod ethers;
 pub mod events;
 pub mod files;

@@ -354,6 +354,39 @@ iptables -w -A OUTPUT -d 10.0.0.{other} -j DROP"
         Ok(())
     }
 
+    /// Starts one of several services on a machine. It runs until it is signalled, or the machines are dropped.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn launch(&self, number: u8, service: &str, script: &str) -> anyhow::Result<()> {
+        let log = self.home.path().join(format!("{service}-{number}.log"));
+        let open = || File::options().create(true).append(true).open(&log);
+        let mut command = self.command(number, script)?;
+        command.env("SERVICE", service).kill_on_drop(false);
+        command.stdout(open()?).stderr(open()?).spawn()?;
+        Ok(())
+    }
+
+    /// Sends a signal to the services of a machine whose names begin with `prefix`. Returns their processes.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn signal(&self, number: u8, prefix: &str, signal: Signal) -> anyhow::Result<Vec<u32>> {
+        let home = self.home_of(number).display().to_string();
+        let mut found = processes::naming(self.home.path());
+        found.retain(|process| {
+            let service = process.variable("SERVICE");
+            process.variable("HOME") == Some(&home)
+                && service.is_some_and(|name| name.starts_with(prefix))
+        });
+        ensure!(!found.is_empty(), "no {prefix} runs on machine {number}");
+        for process in &found {
+            // A shell ends with its program.
+            let _ = processes::signal(process.pid, signal);
+        }
+        Ok(found.iter().map(|process| process.pid).collect())
+    }
+
     /// Ends what goes on at a machine in order; gives the script that started it.
     ///
     /// # Errors

@@ -167,6 +167,13 @@ pub(crate) fn render(
         };
         line(&mut text, &colour.paint(&spares, colours));
     }
+    if let Some(active) = status.replicas.iter().find(|replica| replica.active) {
+        let (url, standbys) = (&active.url, status.replicas.len() - 1);
+        line(
+            &mut text,
+            &format!("active registry: {url}; standbys: {standbys}"),
+        );
+    }
     let observers = &status.observers;
     if observers.healthy > 0 || observers.target > 0 {
         let (healthy, target) = (observers.healthy, observers.target);

@@ -9,7 +9,7 @@ mod tests;
 use std::{
     error::Error,
     fmt, io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
 
@@ -18,16 +18,17 @@ use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage,
     PeerIncompatible, RootCertStore, SignatureScheme,
     client::{
-        WebPkiServerVerifier,
+        ResolvesClientCert, WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
     crypto::{verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    sign::CertifiedKey,
 };
 use sha2::{Digest, Sha256};
 
 use crate::{
-    tls::{CertificateFault, provider},
+    tls::{CertificateFault, provider, read_pair},
     user_file,
 };
 
@@ -228,15 +229,54 @@ pub fn builder() -> ClientBuilder {
 }
 
 /// Returns the builder of a client that believes these servers.
-#[allow(clippy::disallowed_methods, reason = "this is the place")]
 pub fn trusting(trust: Trust) -> ClientBuilder {
+    identified(trust, None)
+}
+
+/// As [`trusting`], for servers that may ask for a client certificate.
+#[allow(clippy::disallowed_methods, reason = "this is the place")]
+pub fn identified(trust: Trust, identity: Option<ClientIdentity>) -> ClientBuilder {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring has cipher suites for both versions")
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(trust))
-        .with_no_client_auth();
+        .with_custom_certificate_verifier(Arc::new(trust));
+    let config = match identity {
+        Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
+        None => config.with_no_client_auth(),
+    };
     reqwest::Client::builder().tls_backend_preconfigured(config)
+}
+
+/// A client certificate and its key in PEM files. Each handshake reads them, so a renewal needs no restart.
+#[derive(Clone, Debug)]
+pub struct ClientIdentity {
+    certificate: PathBuf,
+    key: PathBuf,
+}
+
+impl ClientIdentity {
+    /// Checks the files.
+    ///
+    /// # Errors
+    /// When they cannot be read, or do not belong together.
+    pub fn from_files(certificate: PathBuf, key: PathBuf) -> Result<Self, CertificateFault> {
+        read_pair(&certificate, &key)?;
+        Ok(Self { certificate, key })
+    }
+}
+
+impl ResolvesClientCert for ClientIdentity {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        read_pair(&self.certificate, &self.key)
+            .inspect_err(|error| tracing::warn!(%error, "cannot read the client certificate"))
+            .ok()
+            .map(Arc::new)
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
 }
 
 /// Reads the body of a response; `None` as soon as it exceeds `max_bytes`.
@@ -295,6 +335,9 @@ pub enum ServerFault {
     /// It speaks only versions of TLS that are broken.
     #[error("it speaks no TLS later than 1.1; update it")]
     OldVersion,
+    /// It requires a client certificate, or another one.
+    #[error("it requires a client certificate from a CA that it trusts")]
+    RefusesClient,
 }
 
 impl ServerFault {
@@ -335,6 +378,11 @@ impl ServerFault {
                 | PeerIncompatible::ServerTlsVersionIsDisabledByOurConfig,
             )
             | rustls::Error::AlertReceived(AlertDescription::ProtocolVersion) => Self::OldVersion,
+            rustls::Error::AlertReceived(
+                AlertDescription::BadCertificate
+                | AlertDescription::CertificateRequired
+                | AlertDescription::UnknownCA,
+            ) => Self::RefusesClient,
             _ => return None,
         })
     }

@@ -303,7 +303,7 @@ fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, CertificateFault> {
     })
 }
 
-fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
+pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
     let text = read(certificate)?;
     let chain: Result<Vec<CertificateDer<'static>>, _> =
         CertificateDer::pem_slice_iter(&text).collect();

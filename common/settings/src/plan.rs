@@ -86,6 +86,9 @@ impl Launcher {
             }
             (_, _, "NODE_BINARY" | "REGISTRY_URL" | "GATEWAY_NODES")
             | (Self::Processes, _, "NODE_REGISTRY_URL") => "the chain uses its own",
+            _ if name.starts_with("STORE_") || name == "REPLICA_URL" => {
+                "replicas run on several machines, with `axolotl registry serve` or Helm"
+            }
             _ if name.starts_with("KUBERNETES_") => "it applies on Kubernetes only",
             (Self::Processes, _, "GENESIS_NODES") => "use --nodes",
             (Self::Processes, ..) if is_of_docker => "it applies with --docker only",

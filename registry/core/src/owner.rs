@@ -7,8 +7,8 @@ use axolotl_common::{
     registry_api::{
         Coded, ConsensusFailure, ControlAnswer, DiscoverResponse, Event, HealthResponse, Heartbeat,
         MembershipResponse, Notice, PlanResponse, RecoverRequest, RegisterRequest,
-        RegisterResponse, SignedDirective, StatusResponse, TokensResponse, UpgradeRequest,
-        refusal_sign_bytes,
+        RegisterResponse, ReplicaStatus, SignedDirective, StatusResponse, TokensResponse,
+        UpgradeRequest, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -523,6 +523,7 @@ impl Core {
             warnings.extend(plan.alerts());
             let overview = Overview {
                 warnings,
+                replicas: core.reports.replicas.clone(),
                 plan: plan.shown(),
                 decisions,
                 recovery: healing::shown(&core.recovery, steps),
@@ -603,6 +604,12 @@ impl Core {
     /// Records why the last alert was not delivered; `None` when it was.
     pub fn note_delivery(&mut self, failure: Option<String>) {
         self.reports.delivery_failure = failure;
+    }
+
+    /// Records the replicas of the registry that are alive.
+    pub fn note_replicas(&mut self, mut replicas: Vec<ReplicaStatus>) {
+        replicas.sort_by(|one, other| one.url.cmp(&other.url));
+        self.reports.replicas = replicas;
     }
 
     /// Records the running nodes that were started with other settings than the current ones.

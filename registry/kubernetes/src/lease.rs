@@ -111,6 +111,8 @@ pub struct Lease {
     name: String,
     me: RegistryStart,
     seen: Option<Seen>,
+    /// Holders that need not be waited for.
+    fenced: Vec<String>,
 }
 
 impl KubernetesRuntime {
@@ -121,6 +123,7 @@ impl KubernetesRuntime {
             name: self.inner.options.lease_name(),
             me,
             seen: None,
+            fenced: Vec::new(),
         }
     }
 }
@@ -130,6 +133,11 @@ impl Lease {
     pub const TRUSTED: Duration = Duration::from_millis(DURATION.as_millis() as u64 / 2);
     /// Interval between renewals: two may be lost.
     pub const INTERVAL: Duration = Duration::from_secs(2);
+
+    /// Takes the lease at once from these starts, which a shared store has fenced.
+    pub fn succeed(&mut self, starts: &[RegistryStart]) {
+        self.fenced = starts.iter().copied().map(identity).collect();
+    }
 
     /// Returns the name of the lease.
     pub fn name(&self) -> &str {
@@ -166,7 +174,11 @@ impl Lease {
             Some(seen) => seen.lease.clone(),
             None => self.read().await?,
         };
-        let unchanged = self.look(&lease);
+        let mut unchanged = self.look(&lease);
+        let holder = &lease["spec"]["holderIdentity"];
+        if self.fenced.iter().any(|start| holder == start) {
+            unchanged = DURATION;
+        }
         let was_held = lease["spec"]["holderIdentity"] == identity(self.me);
         let Some(mut lease) = written(&lease, self.me, unchanged, now_ms) else {
             return Ok(Renewal::default());

@@ -75,7 +75,7 @@ pub struct Alert {
 type Subject = (String, Option<NodeId>);
 
 impl Alert {
-    fn firing(severity: Severity, code: &str, message: String) -> Self {
+    pub(crate) fn firing(severity: Severity, code: &str, message: String) -> Self {
         Self {
             status: AlertStatus::Firing,
             severity,
@@ -124,7 +124,16 @@ impl AlertBook {
 
     /// Compares the status with the open alerts. Returns those that have lasted long enough and those that are over.
     pub fn compare(&mut self, now: Now, status: &StatusResponse) -> Vec<Alert> {
-        for alert in conditions(status) {
+        self.follow(now, conditions(status))
+    }
+
+    /// As [`Self::compare`], for conditions that are in no status.
+    pub(crate) fn follow(
+        &mut self,
+        now: Now,
+        conditions: impl IntoIterator<Item = Alert>,
+    ) -> Vec<Alert> {
+        for alert in conditions {
             if alert.severity < self.least || alert.code == UNDELIVERED_WARNING {
                 continue;
             }
@@ -194,7 +203,13 @@ fn severity_of(kind: EventKind) -> Option<Severity> {
 fn severity_of_warning(code: &str) -> Severity {
     if CRITICAL_WARNINGS.contains(&code) {
         Severity::Critical
-    } else if code == UNDELIVERED_WARNING || code == SPARES_WARNING {
+    } else if [
+        UNDELIVERED_WARNING,
+        SPARES_WARNING,
+        Warning::NoStandby.code(),
+    ]
+    .contains(&code)
+    {
         Severity::Warning
     } else if Warning::VARIANTS.contains(&code) || code == Fence::ShuttingDown.code() {
         // An operator has chosen this.

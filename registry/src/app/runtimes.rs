@@ -63,6 +63,7 @@ pub(super) async fn make(
                 Arc::clone(&runtime),
                 registry.clone(),
                 own,
+                config.replica.is_some(),
             ));
             runtime
         }

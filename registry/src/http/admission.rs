@@ -74,12 +74,17 @@ pub(super) struct Place {
     _busy: Option<Busy>,
 }
 
+/// Returns a new budget for the bodies of requests.
+pub(super) fn body_budget() -> BodyBudget {
+    BodyBudget::new(MAX_BODIES_BYTES, FREE_BODY_BYTES).evicting(BYTES_TIMEOUT)
+}
+
 impl Admission {
     pub(super) fn new() -> Self {
         Self {
             requests: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)),
             reserved: Arc::new(Semaphore::new(RESERVED_REQUESTS)),
-            bodies: BodyBudget::new(MAX_BODIES_BYTES, FREE_BODY_BYTES).evicting(BYTES_TIMEOUT),
+            bodies: body_budget(),
             answers: Arc::new(Semaphore::new(MAX_ANSWERS_BYTES / UNIT_BYTES)),
         }
     }

@@ -9,7 +9,7 @@ use axolotl_common::{
     tokens::{HEADER_TOKEN, TokenId, TokenProof},
 };
 use axolotl_registry_core::Signed;
-use axolotl_service::http_server::{Body, BodyError, Busy, Connection};
+use axolotl_service::http_server::{Body, BodyBudget, BodyError, Busy, Connection};
 use axum::{
     Extension,
     extract::{FromRequest, Request},
@@ -68,17 +68,14 @@ impl Signer {
 }
 
 /// Reads a body of at most `max_bytes`.
-async fn read_body(
+pub(super) async fn read_body(
     mut body: axum::body::Body,
     max_bytes: usize,
-    api: &Api,
+    budget: &BodyBudget,
     connection: Option<&Connection>,
 ) -> Result<Body, RequestFault> {
     let deadline = Instant::now() + REQUEST_TIMEOUT;
-    let read = api
-        .admission
-        .bodies
-        .read(&mut body, max_bytes, deadline, connection);
+    let read = budget.read(&mut body, max_bytes, deadline, connection);
     let error = match read.await {
         Ok(body) => return Ok(body),
         Err(error) => error,
@@ -107,7 +104,7 @@ async fn arrived(request: Request, api: &Api, caller: Option<Caller>) -> Result<
     let connection = parts.extensions.get::<Connection>();
     let most = parts.extensions.get::<BodyLimit>();
     let most = most.map_or(MAX_BODY_BYTES, |limit| limit.0);
-    let body = read_body(body, most, api, connection).await?;
+    let body = read_body(body, most, &api.admission.bodies, connection).await?;
     let signed = parts
         .headers
         .contains_key(HEADER_KEY)

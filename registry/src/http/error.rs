@@ -36,6 +36,17 @@ pub enum RequestFault {
     /// The process is ending.
     #[error("the registry is shutting down; try again")]
     Ending,
+    /// A standby has no active replica to forward to. The request had no effect.
+    #[error("no registry replica is active: {cause}")]
+    NoActiveRegistry {
+        /// Why not, for people.
+        cause: String,
+    },
+    /// The active replica did not answer a forwarded request.
+    #[error(
+        "the active registry replica failed during the request, which may or may not have taken effect"
+    )]
+    ActiveRegistryLost,
     /// The registry failed. The cause is in the log.
     #[error("internal error; see the registry's log")]
     Failed,
@@ -163,7 +174,10 @@ fn join(notices: &[Notice]) -> String {
 impl RequestFault {
     fn status(&self) -> StatusCode {
         match self {
-            Self::Busy | Self::Ending | Self::NotReady { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Busy | Self::Ending | Self::NotReady { .. } | Self::NoActiveRegistry { .. } => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::ActiveRegistryLost => StatusCode::BAD_GATEWAY,
             Self::TooSlow => StatusCode::REQUEST_TIMEOUT,
             Self::Failed => StatusCode::INTERNAL_SERVER_ERROR,
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,

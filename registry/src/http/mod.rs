@@ -26,6 +26,7 @@ mod operator;
 mod probes;
 mod reader;
 mod router;
+pub(crate) mod standby;
 mod status;
 mod targets;
 mod upgrades;

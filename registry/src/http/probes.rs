@@ -9,6 +9,8 @@ use super::{
     reader::Reader,
 };
 
+pub(super) const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
 /// Liveness probe
 #[utoipa::path(get, path = "/livez", tag = "probes", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(super) async fn livez() -> &'static str {
@@ -52,7 +54,6 @@ pub(super) async fn metrics(
     _reader: Reader,
 ) -> Result<impl IntoResponse, ApiError> {
     let status = api.registry.status().await?;
-    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     let text = api.registry.metrics().text(&status);
-    Ok(([(header::CONTENT_TYPE, kind)], text))
+    Ok(([(header::CONTENT_TYPE, OPEN_METRICS)], text))
 }

@@ -82,7 +82,9 @@ impl Registry {
 
     /// `POST /nodes/{id}/kill`. Returns the decision, and the instance that the runtime is to kill.
     pub async fn kill(&self, label: NodeId) -> Result<(PlanResponse, Instance), ServiceError> {
-        self.call(move |core, at| core.kill(at, &label)).await
+        let killed = self.call(move |core, at| core.kill(at, &label)).await?;
+        self.confirm_writer().await?;
+        Ok(killed)
     }
 
     /// `POST /nodes/{id}/approve` and `/revoke`.

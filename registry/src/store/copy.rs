@@ -13,8 +13,14 @@ use axolotl_registry_core::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use strum::VariantArray;
 
-use super::{FORMAT, LEDGER, Store, StoreError, UNFINISHED, decode, encode};
+use super::{
+    FORMAT, LEASE, LEDGER, Store, StoreError, UNFINISHED,
+    backend::{Batch, Table},
+    decode,
+    writes::start_key,
+};
 
 /// The entries of a tree: keys in hexadecimal, values as they are stored.
 type Entries = Vec<(String, Box<RawValue>)>;
@@ -27,10 +33,6 @@ pub struct StoreCopy {
     /// The authority's public key, once a registry was started on the store.
     pub authority: Option<PublicKey>,
     trees: BTreeMap<String, Entries>,
-}
-
-fn raw(bytes: &[u8], tree: &'static str) -> Result<Box<RawValue>, StoreError> {
-    decode(tree, bytes)
 }
 
 impl StoreCopy {
@@ -49,46 +51,25 @@ impl StoreCopy {
 }
 
 impl Store {
-    fn trees(&self) -> [(&'static str, &sled::Tree); 10] {
-        [
-            ("meta", &self.meta),
-            ("nodes", &self.nodes),
-            ("managed", &self.managed),
-            ("records", &self.records),
-            ("starts", &self.starts),
-            ("statements", &self.statements),
-            ("tokens", &self.tokens),
-            ("kept", &self.kept),
-            ("equivocations", &self.equivocations),
-            ("events", &self.events),
-        ]
-    }
-
     /// Returns everything in the store, except for the newest start and what it opened.
     ///
     /// # Errors
     /// When the store fails.
     pub fn copy(&self) -> Result<StoreCopy, StoreError> {
-        let starts = self.all("starts", &self.starts, StartRecord::start)?;
-        let newest = starts.last_key_value().map(|(start, _)| *start);
-        let newest_key = self.starts.last().map_err(|e| self.db_error(e))?;
-        let newest_key = newest_key.map(|(key, _)| key);
-        let mut trees = BTreeMap::new();
-        for (name, tree) in self.trees() {
-            let mut entries = Entries::new();
-            for entry in tree.iter() {
-                let (key, value) = entry.map_err(|e| self.db_error(e))?;
-                let value = match (name, newest) {
-                    ("starts", _) if newest_key.as_ref() == Some(&key) => continue,
-                    ("meta", Some(start)) if key == LEDGER.as_bytes() => {
-                        let ledger: Ledger = decode(name, &value)?;
-                        raw(&encode(&ledger.without(start)), name)?
-                    }
-                    _ => raw(&value, name)?,
-                };
-                entries.push((hex::encode(&key), value));
+        let mut content = self.content()?;
+        let starts = self.all(Table::Starts, StartRecord::start)?;
+        if let Some(newest) = starts.into_keys().next_back() {
+            content.remove(Table::Starts, start_key(newest));
+            if let Some(ledger) = self.get_meta::<Ledger>(LEDGER)? {
+                content.put_meta(LEDGER, &ledger.without(newest));
             }
-            trees.insert(name.to_owned(), entries);
+        }
+        let mut trees = BTreeMap::<String, Entries>::new();
+        for ((table, key), value) in content.0 {
+            if let Some(value) = value {
+                let entry = (hex::encode(key), decode(table.name(), &value)?);
+                trees.entry(table.name().into()).or_default().push(entry);
+            }
         }
         Ok(StoreCopy {
             format: FORMAT,
@@ -103,62 +84,68 @@ impl Store {
     /// When there is a store, this program does not know the copy's layout, or the disk fails.
     pub fn restore(dir: &Path, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
-        let store = Self::open_any(dir)?;
-        let format: Option<u32> = store.get_meta("format")?;
-        if format.is_some_and(|format| format != UNFINISHED) {
+        let mut store = Self::open_any(dir)?;
+        if store.format()?.is_some_and(|format| format != UNFINISHED) {
             return Err(StoreError::Exists {
-                path: dir.to_owned(),
-                starts: store.starts.len(),
+                location: store.backend.location(),
+                starts: store.backend.len(Table::Starts),
             });
         }
+        // Otherwise a failed restore would leave an empty store, on which a registry starts.
+        store.put_meta("format", &UNFINISHED)?;
         store.fill(copy)
     }
 
-    /// Replaces everything in the store by a copy. Until that is done, the store is marked as unfinished.
+    /// Replaces everything in the store by a copy, atomically, and marks it as restored.
     ///
     /// # Errors
-    /// When this program does not know the copy's layout, or the disk fails.
-    pub(crate) fn fill(&self, copy: &StoreCopy) -> Result<(), StoreError> {
+    /// When this program does not know the copy's layout, or the store fails.
+    pub(crate) fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
-        self.put_meta("format", &UNFINISHED)?;
-        self.sync()?;
-        let trees = BTreeMap::from(self.trees());
-        for (_, tree) in trees.iter().filter(|(name, _)| **name != "meta") {
-            tree.clear().map_err(|e| self.db_error(e))?;
-        }
-        // The mark above must stay.
-        for key in self.meta.iter().keys() {
-            let key = key.map_err(|e| self.db_error(e))?;
-            if *key != *b"format" {
-                self.meta.remove(key).map_err(|e| self.db_error(e))?;
-            }
-        }
+        let mut content = Batch::default();
+        let (mut has_chain, mut ledger) = (false, Ledger::default());
         for (name, entries) in &copy.trees {
             let unknown = || StoreError::UnknownEntry { tree: name.clone() };
-            let tree = trees.get(name.as_str()).ok_or_else(unknown)?;
-            let mut batch = sled::Batch::default();
+            let table: Table = name.parse().map_err(|_| unknown())?;
             for (key, value) in entries {
                 let key = hex::decode(key).map_err(|_| unknown())?;
-                if name != "meta" || key != b"format" {
-                    batch.insert(key, value.get().as_bytes());
+                let value = value.get().as_bytes();
+                has_chain |= table == Table::Meta && key == b"genesis";
+                if table == Table::Meta && key == LEDGER.as_bytes() {
+                    ledger = decode("meta", value)?;
                 }
+                content.put_raw(table, key, value.to_vec());
             }
-            tree.apply_batch(batch).map_err(|e| self.db_error(e))?;
         }
-        if self.genesis()?.is_some() {
-            let ledger = self.get_meta(LEDGER)?.unwrap_or_default();
-            self.put_meta(
-                LEDGER,
-                &Ledger {
-                    provenance: Provenance::Restored,
-                    ..ledger
-                },
-            )?;
+        if has_chain {
+            ledger.provenance = Provenance::Restored;
+            content.put_meta(LEDGER, &ledger);
         }
-        self.sync()?;
-        self.put_meta("format", &FORMAT)?;
-        self.sync()?;
-        self.sync_names()
+        content.put_meta("format", &FORMAT);
+        self.replace(content)
+    }
+
+    /// Returns all entries but the lease.
+    pub(super) fn content(&self) -> Result<Batch, StoreError> {
+        let mut content = Batch::default();
+        for table in Table::VARIANTS {
+            for entry in self.backend.range(*table, &[]) {
+                let (key, value) = entry?;
+                content.put_raw(*table, key, value);
+            }
+        }
+        content.remove(Table::Meta, LEASE);
+        Ok(content)
+    }
+
+    /// Replaces all entries, atomically.
+    pub(super) fn replace(&mut self, mut content: Batch) -> Result<(), StoreError> {
+        for table in Table::VARIANTS {
+            for entry in self.backend.range(*table, &[]) {
+                content.0.entry((*table, entry?.0)).or_insert(None);
+            }
+        }
+        self.commit(content)
     }
 }
 

@@ -9,9 +9,12 @@ use axolotl_registry_core::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
-use sled::{Batch, Transactional, Tree};
 
-use super::{FORMAT, Store, StoreError, decode, encode};
+use super::{
+    FORMAT, Store, StoreError,
+    backend::{Batch, Table},
+    decode, encode,
+};
 
 /// The format that is migrated.
 pub(super) const FIRST_FORMAT: u32 = 1;
@@ -19,41 +22,35 @@ pub(super) const FIRST_FORMAT: u32 = 1;
 type Fields = Map<String, Value>;
 
 /// Migrates a store of [`FIRST_FORMAT`]. Writes nothing unless every record converts.
-pub(super) fn migrate(store: &Store) -> Result<(), StoreError> {
-    let labels: sled::Result<Vec<_>> = store.managed.iter().keys().collect();
-    let labels = labels.map_err(|e| store.db_error(e))?;
-    let is_managed = |label: &str| labels.iter().any(|key| key == label.as_bytes());
-    let nodes = converted::<NodeRecord>(store, "nodes", &store.nodes, |fields| {
+pub(super) fn migrate(store: &mut Store) -> Result<(), StoreError> {
+    let managed = store.backend.range(Table::Managed, &[]);
+    let managed: Vec<_> = managed.collect::<Result<_, _>>()?;
+    let is_managed = |label: &str| managed.iter().any(|(key, _)| key == label.as_bytes());
+    let mut batch = Batch::default();
+    convert_table::<NodeRecord>(store, Table::Nodes, &mut batch, |fields| {
         convert_node(fields, is_managed);
     })?;
-    let managed = converted::<ManagedRecord>(store, "managed", &store.managed, convert_managed)?;
-    let trees = (&store.meta, &store.nodes, &store.managed);
-    store.transacted(trees.transaction(|(meta, nodes_tree, managed_tree)| {
-        nodes_tree.apply_batch(&nodes)?;
-        managed_tree.apply_batch(&managed)?;
-        meta.insert("format", encode(&FORMAT))?;
-        Ok(())
-    }))?;
-    store.sync()?;
+    convert_table::<ManagedRecord>(store, Table::Managed, &mut batch, convert_managed)?;
+    batch.put_meta("format", &FORMAT);
+    store.commit(batch)?;
     tracing::info!(from = FIRST_FORMAT, to = FORMAT, "migrated the store");
     Ok(())
 }
 
-fn converted<T: Serialize + DeserializeOwned>(
+fn convert_table<T: Serialize + DeserializeOwned>(
     store: &Store,
-    name: &'static str,
-    tree: &Tree,
+    table: Table,
+    batch: &mut Batch,
     convert: impl Fn(&mut Fields),
-) -> Result<Batch, StoreError> {
-    let mut batch = Batch::default();
-    for entry in tree {
-        let (key, value) = entry.map_err(|e| store.db_error(e))?;
-        let mut fields = decode(name, &value)?;
+) -> Result<(), StoreError> {
+    for entry in store.backend.range(table, &[]) {
+        let (key, value) = entry?;
+        let mut fields = decode(table.name(), &value)?;
         convert(&mut fields);
-        let record: T = decode(name, &encode(&fields))?;
-        batch.insert(key, encode(&record));
+        let record: T = decode(table.name(), &encode(&fields))?;
+        batch.put(table, key, &record);
     }
-    Ok(batch)
+    Ok(())
 }
 
 /// A node that is neither managed nor named by an epoch stays unapproved: it only showed the join token.

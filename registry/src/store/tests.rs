@@ -1,19 +1,16 @@
 //! The store by itself: what is written once, what survives, what is refused.
 
+mod contract;
+mod system;
+mod transfers;
+
 use axolotl_common::{
-    ChainId, ChainRef, Epoch, EpochRecord, Evidence, Hash, Height, KeyPair, Member, NodeId, Round,
-    VolumeId, VoteKind,
-    recovery::{Ballot, RegistryStart, StartId, Statement},
-    votes::{SignedVote, Vote},
+    ChainId, ChainRef, Epoch, EpochRecord, Hash, KeyPair,
+    recovery::{RegistryStart, StartId},
 };
 use axolotl_registry_core::{
-    instance::Origin,
-    stored::{StoredEpoch, StoredGenesis, StoredTarget, Write},
-    types::{
-        kept::Release,
-        ledger::{Intent, Ledger},
-        node::Swap,
-    },
+    stored::{StoredEpoch, WriteRefusal},
+    types::ledger::{Intent, Ledger},
 };
 
 use super::*;
@@ -27,6 +24,21 @@ fn event(id: u64) -> Event {
         code: "registry_started".into(),
         message: format!("event {id}"),
         data: None,
+    }
+}
+
+/// Repeats a call while the store is in use: sled closes one a moment after it was dropped.
+pub(super) fn once_closed<T>(
+    mut call: impl FnMut() -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    let begin = std::time::Instant::now();
+    loop {
+        match call() {
+            Err(error) if error.is_in_use() && begin.elapsed().as_secs() < 20 => {
+                std::thread::yield_now();
+            }
+            done => return done,
+        }
     }
 }
 
@@ -82,24 +94,9 @@ fn the_authority_is_written_once() {
 }
 
 #[test]
-fn the_ring_of_events_is_bounded() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = Store::open(dir.path()).unwrap();
-    let total = MAX_EVENTS as u64 + 20;
-    for id in 1..=total {
-        store.put_event(&event(id)).unwrap();
-    }
-    let all = store.events_after(0, usize::MAX).unwrap();
-    assert_eq!((all.len(), all[0].id), (MAX_EVENTS, 21));
-    let tail = store.events_after(total - 2, 10).unwrap();
-    assert_eq!(tail.len(), 2);
-    assert!(store.events_after(u64::MAX, 10).unwrap().is_empty());
-}
-
-#[test]
 fn another_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path()).unwrap();
+    let mut store = Store::open(dir.path()).unwrap();
     store.put_meta("format", &99u32).unwrap();
     drop(store);
     assert!(matches!(
@@ -211,177 +208,6 @@ fn starts_that_were_taken_over_from_stand_beside_the_own_ones() {
     assert_eq!(memory.starts, [own, added[0], added[1]]);
     assert_eq!(memory.ledger.newest(), Some(next));
     assert_eq!(begin_start(&mut store, StartId([4; 16]), 7).counter, 3);
-}
-
-#[test]
-fn each_write_does_what_the_core_says_of_it() {
-    let chain = ChainRef {
-        id: ChainId(7),
-        genesis: Hash([7; 32]),
-    };
-    let authority = KeyPair::from_seed(&[9; 32]);
-    let signed = |number| {
-        let record = EpochRecord {
-            number: Epoch(number),
-            ..EpochRecord::genesis(&chain, Vec::new())
-        };
-        Box::new(record.sign(&chain, &authority))
-    };
-    let epoch = |number| StoredEpoch {
-        in_force: Epoch(number),
-        pending: None,
-    };
-    let node = |number: u8| {
-        let member = Member {
-            node_id: NodeId::numbered(number.into()),
-            public_key: PublicKey([number; 32]),
-            volume_id: VolumeId([number; 16]),
-        };
-        NodeRecord::of_member(&member, number.into())
-    };
-    let managed = |number| ManagedRecord::new(number, Origin::Registry);
-    let genesis = Box::new(StoredGenesis {
-        document: serde_json::json!({ "chainId": 7 }),
-        hash: None,
-        record: *signed(0),
-    });
-    let ballot = |attempt| Ballot {
-        start: start(1, 1),
-        attempt,
-    };
-    let record = |counter| StartRecord {
-        counter,
-        id: StartId([counter as u8; 16]),
-        at_ms: counter,
-    };
-    let statement = |sealed| {
-        let statement = Statement {
-            author: authority.public(),
-            volume: VolumeId([9; 16]),
-            sealed: Epoch(sealed),
-            ballot: ballot(1),
-            head: Height(0),
-            head_hash: chain.genesis,
-            certificate: None,
-            governing: Epoch(0),
-            lock: None,
-            last_vote: None,
-            seen: Vec::new(),
-        };
-        Box::new(SignedStatement {
-            statement,
-            signature: authority.sign(b"statement"),
-            seal_signature: authority.sign(b"seal"),
-        })
-    };
-    let target = StoredTarget {
-        target: 5,
-        setting: 4,
-    };
-    let kept = |number| KeptData {
-        archive: false,
-        node: NodeId::numbered(number),
-        voted: true,
-        conflict: false,
-        head: Height(9),
-        oldest: Height(3),
-        removed_ms: 5,
-        key_destroyed: false,
-        release: Release::Time,
-    };
-    let vote = |block| {
-        let vote = Vote {
-            epoch: Epoch(0),
-            height: Height(5),
-            round: Round(0),
-            kind: VoteKind::Prevote,
-            block,
-            validator: authority.public(),
-        };
-        let signature = authority.sign(&vote.sign_bytes(&chain));
-        SignedVote { vote, signature }
-    };
-    let equivocation = Equivocation {
-        evidence: Evidence::Votes {
-            first: vote(None),
-            second: vote(Some(Hash([1; 32]))),
-        },
-        reporter: NodeId::numbered(1),
-    };
-    let writes = [
-        Write::Start(record(1)),
-        Write::Authority(authority.public()),
-        Write::Authority(PublicKey([1; 32])),
-        Write::ForeignGenesis(Hash([5; 32])),
-        Write::Genesis(genesis.clone()),
-        Write::Genesis(genesis),
-        Write::Shutdown(true),
-        Write::Nodes(vec![node(1), node(2)]),
-        Write::Managed(vec![managed(1), managed(2), managed(10)]),
-        Write::Forget {
-            managed: NodeId::numbered(2),
-            node: Some(NodeId::numbered(1)),
-        },
-        Write::HighestNumber(10),
-        Write::Keep(kept(2)),
-        Write::Keep(kept(3)),
-        Write::Erased(NodeId::numbered(2)),
-        Write::Equivocation(Box::new(equivocation)),
-        Write::Swap(Swap {
-            replaced: PublicKey([1; 32]),
-            incarnation: 3,
-            successor: PublicKey([2; 32]),
-            at_ms: 7,
-        }),
-        Write::Target(target),
-        Write::Observers(2),
-        Write::Epoch(epoch(0)),
-        Write::Record {
-            signed: signed(1),
-            epoch: epoch(1),
-        },
-        Write::Record {
-            signed: signed(1),
-            epoch: epoch(9),
-        },
-        Write::Learned {
-            signed: signed(1),
-            epoch: epoch(0),
-        },
-        Write::Ledger(ledger(ballot(2))),
-        Write::Statement(statement(1)),
-        Write::Statement(statement(2)),
-        Write::RecoveryRecord {
-            ballot: ballot(1),
-            signed: signed(2),
-            epoch: epoch(2),
-        },
-        Write::RecoveryRecord {
-            ballot: ballot(2),
-            signed: signed(2),
-            epoch: epoch(2),
-        },
-        Write::TakeOver {
-            starts: vec![record(2), record(300)],
-            ledger: ledger(ballot(3)),
-        },
-    ];
-    let dir = tempfile::tempdir().unwrap();
-    let mut store = Store::open(dir.path()).unwrap();
-    let mut expected = Stored::default();
-    let mut refused = 0;
-    for write in &writes {
-        match (store.write(write), expected.write(write)) {
-            (Ok(()), Ok(())) => {}
-            (Err(StoreError::Refused(found)), Err(refusal)) => {
-                assert_eq!(found, refusal, "{write:?}");
-                refused += 1;
-            }
-            other => panic!("{write:?}: {other:?}"),
-        }
-        assert_eq!(store.load().unwrap(), expected, "{write:?}");
-    }
-    assert_eq!(refused, 4);
 }
 
 #[test]

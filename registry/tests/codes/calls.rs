@@ -171,6 +171,10 @@ pub(crate) fn request_faults() -> Vec<Notice> {
         RequestFault::Busy,
         RequestFault::TooSlow,
         RequestFault::Ending,
+        RequestFault::NoActiveRegistry {
+            cause: "a failover is in progress".to_owned(),
+        },
+        RequestFault::ActiveRegistryLost,
         RequestFault::Failed,
         RequestFault::NotReady {
             obstacles: notices([Fence::CutOff]),

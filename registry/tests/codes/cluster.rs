@@ -236,6 +236,7 @@ pub(crate) fn warnings() -> Vec<Notice> {
         Warning::AlertsUndelivered {
             cause: "connection refused".to_owned(),
         },
+        Warning::NoStandby,
         Warning::StaleSettings {
             nodes: vec![node(1), node(2)],
         },

@@ -6,7 +6,7 @@ use axolotl_common::{
     Fork, Height, NodeId, PublicKey, Versions,
     registry_api::{
         Coded, Event, NodeState, NodeStatus, Notice, ProposalFaultReport, ProposalFaults,
-        RecoveryStatus, Role, SpareStatus, StatusResponse, UpgradeStatus,
+        RecoveryStatus, ReplicaStatus, Role, SpareStatus, StatusResponse, UpgradeStatus,
     },
 };
 
@@ -46,6 +46,8 @@ pub(crate) fn upgrade_shown(state: &State) -> Option<UpgradeStatus> {
 /// What `/status` shows besides the state of the nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overview {
+    /// The replicas of the registry.
+    pub(crate) replicas: Vec<ReplicaStatus>,
     /// Obstacles and warnings.
     pub warnings: Vec<Notice>,
     /// Work in progress.
@@ -278,6 +280,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         spares,
         zones: zones::zones(state, |label| nodes.get(label).is_some_and(votes)),
         upgrade: upgrade_shown(state),
+        replicas: overview.replicas,
         nodes,
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use axolotl_common::{
     NodeId, QuorumRule, Zone,
-    registry_api::{Notice, ZoneLoss},
+    registry_api::{Notice, ReplicaStatus, ZoneLoss},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -71,6 +71,8 @@ pub enum Warning {
         /// Why the last delivery failed.
         cause: String,
     },
+    /// The active replica is the only one.
+    NoStandby,
     /// Running nodes were started with settings that have changed since.
     StaleSettings {
         /// Labels of the nodes.
@@ -98,6 +100,9 @@ impl fmt::Display for Warning {
                 "nodes are running with outdated settings: {}; restart them one at a time with \
                  SIGKILL or `kubectl delete pod`, or restart the chain with `axolotl down` and `up`",
                 names(nodes, ", ")
+            ),
+            Self::NoStandby => f.write_str(
+                "no standby replica is running, so nothing takes over if this registry fails; start another one with the same STORE_URL",
             ),
             Self::OpenRegistration => f.write_str(
                 "registration is open: anyone who can reach this port may join; set REGISTRATION=token",
@@ -163,6 +168,8 @@ pub(crate) struct ShellReports {
     pub(crate) delivery_failure: Option<String>,
     /// Running nodes that were started with other settings than the current ones.
     pub(crate) stale_nodes: Vec<NodeId>,
+    /// The replicas that are alive; none without a shared store.
+    pub(crate) replicas: Vec<ReplicaStatus>,
 }
 
 impl ShellReports {
@@ -171,7 +178,8 @@ impl ShellReports {
         let (cause, nodes) = (self.delivery_failure.clone(), self.stale_nodes.clone());
         let undelivered = cause.map(|cause| Warning::AlertsUndelivered { cause });
         let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes });
-        undelivered.into_iter().chain(stale)
+        let alone = (self.replicas.len() == 1).then_some(Warning::NoStandby);
+        undelivered.into_iter().chain(stale).chain(alone)
     }
 }
 

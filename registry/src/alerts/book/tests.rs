@@ -81,6 +81,7 @@ fn status(failed: u64) -> StatusResponse {
         spares: SpareStatus::default(),
         zones: None,
         upgrade: None,
+        replicas: Vec::new(),
         nodes,
     }
 }

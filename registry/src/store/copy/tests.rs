@@ -7,6 +7,7 @@ use axolotl_registry_core::{
 };
 
 use super::*;
+use crate::store::{encode, tests::once_closed};
 
 /// A store with two starts, each with a ballot.
 fn filled(dir: &Path) -> Store {
@@ -61,19 +62,6 @@ fn a_copy_lacks_the_newest_start_only() {
     assert_eq!(restored.store_id().unwrap(), store.store_id().unwrap());
 }
 
-/// Repeats a call while the store is in use: sled closes one a moment after it was dropped.
-fn once_closed<T>(mut call: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreError> {
-    let begin = std::time::Instant::now();
-    loop {
-        match call() {
-            Err(error) if error.is_in_use() && begin.elapsed().as_secs() < 20 => {
-                std::thread::yield_now();
-            }
-            done => return done,
-        }
-    }
-}
-
 fn reopened(dir: &Path) -> Store {
     once_closed(|| Store::open(dir)).unwrap()
 }
@@ -91,10 +79,11 @@ fn a_copy_replaces_no_store_and_completes_a_half_restored_one() {
     let exists = matches!(error, StoreError::Exists { starts: 2, .. });
     assert!(exists, "{error}");
 
-    let half = Store::open_any(&to).unwrap();
-    half.put_meta("format", &UNFINISHED).unwrap();
-    half.nodes.insert("node9", "of another copy").unwrap();
-    half.sync().unwrap();
+    let mut half = Store::open_any(&to).unwrap();
+    let mut batch = Batch::default();
+    batch.put_meta("format", &UNFINISHED);
+    batch.put(Table::Nodes, "node9", &"of another copy");
+    half.commit(batch).unwrap();
     drop(half);
     once_closed(|| Store::restore(&to, &copy)).unwrap();
     assert!(reopened(&to).load().unwrap().nodes.is_empty());

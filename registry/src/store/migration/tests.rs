@@ -22,10 +22,13 @@ fn released() -> TempDir {
     dir
 }
 
-fn set(tree: &Tree, label: &str, field: &str, value: &str) {
-    let mut record: Value = decode("test", &tree.get(label).unwrap().unwrap()).unwrap();
+fn set(store: &mut Store, table: Table, label: &str, field: &str, value: &str) {
+    let record = store.backend.get(table, label.as_bytes()).unwrap();
+    let mut record: Value = decode("test", &record.unwrap()).unwrap();
     record[field] = value.into();
-    tree.insert(label, encode(&record)).unwrap();
+    let mut batch = Batch::default();
+    batch.put(table, label, &record);
+    store.commit(batch).unwrap();
 }
 
 #[test]
@@ -63,18 +66,21 @@ fn a_migration_that_is_cut_anywhere_loses_nothing() {
 #[test]
 fn operations_in_progress_keep_their_meaning() {
     let dir = released();
-    let store = Store::open_any(dir.path()).unwrap();
+    let mut store = Store::open_any(dir.path()).unwrap();
     let removing = "it does not vote, and it was stopped: it was removed by hand";
-    set(&store.nodes, "node1", "leaving", "Drain");
+    set(&mut store, Table::Nodes, "node1", "leaving", "Drain");
     set(
-        &store.managed,
+        &mut store,
+        Table::Managed,
         "node1",
         "stopped",
         "drained by the operator",
     );
-    set(&store.managed, "node2", "removing", removing);
-    set(&store.nodes, "node5", "runs_as", "node2");
-    store.managed.remove("node3").unwrap();
+    set(&mut store, Table::Managed, "node2", "removing", removing);
+    set(&mut store, Table::Nodes, "node5", "runs_as", "node2");
+    let mut batch = Batch::default();
+    batch.remove(Table::Managed, "node3");
+    store.commit(batch).unwrap();
 
     let stored = store.prepare().unwrap().load().unwrap();
     let node = |number| &stored.nodes[&NodeId::numbered(number)];
@@ -89,10 +95,10 @@ fn operations_in_progress_keep_their_meaning() {
 #[test]
 fn an_unreadable_record_leaves_the_old_format() {
     let dir = released();
-    let store = Store::open_any(dir.path()).unwrap();
-    let node = store.nodes.get("node1").unwrap();
-    set(&store.managed, "node5", "number", "five");
-    assert!(matches!(migrate(&store), Err(StoreError::Value { .. })));
+    let mut store = Store::open_any(dir.path()).unwrap();
+    let node = store.backend.get(Table::Nodes, b"node1").unwrap();
+    set(&mut store, Table::Managed, "node5", "number", "five");
+    assert!(matches!(migrate(&mut store), Err(StoreError::Value { .. })));
     assert_eq!(store.get_meta("format").unwrap(), Some(FIRST_FORMAT));
-    assert_eq!(store.nodes.get("node1").unwrap(), node);
+    assert_eq!(store.backend.get(Table::Nodes, b"node1").unwrap(), node);
 }

@@ -35,10 +35,12 @@ mod readme;
 mod recovery_operator;
 mod registry_failures;
 mod releases;
+mod replicas;
 mod rolling_upgrade;
 mod rust_client;
 mod scripts_homes;
 mod secrets_on_the_wire;
+mod store_in_etcd;
 mod sync;
 #[path = "../../../../axolotl/tests/program/tmpfs.rs"]
 mod tmpfs;

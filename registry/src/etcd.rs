@@ -1,0 +1,317 @@
+//! A client for the part of etcd's API that replicas use: transactions and leases.
+//!
+//! It speaks to etcd's JSON gateway (`/v3/…`, etcd 3.4 or later) with the program's HTTP client; a gRPC stack would add a second
+//! HTTP implementation and `protoc` to the build. Keys are relative to the prefix in `STORE_URL`.
+//!
+//! A call tries each endpoint once, beginning with the last one that answered. It may therefore be executed twice, and callers
+//! make their transactions idempotent.
+
+mod address;
+mod wire;
+
+use std::{
+    error::Error,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use axolotl_registry_core::failover::Revision;
+use axolotl_service::http_client::{self, ClientIdentity, ServerFault, Trust};
+use reqwest::{StatusCode, redirect};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+pub use self::address::EtcdAddress;
+
+/// Timeout of a call at one endpoint. A replica must get past a dead member well within its lease.
+const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// What a call gets in addition for each MiB that it writes.
+const TIMEOUT_PER_MIB: Duration = Duration::from_secs(4);
+/// Timeout for reading the whole store.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How to reach etcd.
+#[derive(Clone, Debug)]
+pub struct EtcdSettings {
+    /// Endpoints and prefix.
+    pub address: EtcdAddress,
+    /// The CAs of etcd's certificates.
+    pub trust: Trust,
+    /// The client certificate.
+    pub identity: Option<ClientIdentity>,
+}
+
+/// Why a call failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum EtcdError {
+    /// No endpoint could process the call.
+    #[error("etcd is unreachable or has no quorum ({}); check STORE_URL and `etcdctl endpoint health`", .causes.join("; "))]
+    Unavailable {
+        /// What happened at each endpoint.
+        causes: Vec<String>,
+    },
+    /// etcd refused the call.
+    #[error("etcd at {endpoint} refused a request: {message}")]
+    Refused {
+        /// Host and port.
+        endpoint: String,
+        /// etcd's explanation.
+        message: String,
+    },
+}
+
+impl EtcdError {
+    /// Whether the same call may succeed later.
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Unavailable { .. })
+    }
+}
+
+/// The id of a lease; 0 is none.
+pub(crate) type LeaseId = i64;
+
+/// An operation in a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Op {
+    Put {
+        key: String,
+        value: Vec<u8>,
+        lease: LeaseId,
+    },
+    Delete(String),
+    /// Deletes the keys in a directory, which ends with `/`.
+    DeleteAll(String),
+    Get(String),
+    /// Reads the keys in a directory, which ends with `/`.
+    List(String),
+}
+
+impl Op {
+    pub(crate) fn put(key: impl Into<String>, value: Vec<u8>) -> Self {
+        let (key, lease) = (key.into(), 0);
+        Self::Put { key, value, lease }
+    }
+
+    pub(crate) fn get(key: &str) -> Self {
+        Self::Get(key.to_owned())
+    }
+
+    pub(crate) fn list(directory: &str) -> Self {
+        Self::List(directory.to_owned())
+    }
+
+    pub(crate) fn value_len(&self) -> usize {
+        match self {
+            Self::Put { value, .. } => value.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// A condition of a transaction. A missing key has revision 0.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Compare {
+    CreatedAt(&'static str, Revision),
+    ModifiedAt(&'static str, Revision),
+    LeasedBy(&'static str, LeaseId),
+}
+
+/// Operations for when all conditions hold, and for when one does not.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Transaction {
+    pub(crate) compare: Vec<Compare>,
+    pub(crate) success: Vec<Op>,
+    pub(crate) failure: Vec<Op>,
+}
+
+/// A key that was read.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyValue {
+    /// The name within the directory that was listed; empty for a single key.
+    pub(crate) key: String,
+    pub(crate) value: Vec<u8>,
+    pub(crate) created: Revision,
+    pub(crate) modified: Revision,
+    pub(crate) lease: LeaseId,
+}
+
+#[derive(Debug)]
+pub(crate) struct TransactionResult {
+    pub(crate) cluster: u64,
+    pub(crate) revision: Revision,
+    pub(crate) succeeded: bool,
+    /// What each operation read.
+    pub(crate) found: Vec<Vec<KeyValue>>,
+}
+
+/// A handle of an etcd cluster and a prefix in it. It displays as its URL.
+#[derive(Clone, Debug)]
+pub(crate) struct Etcd {
+    address: Arc<EtcdAddress>,
+    http: reqwest::Client,
+    preferred: Arc<AtomicUsize>,
+}
+
+impl fmt::Display for Etcd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.address.fmt(f)
+    }
+}
+
+impl Etcd {
+    pub(crate) fn new(settings: &EtcdSettings) -> reqwest::Result<Self> {
+        let http = http_client::identified(settings.trust.clone(), settings.identity.clone())
+            .connect_timeout(CALL_TIMEOUT)
+            .redirect(redirect::Policy::none())
+            .no_proxy();
+        Ok(Self {
+            address: Arc::new(settings.address.clone()),
+            http: http.build()?,
+            preferred: Arc::default(),
+        })
+    }
+
+    pub(crate) async fn transact(
+        &self,
+        transaction: &Transaction,
+    ) -> Result<TransactionResult, EtcdError> {
+        let bytes: usize = transaction.success.iter().map(Op::value_len).sum();
+        let extra = TIMEOUT_PER_MIB.mul_f64(bytes as f64 / f64::from(1 << 20));
+        self.transact_within(transaction, CALL_TIMEOUT + extra)
+            .await
+    }
+
+    async fn transact_within(
+        &self,
+        transaction: &Transaction,
+        timeout: Duration,
+    ) -> Result<TransactionResult, EtcdError> {
+        let prefix = self.address.prefix();
+        let request = wire::request(prefix, transaction);
+        let response: wire::TxnResponse = self.call("kv/txn", &request, timeout).await?;
+        Ok(response.into_result(prefix, transaction))
+    }
+
+    /// Reads keys at one revision, linearizably. Also returns the id of the cluster.
+    pub(crate) async fn read<const N: usize>(
+        &self,
+        reads: [Op; N],
+    ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
+        self.read_within(reads, CALL_TIMEOUT).await
+    }
+
+    /// As [`Self::read`], for megabytes.
+    pub(crate) async fn read_large<const N: usize>(
+        &self,
+        reads: [Op; N],
+    ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
+        self.read_within(reads, LOAD_TIMEOUT).await
+    }
+
+    async fn read_within<const N: usize>(
+        &self,
+        reads: [Op; N],
+        timeout: Duration,
+    ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
+        let transaction = Transaction {
+            success: reads.into(),
+            ..Transaction::default()
+        };
+        let result = self.transact_within(&transaction, timeout).await?;
+        let found = result.found.try_into().map_err(|_| EtcdError::Refused {
+            endpoint: self.to_string(),
+            message: "its response is incomplete".to_owned(),
+        })?;
+        Ok((result.cluster, found))
+    }
+
+    pub(crate) async fn grant(&self, ttl: Duration) -> Result<LeaseId, EtcdError> {
+        let request = json!({ "TTL": ttl.as_secs() });
+        let lease: wire::Lease = self.call("lease/grant", &request, CALL_TIMEOUT).await?;
+        Ok(lease.id)
+    }
+
+    /// Renews a lease. Returns `false` if it has expired.
+    pub(crate) async fn keep_alive(&self, lease: LeaseId) -> Result<bool, EtcdError> {
+        let request = json!({ "ID": lease.to_string() });
+        let renewed: wire::KeepAlive = self.call("lease/keepalive", &request, CALL_TIMEOUT).await?;
+        Ok(renewed.result.ttl > 0)
+    }
+
+    /// Ends a lease, and deletes its keys.
+    pub(crate) async fn revoke(&self, lease: LeaseId) -> Result<(), EtcdError> {
+        let request = json!({ "ID": lease.to_string() });
+        let revoked = self.call::<Value>("lease/revoke", &request, CALL_TIMEOUT);
+        revoked.await.map(drop)
+    }
+
+    async fn call<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        request: &Value,
+        timeout: Duration,
+    ) -> Result<T, EtcdError> {
+        let endpoints = self.address.endpoints();
+        let first = self.preferred.load(Ordering::Relaxed);
+        let mut causes = Vec::new();
+        for index in (first..endpoints.len()).chain(0..first) {
+            let endpoint = &endpoints[index];
+            let url = format!("{}://{endpoint}/v3/{method}", self.address.scheme());
+            let post = self.http.post(url).json(request).timeout(timeout);
+            let response = async {
+                let response = post.send().await?;
+                Ok::<_, reqwest::Error>((response.status(), response.bytes().await?))
+            };
+            let cause = match response.await {
+                Err(error) => explain(&error),
+                Ok((status, body)) => match (status, serde_json::from_slice(&body)) {
+                    (StatusCode::OK, Ok(response)) => {
+                        self.preferred.store(index, Ordering::Relaxed);
+                        return Ok(response);
+                    }
+                    _ => match wire::failure(&body) {
+                        Some(failure) if failure.is_transient() => failure.message,
+                        Some(wire::Failure { message, .. }) => {
+                            let endpoint = endpoint.clone();
+                            return Err(EtcdError::Refused { endpoint, message });
+                        }
+                        None => format!(
+                            "status {status}, and no response of etcd; use the client port of etcd 3.4 or later, with \
+                             enable-grpc-gateway"
+                        ),
+                    },
+                },
+            };
+            causes.push(format!("{endpoint}: {cause}"));
+        }
+        Err(EtcdError::Unavailable { causes })
+    }
+}
+
+/// Returns why a request got no response, in terms of the store's settings.
+fn explain(error: &reqwest::Error) -> String {
+    let hint = match ServerFault::behind(error) {
+        Some(ServerFault::OtherCa) => "its certificate is not from a CA in STORE_CA_FILE",
+        Some(ServerFault::Plain) => "it does not use TLS, so STORE_URL must begin with etcd://",
+        Some(ServerFault::RefusesClient) => {
+            "it requires a client certificate from its own CA, in STORE_CERT_FILE and STORE_KEY_FILE"
+        }
+        Some(fault) => return fault.to_string(),
+        None if error.is_timeout() => "timed out",
+        None => {
+            let causes = std::iter::successors(Some(error as &dyn Error), |&cause| cause.source());
+            let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+            return match error.is_connect() {
+                true => cause,
+                false => format!(
+                    "{cause}; if it uses TLS, STORE_URL must begin with etcds://, and it may need STORE_CERT_FILE"
+                ),
+            };
+        }
+    };
+    hint.to_owned()
+}

@@ -1,0 +1,127 @@
+//! `STORE_URL`: `etcd://host:2379,host:2379/prefix`, or `etcds://` for TLS.
+
+use std::{fmt, str::FromStr};
+
+use reqwest::Url;
+
+const DEFAULT_PORT: u16 = 2379;
+
+/// The endpoints of an etcd cluster, and the prefix of a store's keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EtcdAddress {
+    tls: bool,
+    /// `host:port`.
+    endpoints: Vec<String>,
+    /// Begins and ends with `/`.
+    prefix: String,
+}
+
+/// Why a text is no address. It is not repeated, since it may hold a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressFault {
+    /// The scheme is missing, repeated or unknown.
+    #[error(
+        "expected etcd://host:2379,host:2379/prefix, or etcds:// for TLS, with the scheme only once"
+    )]
+    Scheme,
+    /// It names a user.
+    #[error("users and passwords are not supported; use STORE_CERT_FILE and STORE_KEY_FILE")]
+    Credentials,
+    /// An endpoint is invalid.
+    #[error("expected endpoints as host or host:port, separated by commas")]
+    Endpoint,
+    /// The prefix is missing or invalid.
+    #[error(
+        "expected a prefix after the endpoints, such as /axolotl, of letters, digits, and - _ . /"
+    )]
+    Prefix,
+}
+
+impl EtcdAddress {
+    /// Whether etcd is called over TLS.
+    pub fn uses_tls(&self) -> bool {
+        self.tls
+    }
+
+    pub(super) fn scheme(&self) -> &'static str {
+        if self.tls { "https" } else { "http" }
+    }
+
+    pub(super) fn endpoints(&self) -> &[String] {
+        &self.endpoints
+    }
+
+    pub(super) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+}
+
+fn endpoint(text: &str) -> Option<String> {
+    // Unlike `http`, this scheme has no default port that the parser would drop.
+    let url = Url::parse(&format!("etcd://{}", text.trim())).ok()?;
+    let is_bare = url.query().is_none() && url.fragment().is_none();
+    let host = url.host_str().filter(|host| is_bare && !host.is_empty())?;
+    Some(format!("{host}:{}", url.port().unwrap_or(DEFAULT_PORT)))
+}
+
+impl FromStr for EtcdAddress {
+    type Err = AddressFault;
+
+    fn from_str(text: &str) -> Result<Self, AddressFault> {
+        let (tls, rest) = match text.trim().split_once("://") {
+            Some((_, rest)) if rest.contains("://") => return Err(AddressFault::Scheme),
+            Some(("etcd", rest)) => (false, rest),
+            Some(("etcds", rest)) => (true, rest),
+            _ => return Err(AddressFault::Scheme),
+        };
+        if rest.contains('@') {
+            return Err(AddressFault::Credentials);
+        }
+        let (endpoints, prefix) = rest.split_once('/').ok_or(AddressFault::Prefix)?;
+        let endpoints: Option<Vec<String>> = endpoints.split(',').map(endpoint).collect();
+        let prefix = prefix.trim_matches('/');
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
+        if prefix.is_empty() || !prefix.chars().all(is_allowed) {
+            return Err(AddressFault::Prefix);
+        }
+        Ok(Self {
+            tls,
+            endpoints: endpoints.ok_or(AddressFault::Endpoint)?,
+            prefix: format!("/{prefix}/"),
+        })
+    }
+}
+
+impl fmt::Display for EtcdAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.tls { "etcds" } else { "etcd" };
+        let prefix = self.prefix.trim_end_matches('/');
+        write!(f, "{scheme}://{}{prefix}", self.endpoints.join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_normalised_or_refused_with_their_fault() {
+        let read = |text: &str| text.parse::<EtcdAddress>().map(|found| found.to_string());
+        assert_eq!(
+            read(" etcds://a, [::1]:80,10.0.0.1:2/x/y/ ").as_deref(),
+            Ok("etcds://a:2379,[::1]:80,10.0.0.1:2/x/y")
+        );
+        for (text, fault) in [
+            ("http://a:2379/x", AddressFault::Scheme),
+            ("etcd://a/x,etcd://b/x", AddressFault::Scheme),
+            ("etcd://root:secret@a/x", AddressFault::Credentials),
+            ("etcd://a,,b/x", AddressFault::Endpoint),
+            ("etcd://a:port/x", AddressFault::Endpoint),
+            ("etcd://a:2379", AddressFault::Prefix),
+            ("etcd://a:2379/", AddressFault::Prefix),
+            ("etcd://a/x,b/x", AddressFault::Prefix),
+        ] {
+            assert_eq!(read(text), Err(fault), "{text}");
+        }
+    }
+}

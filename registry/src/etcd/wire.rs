@@ -1,0 +1,166 @@
+//! The JSON form of etcd's messages: bytes are base64, 64-bit numbers are strings, and fields with default values are omitted.
+
+use std::{fmt::Display, str::FromStr};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde::{Deserialize, Deserializer, de::Error};
+use serde_json::{Value, json};
+
+use super::{Compare, KeyValue, LeaseId, Op, Transaction, TransactionResult};
+
+fn number<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(from: D) -> Result<T, D::Error> {
+    String::deserialize(from)?.parse().map_err(Error::custom)
+}
+
+fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    let text = String::deserialize(from)?;
+    STANDARD.decode(text).map_err(Error::custom)
+}
+
+/// Returns a `TxnRequest`.
+pub(super) fn request(prefix: &str, transaction: &Transaction) -> Value {
+    let key = |key: &str| STANDARD.encode(format!("{prefix}{key}"));
+    // `0` follows `/` in ASCII.
+    let all = |directory: &str| {
+        let end = format!("{}0", directory.trim_end_matches('/'));
+        json!({ "key": key(directory), "range_end": key(&end) })
+    };
+    let compare = |compare: &Compare| {
+        let (name, target, field, number) = match compare {
+            Compare::CreatedAt(name, at) => (name, "CREATE", "create_revision", at.to_string()),
+            Compare::ModifiedAt(name, at) => (name, "MOD", "mod_revision", at.to_string()),
+            Compare::LeasedBy(name, lease) => (name, "LEASE", "lease", lease.to_string()),
+        };
+        json!({ "key": key(name), "target": target, "result": "EQUAL", field: number })
+    };
+    let op = |op: &Op| match op {
+        Op::Put {
+            key: name,
+            value,
+            lease,
+        } => {
+            let (value, lease) = (STANDARD.encode(value), lease.to_string());
+            json!({ "request_put": { "key": key(name), "value": value, "lease": lease } })
+        }
+        Op::Delete(name) => json!({ "request_delete_range": { "key": key(name) } }),
+        Op::DeleteAll(directory) => json!({ "request_delete_range": all(directory) }),
+        Op::Get(name) => json!({ "request_range": { "key": key(name) } }),
+        Op::List(directory) => json!({ "request_range": all(directory) }),
+    };
+    json!({
+        "compare": transaction.compare.iter().map(compare).collect::<Value>(),
+        "success": transaction.success.iter().map(op).collect::<Value>(),
+        "failure": transaction.failure.iter().map(op).collect::<Value>(),
+    })
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TxnResponse {
+    header: Header,
+    #[serde(default)]
+    succeeded: bool,
+    #[serde(default)]
+    responses: Vec<ResponseOp>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Header {
+    #[serde(deserialize_with = "number")]
+    cluster_id: u64,
+    #[serde(deserialize_with = "number")]
+    revision: u64,
+}
+
+#[derive(Debug, Deserialize)]
+struct ResponseOp {
+    #[serde(default)]
+    response_range: Range,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct Range {
+    #[serde(default)]
+    kvs: Vec<Pair>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Pair {
+    #[serde(deserialize_with = "bytes")]
+    key: Vec<u8>,
+    #[serde(default, deserialize_with = "bytes")]
+    value: Vec<u8>,
+    #[serde(deserialize_with = "number")]
+    create_revision: u64,
+    #[serde(deserialize_with = "number")]
+    mod_revision: u64,
+    #[serde(default, deserialize_with = "number")]
+    lease: LeaseId,
+}
+
+impl TxnResponse {
+    pub(super) fn into_result(self, prefix: &str, sent: &Transaction) -> TransactionResult {
+        let ops = match self.succeeded {
+            true => &sent.success,
+            false => &sent.failure,
+        };
+        let found = ops.iter().zip(self.responses).map(|(op, response)| {
+            let (Op::Get(name) | Op::List(name)) = op else {
+                return Vec::new();
+            };
+            let pairs = response.response_range.kvs.into_iter();
+            let read = pairs.map(|pair| {
+                let key = pair.key.get(prefix.len() + name.len()..);
+                KeyValue {
+                    key: String::from_utf8_lossy(key.unwrap_or_default()).into_owned(),
+                    value: pair.value,
+                    created: pair.create_revision,
+                    modified: pair.mod_revision,
+                    lease: pair.lease,
+                }
+            });
+            read.collect()
+        });
+        TransactionResult {
+            cluster: self.header.cluster_id,
+            revision: self.header.revision,
+            succeeded: self.succeeded,
+            found: found.collect(),
+        }
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Lease {
+    #[serde(rename = "ID", deserialize_with = "number")]
+    pub(super) id: LeaseId,
+    #[serde(rename = "TTL", default, deserialize_with = "number")]
+    pub(super) ttl: i64,
+}
+
+/// The only message of a stream of renewals.
+#[derive(Debug, Deserialize)]
+pub(super) struct KeepAlive {
+    pub(super) result: Lease,
+}
+
+/// A gRPC status.
+#[derive(Debug, Deserialize)]
+pub(super) struct Failure {
+    #[serde(alias = "grpc_code")]
+    code: u32,
+    pub(super) message: String,
+}
+
+impl Failure {
+    /// Whether the code is `CANCELLED`, `UNKNOWN`, `DEADLINE_EXCEEDED` or `UNAVAILABLE`, as during an election.
+    pub(super) fn is_transient(&self) -> bool {
+        [1, 2, 4, 14].contains(&self.code)
+    }
+}
+
+/// Returns the status in an error response. A stream nests it in `error`.
+pub(super) fn failure(body: &[u8]) -> Option<Failure> {
+    let body: Value = serde_json::from_slice(body).ok()?;
+    let status = body.get("error").filter(|nested| nested.is_object());
+    Failure::deserialize(status.unwrap_or(&body)).ok()
+}

@@ -1,0 +1,109 @@
+//! A replica's [`Witness`], in its data directory and so outside etcd and etcd's snapshots.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use axolotl_registry_core::failover::{Rollback, StorePosition, Witness};
+
+use crate::{
+    authority::{SecretError, replace},
+    service::wall_ms,
+};
+
+/// Why a replica cannot vouch for the store.
+#[derive(Debug, thiserror::Error)]
+pub enum WitnessError {
+    /// The store lacks something that the replica has seen.
+    #[error(
+        "STORE_URL does not name the store that this replica has seen: {0}. Correct STORE_URL; or, if etcd was restored from a \
+         snapshot, stop all replicas and run `axolotl registry store recover`"
+    )]
+    Rollback(#[from] Rollback),
+    /// The file cannot be read.
+    #[error("{path}: {source}; if it is damaged, delete it while another replica is active")]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// Cause.
+        source: io::Error,
+    },
+    /// The file cannot be written.
+    #[error(transparent)]
+    Unwritable(#[from] SecretError),
+    /// Another process uses the directory.
+    #[error("another replica is using {0}; stop it, or give this one its own DATA_DIR")]
+    InUse(PathBuf),
+}
+
+/// Returns the file of the witness. It exists in the data directory of a registry whose store is in etcd.
+pub(crate) fn path(data_dir: &Path) -> PathBuf {
+    data_dir.join("store_witness.json")
+}
+
+/// The witness, and the lock on the data directory. Clones share both.
+#[derive(Clone, Debug)]
+pub(crate) struct WitnessFile(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    path: PathBuf,
+    /// With the position that the file holds, once this process has written it.
+    witness: Mutex<(Witness, Option<StorePosition>)>,
+    _lock: File,
+}
+
+impl WitnessFile {
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, WitnessError> {
+        let path = path(data_dir);
+        let unreadable = |source| WitnessError::Unreadable {
+            path: path.clone(),
+            source,
+        };
+        let lock = File::open(data_dir).map_err(unreadable)?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => WitnessError::InUse(data_dir.to_owned()),
+            TryLockError::Error(source) => unreadable(source),
+        })?;
+        let witness = match fs::read(&path) {
+            Ok(text) => serde_json::from_slice(&text).map_err(|error| unreadable(error.into()))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Witness::default(),
+            Err(error) => return Err(unreadable(error)),
+        };
+        Ok(Self(Arc::new(Inner {
+            path,
+            witness: Mutex::new((witness, None)),
+            _lock: lock,
+        })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Witness, Option<StorePosition>)> {
+        let witness = self.0.witness.lock();
+        witness.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks a position of the store that was requested at `asked_ms`, and records it durably.
+    pub(crate) fn observe(
+        &self,
+        position: StorePosition,
+        asked_ms: u64,
+    ) -> Result<(), WitnessError> {
+        let mut state = self.lock();
+        let (mut witness, written) = *state;
+        witness.observe(position, asked_ms..wall_ms())?;
+        // An older time in the file only makes a restarted replica more cautious.
+        if written != Some(position) || witness.trusts_lease() != state.0.trusts_lease() {
+            let text = serde_json::to_vec(&witness).expect("numbers are always JSON");
+            replace(&self.0.path, 0o644, &text)?;
+        }
+        *state = (witness, Some(position));
+        Ok(())
+    }
+
+    pub(crate) fn get(&self) -> Witness {
+        self.lock().0
+    }
+}

@@ -1,0 +1,59 @@
+//! Inputs that matter only where replicas share the store.
+
+use std::time::Duration;
+
+use axolotl_common::{recovery::RegistryStart, registry_api::ReplicaStatus};
+use axolotl_registry_core::Now;
+use tokio::time::sleep;
+
+use super::{Registry, ServiceError};
+
+/// Interval at which the core is asked for a newer ballot.
+const LEASE_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Registry {
+    /// Fails unless this process still is the store's writer. It precedes each call that changes the runtime, which no store can
+    /// fence.
+    pub(super) async fn confirm_writer(&self) -> Result<(), ServiceError> {
+        self.run(|owned, _| Ok(owned.store.confirm_writer()?)).await
+    }
+
+    /// Commits a write that changes nothing.
+    pub(crate) async fn touch_store(&self) -> Result<(), ServiceError> {
+        self.run(|owned, _| Ok(owned.store.touch()?)).await
+    }
+
+    /// Records the replicas that are alive.
+    pub(crate) async fn report_replicas(&self, replicas: Vec<ReplicaStatus>) {
+        self.note(move |core| core.note_replicas(replicas)).await;
+    }
+
+    /// Returns the starts on this store. All but the last can no longer write to it.
+    pub(crate) async fn starts(&self) -> Result<Vec<RegistryStart>, ServiceError> {
+        self.run(|owned, _| Ok(owned.core.recovery().memory().starts.clone()))
+            .await
+    }
+
+    /// Passes the core the lease in the store, and has it name the newest ballot.
+    pub(crate) async fn renew_stored_lease(&self) -> Result<(), ServiceError> {
+        self.run(|owned, outside| {
+            loop {
+                let named = owned.store.lease()?;
+                // The guards of each write decide who holds it, so it never lapses.
+                let outcome = owned.core.hold_lease(outside.at(), Now::MAX, named);
+                match owned.settle(outside, outcome)?? {
+                    Some(wanted) if Some(wanted) != named => owned.store.set_lease(wanted)?,
+                    _ => return Ok(()),
+                }
+            }
+        })
+        .await
+    }
+
+    /// Renews the lease in the store until the registry ends.
+    pub(crate) async fn keep_stored_lease(self) {
+        while !self.ending().is_cancelled() && self.renew_stored_lease().await.is_ok() {
+            sleep(LEASE_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The default backend: sled, in the registry's data directory. Its file lock admits one process.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
+
+use sled::{
+    Transactional, Tree,
+    transaction::{ConflictableTransactionError, TransactionError},
+};
+use strum::VariantArray;
+
+use super::{
+    StoreError,
+    backend::{Backend, Batch, Durability, Entries, Table},
+    durability::{self, Syncer},
+};
+
+/// Memory that sled may use for its cache, bytes.
+const CACHE_BYTES: u64 = 2 << 20;
+
+#[derive(Debug)]
+pub(super) struct Embedded {
+    path: PathBuf,
+    syncer: Syncer,
+    /// Indexed by [`Table`].
+    trees: Vec<Tree>,
+}
+
+impl Embedded {
+    /// Opens the database in `dir`, which is created when missing.
+    pub(super) fn open(dir: &Path) -> Result<Self, StoreError> {
+        let db_error = |source| StoreError::Db {
+            path: dir.to_owned(),
+            source,
+        };
+        let io_error = |source| StoreError::Io {
+            path: dir.to_owned(),
+            source,
+        };
+        durability::discard_unfinished_creation(dir).map_err(io_error)?;
+        durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
+        let db = sled::Config::new()
+            .path(dir)
+            .cache_capacity(CACHE_BYTES)
+            .mode(sled::Mode::LowSpace)
+            .flush_every_ms(None)
+            .open()
+            .map_err(db_error)?;
+        let trees = Table::VARIANTS
+            .iter()
+            .map(|table| db.open_tree(table.name()));
+        let trees = trees.collect::<Result<_, _>>().map_err(db_error)?;
+        let syncer = Syncer::start(db, dir).map_err(io_error)?;
+        sync_name(dir).map_err(io_error)?;
+        Ok(Self {
+            path: dir.to_owned(),
+            syncer,
+            trees,
+        })
+    }
+
+    fn error(&self, source: sled::Error) -> StoreError {
+        StoreError::Db {
+            path: self.path.clone(),
+            source,
+        }
+    }
+}
+
+/// Makes the name of a new directory durable, which takes a sync of its parent.
+fn sync_name(dir: &Path) -> io::Result<()> {
+    match dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        Some(parent) => File::open(parent)?.sync_all(),
+        None => Ok(()),
+    }
+}
+
+impl Backend for Embedded {
+    fn location(&self) -> String {
+        self.path.display().to_string()
+    }
+
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        let value = self.trees[table as usize].get(key);
+        Ok(value.map_err(|e| self.error(e))?.map(|v| v.to_vec()))
+    }
+
+    fn range(&self, table: Table, from: &[u8]) -> Entries<'_> {
+        Box::new(self.trees[table as usize].range(from..).map(|entry| {
+            let (key, value) = entry.map_err(|e| self.error(e))?;
+            Ok((key.to_vec(), value.to_vec()))
+        }))
+    }
+
+    fn len(&self, table: Table) -> usize {
+        self.trees[table as usize].len()
+    }
+
+    fn apply(&mut self, batch: Batch, durability: Durability) -> Result<(), StoreError> {
+        let applied = self.trees.as_slice().transaction(|trees| {
+            for ((table, key), value) in &batch.0 {
+                let tree = &trees[*table as usize];
+                match value {
+                    Some(value) => tree.insert(key.as_slice(), value.as_slice())?,
+                    None => tree.remove(key.as_slice())?,
+                };
+            }
+            Ok::<(), ConflictableTransactionError<sled::Error>>(())
+        });
+        let synced = match (applied, durability) {
+            (Err(TransactionError::Abort(error) | TransactionError::Storage(error)), _) => {
+                Err(error)
+            }
+            (Ok(()), Durability::Now) => self.syncer.sync(),
+            (Ok(()), Durability::Soon) => self.syncer.sync_soon(),
+        };
+        synced.map_err(|e| self.error(e))
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
+        self.syncer.sync().map_err(|e| self.error(e))
+    }
+
+    fn confirm_writer(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,239 @@
+//! The backend for replicas: the tables in etcd, mirrored in memory.
+//!
+//! | key under the prefix | value |
+//! |---|---|
+//! | `head` | [`Head`]. Every transaction replaces it, so its revision is that of the last write |
+//! | `tables/TABLE/KEY/N` | chunk `N` of a value |
+//! | `journal/TABLE/KEY/N` | `+` and a chunk, or `-`: a change of a batch that is too large for one transaction |
+//!
+//! A large batch is staged in the journal, committed by a flag in the head, and then applied. A reader that finds the flag
+//! overlays the journal, and the next writer finishes applying it.
+
+mod layout;
+mod writer;
+
+use std::collections::BTreeMap;
+
+use axolotl_registry_core::failover::{Revision, StorePosition};
+use serde::{Deserialize, Serialize};
+
+use self::layout::{Changes, JOURNAL, TABLES, Tables};
+pub(crate) use self::writer::Writer;
+use super::{
+    StoreError,
+    backend::{Backend, Batch, Durability, Entries, Table},
+    check_format, decode,
+};
+use crate::{
+    etcd::{Etcd, KeyValue, LeaseId, Op},
+    service::wall_ms,
+};
+
+/// Key of the [`Head`].
+pub(crate) const HEAD: &str = "head";
+
+/// What standbys need to know of the store, without loading it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Head {
+    created_ms: u64,
+    format: Option<u32>,
+    has_chain: bool,
+    /// Whether the journal is committed.
+    journal: bool,
+    /// Number of batches that changed something.
+    pub(crate) changes: u64,
+    /// The writer's lease and the last write before this one, by which a writer recognises its write after a timeout.
+    after: (LeaseId, Revision),
+}
+
+impl Head {
+    /// Returns the head and the revision of the last write; defaults where there is no store.
+    pub(crate) fn read(found: &[KeyValue]) -> Result<(Self, Revision), StoreError> {
+        match found.first() {
+            Some(head) => Ok((decode(HEAD, &head.value)?, head.modified)),
+            None => Ok((Self::default(), 0)),
+        }
+    }
+
+    /// Fails unless the store can be used.
+    pub(crate) fn check(&self, etcd: &Etcd) -> Result<(), StoreError> {
+        check_format(self.format, etcd.to_string())
+    }
+
+    pub(crate) fn position(&self, cluster: u64, last_write: Revision) -> StorePosition {
+        StorePosition {
+            cluster,
+            created_ms: self.created_ms,
+            last_write,
+            has_chain: self.has_chain,
+        }
+    }
+}
+
+/// The tables as of one revision, and since then of this process's writes.
+#[derive(Debug)]
+pub(crate) struct SharedTables {
+    etcd: Etcd,
+    head: Head,
+    position: StorePosition,
+    mirror: Tables,
+    /// Committed changes that are only in the journal.
+    unapplied: Changes,
+    writer: Option<Writer>,
+    /// Transactions left before a test interrupts the writer.
+    #[cfg(test)]
+    budget: Option<u64>,
+}
+
+impl SharedTables {
+    /// Reads the store with one linearizable transaction. It is read-only until [`Self::written_by`].
+    pub(crate) async fn load(etcd: &Etcd) -> Result<Self, StoreError> {
+        let reads = [Op::get(HEAD), Op::list(TABLES), Op::list(JOURNAL)];
+        let (cluster, [head, tables, journal]) = etcd.read_large(reads).await?;
+        let (head, last_write) = Head::read(&head)?;
+        let unapplied = match head.journal {
+            true => layout::unstage(journal),
+            false => Changes::new(),
+        };
+        Ok(Self {
+            etcd: etcd.clone(),
+            head,
+            position: head.position(cluster, last_write),
+            mirror: layout::assemble(tables, &unapplied)?,
+            unapplied,
+            writer: None,
+            #[cfg(test)]
+            budget: None,
+        })
+    }
+
+    /// Returns the position at which the store was loaded.
+    pub(crate) fn position(&self) -> StorePosition {
+        self.position
+    }
+
+    /// Makes the tables writable for a term.
+    #[must_use]
+    pub(crate) fn written_by(self, writer: Writer) -> Self {
+        Self {
+            writer: Some(writer),
+            ..self
+        }
+    }
+
+    /// Makes the next write start a new history, which supersedes what replicas have witnessed. The caller drops the lease.
+    #[must_use]
+    pub(crate) fn superseding(mut self) -> Self {
+        self.head.created_ms = wall_ms().max(self.head.created_ms + 1);
+        self
+    }
+
+    /// Makes every transaction after this many fail.
+    #[cfg(test)]
+    pub(super) fn failing_after(mut self, transactions: u64) -> Self {
+        self.budget = Some(transactions);
+        self
+    }
+
+    fn commit(&mut self, ops: Vec<Op>) -> Result<(), StoreError> {
+        #[cfg(test)]
+        if let Some(left) = &mut self.budget {
+            *left = left.checked_sub(1).ok_or(StoreError::Deposed)?;
+        }
+        let writer = self.writer.as_ref().ok_or(StoreError::Deposed)?;
+        self.position = writer.commit(&self.etcd, self.position.last_write, self.head, ops)?;
+        Ok(())
+    }
+
+    /// Applies the committed journal, if there is one.
+    fn finish_journal(&mut self) -> Result<(), StoreError> {
+        if !self.head.journal {
+            return Ok(());
+        }
+        for ops in layout::transactions(layout::applying(&self.unapplied)) {
+            self.commit(ops)?;
+        }
+        self.head.journal = false;
+        self.unapplied.clear();
+        self.commit(vec![Op::DeleteAll(JOURNAL.to_owned())])
+    }
+
+    /// Returns the head after a batch.
+    fn head_after(&self, batch: &Batch) -> Result<Head, StoreError> {
+        let change = |name: &str| batch.0.get(&(Table::Meta, name.as_bytes().to_vec()));
+        let mut head = self.head;
+        head.changes += u64::from(!batch.0.is_empty());
+        if let Some(format) = change("format") {
+            head.format = format.as_ref().map(|v| decode("meta", v)).transpose()?;
+        }
+        if let Some(genesis) = change("genesis") {
+            head.has_chain = genesis.is_some();
+        }
+        Ok(head)
+    }
+
+    fn value(&self, table: Table, key: &[u8]) -> Option<&Vec<u8>> {
+        self.mirror.get(&table)?.get(key)
+    }
+}
+
+impl Backend for SharedTables {
+    fn location(&self) -> String {
+        self.etcd.to_string()
+    }
+
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.value(table, key).cloned())
+    }
+
+    fn range(&self, table: Table, from: &[u8]) -> Entries<'_> {
+        let entries = self.mirror.get(&table);
+        let entries = entries.map(|entries| entries.range(from.to_vec()..));
+        let entries = entries.into_iter().flatten();
+        Box::new(entries.map(|(key, value)| Ok((key.clone(), value.clone()))))
+    }
+
+    fn len(&self, table: Table) -> usize {
+        self.mirror.get(&table).map_or(0, BTreeMap::len)
+    }
+
+    fn apply(&mut self, batch: Batch, _: Durability) -> Result<(), StoreError> {
+        self.finish_journal()?;
+        let head = self.head_after(&batch)?;
+        let changes = layout::changes(&batch, |table, key| self.value(table, key).map(Vec::len));
+        let mut direct = layout::transactions(layout::applying(&changes));
+        if direct.len() <= 1 {
+            self.head = head;
+            self.commit(direct.pop().unwrap_or_default())?;
+        } else {
+            // An earlier term may have left a part of a batch.
+            self.commit(vec![Op::DeleteAll(JOURNAL.to_owned())])?;
+            for ops in layout::transactions(layout::staging(&changes)) {
+                self.commit(ops)?;
+            }
+            self.head = Head {
+                journal: true,
+                ..head
+            };
+            self.unapplied = changes;
+            self.commit(Vec::new())?;
+        }
+        for ((table, key), value) in batch.0 {
+            let entries = self.mirror.entry(table).or_default();
+            match value {
+                Some(value) => entries.insert(key, value),
+                None => entries.remove(&key),
+            };
+        }
+        self.finish_journal()
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn confirm_writer(&self) -> Result<(), StoreError> {
+        let writer = self.writer.as_ref().ok_or(StoreError::Deposed)?;
+        writer.confirm(&self.etcd, self.position.last_write)
+    }
+}

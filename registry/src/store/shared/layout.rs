@@ -1,0 +1,116 @@
+//! Maps tables to etcd's keys, within its default limits: 1.5 MiB and 128 operations in a transaction. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    etcd::{KeyValue, Op},
+    store::{
+        StoreError,
+        backend::{Batch, Table},
+    },
+};
+
+pub(super) const TABLES: &str = "tables/";
+pub(super) const JOURNAL: &str = "journal/";
+/// Longest chunk of a value. A recovery record or a genesis has several.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Limits of a transaction, with room for the head and the keys.
+const MAX_BYTES: usize = 1 << 20;
+const MAX_OPS: usize = 120;
+
+/// New chunks by their path, `TABLE/KEY/N`; `None` removes one.
+pub(super) type Changes = BTreeMap<String, Option<Vec<u8>>>;
+
+/// Values by table and key.
+pub(super) type Tables = BTreeMap<Table, BTreeMap<Vec<u8>, Vec<u8>>>;
+
+/// Returns the path of a chunk. Labels and names stay readable in `etcdctl`; other keys are hexadecimal after a `#`.
+fn path(table: Table, key: &[u8], chunk: usize) -> String {
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
+    let key = match key.iter().all(is_plain) {
+        true => String::from_utf8_lossy(key).into_owned(),
+        false => format!("#{}", hex::encode(key)),
+    };
+    format!("{}/{key}/{chunk:04}", table.name())
+}
+
+fn parse(path: &str) -> Option<(Table, Vec<u8>)> {
+    let (table, rest) = path.split_once('/')?;
+    let (key, _) = rest.split_once('/')?;
+    let key = match key.strip_prefix('#') {
+        Some(digits) => hex::decode(digits).ok()?,
+        None => key.into(),
+    };
+    Some((table.parse().ok()?, key))
+}
+
+/// Returns the changes for a batch. `stored` returns the length of a key's present value. Values are JSON, so never empty.
+pub(super) fn changes(batch: &Batch, stored: impl Fn(Table, &[u8]) -> Option<usize>) -> Changes {
+    let mut changes = Changes::new();
+    for ((table, key), value) in &batch.0 {
+        let old_chunks = stored(*table, key).unwrap_or(0).div_ceil(CHUNK_BYTES);
+        changes.extend((0..old_chunks).map(|index| (path(*table, key, index), None)));
+        let chunks = value.as_deref().unwrap_or_default().chunks(CHUNK_BYTES);
+        for (index, chunk) in chunks.enumerate() {
+            changes.insert(path(*table, key, index), Some(chunk.to_vec()));
+        }
+    }
+    changes
+}
+
+/// Returns the operations that apply changes to the tables.
+pub(super) fn applying(changes: &Changes) -> impl Iterator<Item = Op> {
+    changes.iter().map(|(path, chunk)| match chunk {
+        Some(chunk) => Op::put(format!("{TABLES}{path}"), chunk.clone()),
+        None => Op::Delete(format!("{TABLES}{path}")),
+    })
+}
+
+/// Returns the operations that write changes to the journal.
+pub(super) fn staging(changes: &Changes) -> impl Iterator<Item = Op> {
+    changes.iter().map(|(path, chunk)| {
+        let value = match chunk {
+            Some(chunk) => [b"+", chunk.as_slice()].concat(),
+            None => b"-".to_vec(),
+        };
+        Op::put(format!("{JOURNAL}{path}"), value)
+    })
+}
+
+/// Returns the changes in a journal, whose keys are paths.
+pub(super) fn unstage(journal: Vec<KeyValue>) -> Changes {
+    let change = |KeyValue { key, value, .. }| (key, value.strip_prefix(b"+").map(<[u8]>::to_vec));
+    journal.into_iter().map(change).collect()
+}
+
+/// Splits operations into as few transactions as etcd accepts.
+pub(super) fn transactions(ops: impl Iterator<Item = Op>) -> Vec<Vec<Op>> {
+    let mut all: Vec<Vec<Op>> = Vec::new();
+    let mut bytes = 0;
+    for op in ops {
+        bytes += op.value_len();
+        match all.last_mut() {
+            Some(open) if open.len() < MAX_OPS && bytes <= MAX_BYTES => open.push(op),
+            _ => {
+                bytes = op.value_len();
+                all.push(vec![op]);
+            }
+        }
+    }
+    all
+}
+
+/// Returns the tables from their chunks, whose keys are paths, after the changes in a committed journal.
+pub(super) fn assemble(chunks: Vec<KeyValue>, journal: &Changes) -> Result<Tables, StoreError> {
+    let chunks = chunks.into_iter();
+    let mut chunks: Changes = chunks.map(|kv| (kv.key, Some(kv.value))).collect();
+    chunks.extend(journal.clone());
+    let mut tables = Tables::new();
+    for (path, chunk) in chunks {
+        let Some(chunk) = chunk else { continue };
+        let (table, key) = parse(&path).ok_or(StoreError::UnknownEntry { tree: path })?;
+        let value = tables.entry(table).or_default().entry(key).or_default();
+        value.extend(chunk);
+    }
+    Ok(tables)
+}

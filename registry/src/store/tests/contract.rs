@@ -1,0 +1,229 @@
+//! What every backend must do. `system` runs it against etcd.
+
+use axolotl_common::{
+    Evidence, Height, Member, NodeId, Round, VolumeId, VoteKind,
+    recovery::Statement,
+    votes::{SignedVote, Vote},
+};
+use axolotl_registry_core::{
+    instance::Origin,
+    stored::StoredTarget,
+    types::{kept::Release, node::Swap},
+};
+
+use super::*;
+
+/// Returns writes of every kind, of which a store refuses four.
+fn writes() -> Vec<Write> {
+    let chain = ChainRef {
+        id: ChainId(7),
+        genesis: Hash([7; 32]),
+    };
+    let authority = KeyPair::from_seed(&[9; 32]);
+    let signed = |number| {
+        let record = EpochRecord {
+            number: Epoch(number),
+            ..EpochRecord::genesis(&chain, Vec::new())
+        };
+        Box::new(record.sign(&chain, &authority))
+    };
+    let epoch = |number| StoredEpoch {
+        in_force: Epoch(number),
+        pending: None,
+    };
+    let node = |number: u8| {
+        let member = Member {
+            node_id: NodeId::numbered(number.into()),
+            public_key: PublicKey([number; 32]),
+            volume_id: VolumeId([number; 16]),
+        };
+        NodeRecord::of_member(&member, number.into())
+    };
+    let managed = |number| ManagedRecord::new(number, Origin::Registry);
+    let genesis = Box::new(StoredGenesis {
+        document: serde_json::json!({ "chainId": 7 }),
+        hash: None,
+        record: *signed(0),
+    });
+    let ballot = |attempt| Ballot {
+        start: start(1, 1),
+        attempt,
+    };
+    let record = |counter| StartRecord {
+        counter,
+        id: StartId([counter as u8; 16]),
+        at_ms: counter,
+    };
+    let statement = |sealed| {
+        let statement = Statement {
+            author: authority.public(),
+            volume: VolumeId([9; 16]),
+            sealed: Epoch(sealed),
+            ballot: ballot(1),
+            head: Height(0),
+            head_hash: chain.genesis,
+            certificate: None,
+            governing: Epoch(0),
+            lock: None,
+            last_vote: None,
+            seen: Vec::new(),
+        };
+        Box::new(SignedStatement {
+            statement,
+            signature: authority.sign(b"statement"),
+            seal_signature: authority.sign(b"seal"),
+        })
+    };
+    let target = StoredTarget {
+        target: 5,
+        setting: 4,
+    };
+    let kept = |number| KeptData {
+        archive: false,
+        node: NodeId::numbered(number),
+        voted: true,
+        conflict: false,
+        head: Height(9),
+        oldest: Height(3),
+        removed_ms: 5,
+        key_destroyed: false,
+        release: Release::Time,
+    };
+    let vote = |block| {
+        let vote = Vote {
+            epoch: Epoch(0),
+            height: Height(5),
+            round: Round(0),
+            kind: VoteKind::Prevote,
+            block,
+            validator: authority.public(),
+        };
+        let signature = authority.sign(&vote.sign_bytes(&chain));
+        SignedVote { vote, signature }
+    };
+    let equivocation = Equivocation {
+        evidence: Evidence::Votes {
+            first: vote(None),
+            second: vote(Some(Hash([1; 32]))),
+        },
+        reporter: NodeId::numbered(1),
+    };
+    let small = [
+        Write::Start(record(1)),
+        Write::Authority(authority.public()),
+        Write::Authority(PublicKey([1; 32])),
+        Write::ForeignGenesis(Hash([5; 32])),
+        Write::Genesis(genesis.clone()),
+        Write::Genesis(genesis),
+        Write::Shutdown(true),
+        Write::Nodes(vec![node(1), node(2)]),
+        Write::Managed(vec![managed(1), managed(2), managed(10)]),
+        Write::Forget {
+            managed: NodeId::numbered(2),
+            node: Some(NodeId::numbered(1)),
+        },
+        Write::HighestNumber(10),
+        Write::Keep(kept(2)),
+        Write::Keep(kept(3)),
+        Write::Erased(NodeId::numbered(2)),
+        Write::Equivocation(Box::new(equivocation)),
+        Write::Swap(Swap {
+            replaced: PublicKey([1; 32]),
+            incarnation: 3,
+            successor: PublicKey([2; 32]),
+            at_ms: 7,
+        }),
+        Write::Target(target),
+        Write::Observers(2),
+        Write::Epoch(epoch(0)),
+        Write::Record {
+            signed: signed(1),
+            epoch: epoch(1),
+        },
+        Write::Record {
+            signed: signed(1),
+            epoch: epoch(9),
+        },
+        Write::Learned {
+            signed: signed(1),
+            epoch: epoch(0),
+        },
+        Write::Ledger(ledger(ballot(2))),
+        Write::Statement(statement(1)),
+        Write::Statement(statement(2)),
+        Write::RecoveryRecord {
+            ballot: ballot(1),
+            signed: signed(2),
+            epoch: epoch(2),
+        },
+        Write::RecoveryRecord {
+            ballot: ballot(2),
+            signed: signed(2),
+            epoch: epoch(2),
+        },
+        Write::TakeOver {
+            starts: vec![record(2), record(300)],
+            ledger: ledger(ballot(3)),
+        },
+    ];
+    // Beyond the bytes and the operations of one transaction in etcd; then the value shrinks again.
+    let with_ballots = |count| {
+        let ballots = (0..count).map(|counter| Ballot {
+            start: start(counter, 1),
+            attempt: 1,
+        });
+        Write::Ledger(Ledger {
+            ballots: ballots.collect(),
+            ..Ledger::default()
+        })
+    };
+    let large = [
+        Write::Nodes((1..=255).map(node).collect()),
+        with_ballots(25_000),
+        with_ballots(1),
+    ];
+    small.into_iter().chain(large).collect()
+}
+
+/// Checks a backend. Each call of `open` returns the same store, as a new process would find it.
+pub(super) fn check(mut open: impl FnMut() -> Store) {
+    let mut store = open();
+    let (mut expected, mut refused) = (Stored::default(), 0);
+    for (index, write) in writes().iter().enumerate() {
+        match (store.write(write), expected.write(write)) {
+            (Ok(()), Ok(())) => {}
+            (Err(StoreError::Refused(found)), Err(refusal)) => {
+                assert_eq!(found, refusal, "write {index}");
+                refused += 1;
+            }
+            other => panic!("write {index}: {other:?}"),
+        }
+        assert!(store.load().unwrap() == expected, "write {index}");
+        drop(store);
+        store = open();
+        assert!(store.load().unwrap() == expected, "write {index}, reopened");
+    }
+    assert_eq!(refused, 4);
+
+    let (mut batch, full) = (Batch::default(), MAX_EVENTS as u64);
+    for id in 1..full {
+        batch.put(Table::Events, id.to_be_bytes(), &event(id));
+    }
+    store.commit(batch).unwrap();
+    for id in full..=full + 20 {
+        store.put_event(&event(id)).unwrap();
+    }
+    store.sync().unwrap();
+    drop(store);
+    let store = open();
+    let ids = store.events_after(0, usize::MAX).unwrap().into_iter();
+    assert!(ids.map(|event| event.id).eq(21..=full + 20));
+    assert_eq!(store.events_after(full + 18, 10).unwrap().len(), 2);
+    assert!(store.events_after(u64::MAX, 10).unwrap().is_empty());
+}
+
+#[test]
+fn sled_keeps_the_contract() {
+    let dir = tempfile::tempdir().unwrap();
+    check(|| once_closed(|| Store::open(dir.path())).unwrap());
+}

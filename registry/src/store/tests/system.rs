@@ -1,0 +1,133 @@
+//! The store in a real etcd of three members.
+
+#[path = "../../../../tests/src/etcd.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with the cluster tests")]
+mod members;
+#[path = "../../../../tests/src/ports.rs"]
+#[allow(dead_code, unreachable_pub, reason = "shared with the cluster tests")]
+mod ports;
+
+use std::time::Duration;
+
+use axolotl_service::http_client::Trust;
+use tokio::runtime::Runtime;
+use tokio_util::sync::CancellationToken;
+
+use self::members::EtcdCluster;
+use super::*;
+use crate::{
+    etcd::{Etcd, EtcdSettings, Op, Transaction},
+    replica::election::LEADER,
+    store::shared::Writer,
+};
+
+struct Fixture {
+    runtime: Runtime,
+    etcd: Etcd,
+    _cluster: EtcdCluster,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let cluster = EtcdCluster::start().unwrap();
+        let settings = EtcdSettings {
+            address: cluster.url("test").parse().unwrap(),
+            trust: Trust::System,
+            identity: None,
+        };
+        Self {
+            runtime: Runtime::new().unwrap(),
+            etcd: Etcd::new(&settings).unwrap(),
+            _cluster: cluster,
+        }
+    }
+
+    fn apply(&self, success: Vec<Op>) -> u64 {
+        let transaction = Transaction {
+            success,
+            ..Transaction::default()
+        };
+        let applied = self.runtime.block_on(self.etcd.transact(&transaction));
+        applied.unwrap().revision
+    }
+
+    /// Deposes the leader, and returns the writer of a term that outlasts the test.
+    fn elect(&self) -> Writer {
+        let lease = self.etcd.grant(Duration::from_secs(3_600));
+        let lease = self.runtime.block_on(lease).unwrap();
+        self.apply(vec![Op::Delete(LEADER.to_owned())]);
+        let (key, value) = (LEADER.to_owned(), Vec::new());
+        Writer {
+            since: self.apply(vec![Op::Put { key, value, lease }]),
+            lease,
+            ended: CancellationToken::new(),
+            witness: None,
+            runtime: self.runtime.handle().clone(),
+        }
+    }
+
+    fn load(&self) -> SharedTables {
+        let loaded = self.runtime.block_on(SharedTables::load(&self.etcd));
+        loaded.unwrap()
+    }
+
+    fn open(&self) -> Store {
+        let writer = self.elect();
+        Store::shared(self.load().written_by(writer))
+            .prepare()
+            .unwrap()
+    }
+}
+
+#[test]
+fn etcd_keeps_the_contract() {
+    let fixture = Fixture::start();
+    contract::check(|| fixture.open());
+}
+
+#[test]
+fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
+    let fixture = Fixture::start();
+    let mut old = fixture.open();
+    old.confirm_writer().unwrap();
+    // Deposed, although the successor has not written yet.
+    fixture.elect();
+    let refused = old.write(&Write::HighestNumber(1));
+    assert!(matches!(refused, Err(StoreError::Deposed)), "{refused:?}");
+    let paused = fixture.open();
+    fixture.elect();
+    assert!(matches!(paused.confirm_writer(), Err(StoreError::Deposed)));
+    assert_eq!(fixture.open().load().unwrap().highest_number, 0);
+
+    // Each round deposes the writer after one more of the batch's transactions.
+    let mut outcomes = Vec::new();
+    for round in 0..8_u64 {
+        let mut batch = Batch::default();
+        for id in 1..=300_u64 {
+            batch.put(Table::Statements, id.to_be_bytes(), &round);
+        }
+        let mut store = fixture.open();
+        store.touch().unwrap();
+        let before: Vec<u64> = values(&store);
+        let writer = fixture.elect();
+        let mut store = Store::shared(fixture.load().written_by(writer).failing_after(round));
+        assert!(store.commit(batch).is_err());
+        let after = values(&Store::shared(fixture.load()));
+        assert!(
+            after == before || after == [round; 300],
+            "{round}: {after:?}"
+        );
+        outcomes.push(after != before);
+        let mut next = fixture.open();
+        next.touch().unwrap();
+        assert_eq!(values(&Store::shared(fixture.load())), after);
+    }
+    // One transaction clears the journal, three fill it, and the fifth commits it.
+    let committed = (0..8).map(|transactions| transactions >= 5);
+    assert!(committed.eq(outcomes.clone()), "{outcomes:?}");
+}
+
+fn values(store: &Store) -> Vec<u64> {
+    let values = store.values(Table::Statements, &[]);
+    values.map(Result::unwrap).collect()
+}

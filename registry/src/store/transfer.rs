@@ -1,0 +1,48 @@
+//! Moves a store between sled and etcd. At no moment are both enabled.
+//!
+//! | step | source | target |
+//! |---|---|---|
+//! | 1. copy | enabled | unfinished, with the id of the move |
+//! | 2. disable | moved, with the id | |
+//! | 3. enable | | enabled |
+//!
+//! An interrupted move is repeated. After step 2 only the target with the id can be enabled, so a disabled source never yields a
+//! second store. The target keeps the newest start, and nodes accept it without a take-over.
+
+use axolotl_common::crypto::random_bytes;
+
+use super::{FORMAT, MOVED, Store, StoreError, UNFINISHED, backend::Batch, migration};
+
+/// Key in `meta` of the id of the last move.
+const MOVE_ID: &str = "move_id";
+
+/// Moves `source` to `target`, or completes such a move.
+pub(crate) fn transfer(source: &mut Store, target: &mut Store) -> Result<(), StoreError> {
+    if source.format()? == Some(migration::FIRST_FORMAT) {
+        migration::migrate(source)?;
+    }
+    if !source.is_moved()? {
+        source.check_usable()?;
+        let is_earlier_home = target.is_moved()? && target.store_id()? == source.store_id()?;
+        if !target.is_vacant()? && !is_earlier_home {
+            let location = target.backend.location();
+            return Err(StoreError::Occupied { location });
+        }
+        let id = hex::encode(random_bytes::<16>());
+        let marked = |mut batch: Batch, format: u32| {
+            batch.put_meta("format", &format);
+            batch.put_meta(MOVE_ID, &id);
+            batch
+        };
+        target.replace(marked(source.content()?, UNFINISHED))?;
+        source.commit(marked(Batch::default(), MOVED))?;
+    }
+    let id = |store: &Store| store.get_meta::<String>(MOVE_ID);
+    if id(target)? != id(source)? {
+        return source.check_usable();
+    }
+    if target.format()? == Some(UNFINISHED) {
+        target.put_meta("format", &FORMAT)?;
+    }
+    target.check_usable()
+}
