@@ -18,6 +18,7 @@ time_event() {
     local gateway=http://127.0.0.1:${GATEWAY_PORT:-8545} printed times
     show "$bin/axolotl" up --detach --silent --spares "$2" --timeout 10m
     keep_sending "$gateway" &
+    # shellcheck disable=SC2034 # ended by stop_chain
     sampler=$!
     printed=$(python3 "$repository/scripts/lib/spares.py" "$1" "${FIGURES_ROUNDS:-3}" "$registry_url" "$gateway" \
         "$AXOLOTL_HOME/registry/admin_token")

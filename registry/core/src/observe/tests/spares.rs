@@ -73,7 +73,7 @@ fn a_spare_that_misses_a_heartbeat_is_not_ready() {
 #[test]
 fn a_stalled_spare_is_replaced() {
     let mut state = with_spare(true);
-    for second in [1, 30, 31] {
+    for second in [1, 10, 20, 30, 31] {
         let plan = pass(&mut state, AT + second * SECOND, 200, Some(100));
         assert_eq!(plan.actions, [], "after {second} s");
     }
