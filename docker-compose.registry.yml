@@ -62,6 +62,9 @@ x-registry-settings: &registry-settings
   ALERT_WEBHOOK_URL:
   APPROVED_KEYS:
   AUTHORITY_KEY_FILE:
+  BACKUP_MAX_AGE:
+  BACKUP_PASSWORD_FILE:
+  CA_FILE:
   DOCKER_IMAGE:
   DOCKER_NETWORK:
   DOCKER_NODE_MEMORY:
@@ -216,6 +219,7 @@ services:
       - {type: bind, source: "${ADMIN_TOKEN_FILE:-/dev/null}", target: /host/admin_token_file, read_only: true}
       - {type: bind, source: "${ALERT_WEBHOOK_CA_FILE:-/dev/null}", target: /host/alert_webhook_ca_file, read_only: true}
       - {type: bind, source: "${AUTHORITY_KEY_FILE:-/dev/null}", target: /host/authority_key_file, read_only: true}
+      - {type: bind, source: "${BACKUP_PASSWORD_FILE:-/dev/null}", target: /host/backup_password_file, read_only: true}
       - {type: bind, source: "${CA_FILE:-/dev/null}", target: /host/ca_file, read_only: true}
       - {type: bind, source: "${GATEWAY_JWT_SECRET_FILE:-/dev/null}", target: /host/gateway_jwt_secret_file, read_only: true}
       - {type: bind, source: "${GATEWAY_TOKEN_FILE:-/dev/null}", target: /host/gateway_token_file, read_only: true}

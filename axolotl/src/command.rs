@@ -5,6 +5,7 @@ use axolotl_node::config::NodeArgs;
 use axolotl_registry::config::with_environment;
 use axolotl_tools::{
     authority::AuthorityArgs,
+    backup::BackupArgs,
     balance::BalanceArgs,
     bench::BenchArgs,
     block::BlockArgs,
@@ -61,8 +62,8 @@ pub(crate) enum Command {
   axolotl up --docker                       # containers instead of processes
   axolotl up --config chain.toml            # with these settings, saved for later starts
   axolotl up --nodes 1 --json               # for tests: prints one JSON document when ready
-  axolotl up --from-snapshot chain.snapshot --genesis genesis.json \\
-    --authority-key authority_key --accept-data-loss    # after the loss of all validators")]
+  axolotl up --from-snapshot backups/axolotl-20260101T030000Z \\
+    --password-file backup.pass --accept-data-loss      # after the loss of all validators")]
     Up(Box<UpArgs>),
     /// Restart the registry and the gateway of a home when they exit or hang. Started by `up`.
     #[command(hide = true)]
@@ -162,6 +163,13 @@ The registry deletes removed nodes' data after the retention period. To do so no
     Keys(KeysArgs),
     /// Create, show and validate genesis documents.
     Genesis(GenesisArgs),
+    /// Back up chain and registry while they run, once or on a schedule.
+    #[command(after_help = "Examples:
+  axolotl backup backups --password-file backup.pass    # the chain of `axolotl up`
+  axolotl backup backups --docker --every 6h --keep 8
+  axolotl backup backups --registry https://10.0.0.9:9443 --ca ca.pem --admin-token-file token
+`axolotl up --from-snapshot` restores one. With --every, --json prints one line for each backup.")]
+    Backup(Box<BackupArgs>),
     /// Export, verify and import state snapshots.
     Snapshot(SnapshotArgs),
     /// Use a chain's offline keys: appoint a new authority, approve changes, accept data loss.
@@ -194,6 +202,7 @@ impl Command {
             // A stop must work whatever has become of the settings file, unless that names the containers.
             Self::Down(args) => Some(&args.site).filter(|site| site.is_docker()),
             Self::Config(command) => command.site(),
+            Self::Backup(args) => args.site(),
             _ => None,
         }
     }

@@ -91,6 +91,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::LogLevel(args) => ask(axolotl_tools::log_level::run(args)),
         Command::Keys(args) => end(axolotl_tools::keys::run(args)),
         Command::Genesis(args) => end(axolotl_tools::genesis::run(args)),
+        Command::Backup(args) => ask(axolotl_tools::backup::run(*args, settings.sources)),
         Command::Snapshot(args) => end(axolotl_tools::snapshot::run(args)),
         Command::Authority(args) => ask(axolotl_tools::authority::run(args)),
         Command::Conflict(args) => end(axolotl_tools::conflict::run(args)),

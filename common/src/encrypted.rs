@@ -99,15 +99,11 @@ pub fn encrypt(purpose: Purpose, password: &str, data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Decrypts what [`encrypt`] returned.
+/// Checks what [`encrypt`] returned as far as that is possible without the password. Returns it without its checksum.
 ///
 /// # Errors
-/// When the bytes are something else, damaged, or encrypted with another password.
-pub fn decrypt(
-    purpose: Purpose,
-    password: &str,
-    bytes: &[u8],
-) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+/// When the bytes are something else, or damaged.
+pub fn check(bytes: &[u8]) -> Result<&[u8], DecryptError> {
     let rest = bytes.strip_prefix(MAGIC).ok_or(DecryptError::Foreign)?;
     match rest.first() {
         Some(&VERSION) => {}
@@ -120,6 +116,19 @@ pub fn decrypt(
     if Sha256::digest(content)[..] != checksum[..] {
         return Err(DecryptError::Damaged);
     }
+    Ok(content)
+}
+
+/// Decrypts what [`encrypt`] returned.
+///
+/// # Errors
+/// When the bytes are something else, damaged, or encrypted with another password.
+pub fn decrypt(
+    purpose: Purpose,
+    password: &str,
+    bytes: &[u8],
+) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+    let content = check(bytes)?;
     let parts = || {
         let rest = content.get(MAGIC.len() + 1..)?;
         let (salt, rest) = rest.split_first_chunk::<SALT_BYTES>()?;

@@ -24,6 +24,7 @@ pub mod proof;
 pub mod quorum;
 pub mod recovery;
 pub mod registry_api;
+pub mod registry_backup;
 pub mod signed_request;
 pub mod text;
 pub mod text_hash;

@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::{
+    backups::{
+        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
+        DEFAULT_CPU_PERCENT, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
+        SnapshotTicket,
+    },
     catch_up::CatchUp,
     changes::ChangeReport,
     data::KeptDataStatus,
@@ -44,6 +49,7 @@ use crate::{
     zone::Zone,
 };
 
+mod backups;
 mod catch_up;
 mod changes;
 mod data;
@@ -456,6 +462,9 @@ pub struct StatusResponse {
     /// The registry's replicas that are alive; absent unless its store is in etcd.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaStatus>,
+    /// The newest verified backup that `axolotl backup` reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
     /// Nodes by label.
     #[schema(value_type = BTreeMap<String, NodeStatus>)]
     pub nodes: BTreeMap<NodeId, NodeStatus>,

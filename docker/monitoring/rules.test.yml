@@ -369,6 +369,52 @@ tests:
               summary: The registry cannot start a node
               description: 'registry:9090: GET /status shows the runtime error'
               runbook: docs/runbooks.md#axolotlcannotheal
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="backup_overdue"}'
+        values: '_x3 1x15 stale'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AxolotlBackupOverdue
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: AxolotlBackupOverdue
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: backup_overdue
+              severity: warning
+            exp_annotations:
+              summary: No backup is younger than BACKUP_MAX_AGE
+              description: 'registry:9090: axolotl status shows the age of the last backup'
+              runbook: docs/runbooks.md#axolotlbackupoverdue
+      - eval_time: 21m
+        alertname: AxolotlBackupOverdue
+        exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="backup_failed"}'
+        values: '_x3 1x15 stale'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AxolotlBackupFailed
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: AxolotlBackupFailed
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: backup_failed
+              severity: warning
+            exp_annotations:
+              summary: The last backup failed
+              description: 'registry:9090: axolotl status shows the cause'
+              runbook: docs/runbooks.md#axolotlbackupfailed
+      - eval_time: 21m
+        alertname: AxolotlBackupFailed
+        exp_alerts: []
   - interval: 15s
     input_series:
       - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="data_lost"}'

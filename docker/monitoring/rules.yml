@@ -141,6 +141,26 @@ groups:
           summary: A disk is predicted to fill up within a day
           description: "{{ $labels.node }} is running out of disk space"
           runbook: docs/runbooks.md#axolotldiskfullwithinaday
+      - alert: AxolotlBackupOverdue
+        expr: >-
+          axolotl_registry_warnings{code="backup_overdue"} == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: No backup is younger than BACKUP_MAX_AGE
+          description: "{{ $labels.instance }}: axolotl status shows the age of the last backup"
+          runbook: docs/runbooks.md#axolotlbackupoverdue
+      - alert: AxolotlBackupFailed
+        expr: >-
+          axolotl_registry_warnings{code="backup_failed"} == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last backup failed
+          description: "{{ $labels.instance }}: axolotl status shows the cause"
+          runbook: docs/runbooks.md#axolotlbackupfailed
       - alert: AxolotlClockSkew
         expr: >-
           increase(axolotl_consensus_future_proposals_total[5m]) > 0

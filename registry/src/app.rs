@@ -149,7 +149,13 @@ impl App {
             tasks.spawn(traces::run(registry.clone(), collector));
         }
         let (gateway, hosts) = (config.gateway.clone(), config.hosts.clone());
-        let api = Api::new(registry.clone(), runtime, gateway, hosts);
+        let api = Api::new(
+            registry.clone(),
+            runtime,
+            gateway,
+            hosts,
+            config.backups.clone(),
+        );
         tasks.spawn(api.live.clone().publish(registry.clone()));
         let router = http::router(api.clone());
         let own = http::operators_router(&api, router.clone());

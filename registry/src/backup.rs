@@ -13,15 +13,12 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{
-    Appointment, KeyPair, PublicKey,
-    encrypted::{Purpose, decrypt, encrypt},
-    registry_api::MembershipResponse,
+    Appointment, KeyPair, PublicKey, registry_api::MembershipResponse, registry_backup,
 };
 use axolotl_service::password::{self, Password};
 use reqwest::StatusCode;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
 use crate::{
     adopt::{appointment_path, read_appointment, set_aside_unused},
@@ -36,13 +33,8 @@ use crate::{
 
 /// Timeout for the answer of a registry that lives.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Length of the authority key's seed, which comes first in the encrypted data: so it is never part of a text.
-const SEED_BYTES: usize = 32;
 
-/// The seed in a back-up of a registry whose authority key lies behind a program: no key.
-const NO_SEED: [u8; SEED_BYTES] = [0; SEED_BYTES];
-
-/// What follows the seed, as JSON.
+/// The JSON document of a back-up.
 #[derive(Debug, Serialize, Deserialize)]
 struct Contents {
     /// Wall clock, milliseconds since 1970.
@@ -50,6 +42,22 @@ struct Contents {
     /// Appointment of the authority key, where the genesis names another one.
     appointment: Option<Box<Appointment>>,
     store: StoreCopy,
+}
+
+/// Returns the bytes of a back-up. Takes a fraction of a second, and 32 MiB.
+pub(crate) fn encrypted(
+    password: &str,
+    key: Option<&KeyPair>,
+    appointment: Option<Box<Appointment>>,
+    store: StoreCopy,
+) -> Vec<u8> {
+    let contents = Contents {
+        made_ms: wall_ms(),
+        appointment,
+        store,
+    };
+    let json = serde_json::to_vec(&contents).expect("plain data of ours is always JSON");
+    registry_backup::encrypt(password, key, &json)
 }
 
 fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
@@ -82,19 +90,12 @@ pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
         "{} does not contain the registry's key; specify the right one with --authority-key-file",
         args.operator.key_path().display()
     );
-    let contents = Contents {
-        made_ms: wall_ms(),
-        appointment: read_appointment(&appointment_path(data_dir))?,
-        store,
+    let key = match &authority {
+        AuthorityKey::Here(key) => Some(key),
+        AuthorityKey::Outside(_) => None,
     };
-    let json = serde_json::to_vec(&contents)?;
-    let mut data = Zeroizing::new(Vec::with_capacity(SEED_BYTES + json.len()));
-    match &authority {
-        AuthorityKey::Here(key) => data.extend_from_slice(key.seed().as_slice()),
-        AuthorityKey::Outside(_) => data.extend_from_slice(&NO_SEED),
-    }
-    data.extend_from_slice(&json);
-    let bytes = encrypt(Purpose::BackUp, &password, &data);
+    let appointment = read_appointment(&appointment_path(data_dir))?;
+    let bytes = encrypted(&password, key, appointment, store);
     // A bare name has no directory that could be synced.
     let file = std::path::absolute(&args.file)?;
     replace(&file, 0o600, &bytes)?;
@@ -112,12 +113,9 @@ pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
 pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
     let name = || args.file.display().to_string();
     let bytes = fs::read(&args.file).with_context(name)?;
-    let data = decrypt(Purpose::BackUp, &read_password(args)?, &bytes).with_context(name)?;
-    let (seed, json) = data
-        .split_first_chunk::<SEED_BYTES>()
-        .with_context(|| format!("{}: it holds no key", name()))?;
-    let authority = (*seed != NO_SEED).then(|| KeyPair::from_seed(seed));
-    let contents: Contents = serde_json::from_slice(json).with_context(name)?;
+    let opened = registry_backup::decrypt(&read_password(args)?, &bytes);
+    let (authority, json) = opened.with_context(name)?;
+    let contents: Contents = serde_json::from_slice(&json).with_context(name)?;
     let public = authority.as_ref().map(KeyPair::public);
     let public = public.or(contents.store.authority);
     let public = public.with_context(|| format!("{}: it names no authority", name()))?;

@@ -19,6 +19,7 @@ use clap::{Args, Parser, Subcommand};
 use reqwest::Url;
 
 mod alerts;
+mod backups;
 mod deprecated;
 mod docker;
 mod engines;
@@ -37,6 +38,7 @@ mod tls;
 mod traces;
 
 pub use alerts::{AlertArgs, AlertsCommand};
+pub use backups::{BackupConfig, OnlineBackupArgs};
 pub(crate) use docker::is_name;
 pub use docker::{DockerArgs, DockerConfig, DockerFilterArgs};
 pub use engines::EngineConfig;
@@ -345,6 +347,9 @@ pub struct ServeArgs {
     /// Alerts that the registry posts.
     #[command(flatten)]
     pub alerts: AlertArgs,
+    /// Online backups.
+    #[command(flatten)]
+    pub backups: OnlineBackupArgs,
     /// Traces that the registry sends.
     #[command(flatten)]
     pub traces: TraceArgs,
@@ -414,6 +419,8 @@ pub struct Config {
     pub kubernetes: KubernetesConfig,
     /// Where alerts are posted to, if they are.
     pub alerts: Option<AlertSettings>,
+    /// Settings of online backups.
+    pub backups: BackupConfig,
     /// Collector of traces, if there is one.
     pub traces: Option<Url>,
     /// Share of transactions that nodes trace, if it is set.
@@ -536,6 +543,7 @@ impl Config {
         let docker = DockerConfig::read(&args.docker, f);
         let kubernetes = KubernetesConfig::read(&args.kubernetes, f);
         let (alerts, traces) = (args.alerts.read(f), args.traces.read(f));
+        let (backups, backup_rules) = (args.backups.read(f), args.backups.read_rules(f));
         let trace_share = args.traces.read_share(f);
         let formats = [("text", LogFormat::Text), ("json", LogFormat::Json)];
         let log_format = f.choice("LOG_FORMAT", &args.log_format, &formats);
@@ -582,6 +590,7 @@ impl Config {
                     plain_http: !ip?.is_loopback() && !insecure?,
                     approved_keys,
                     keep_replaced: keep_replaced?,
+                    backups: backup_rules?,
                     zones: docker.as_ref()?.zones(runtime?),
                     observers: observers?,
                     node_disk: limits.disk,
@@ -613,6 +622,7 @@ impl Config {
                 docker: docker?,
                 kubernetes: kubernetes?,
                 alerts,
+                backups,
                 traces,
                 trace_share,
                 ignores_node_env: listed.is_none(),

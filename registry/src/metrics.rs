@@ -86,6 +86,11 @@ struct PhaseLabel {
     phase: &'static str,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ContentsLabel {
+    contents: &'static str,
+}
+
 /// Every state, so that a gauge returns to 0 when no node is in it.
 const STATES: [NodeState; 9] = [
     NodeState::Starting,
@@ -132,6 +137,7 @@ struct Series {
     heartbeat_age: Gauge<f64, AtomicU64>,
     upgrade: Family<PhaseLabel, Level>,
     upgraded: Level,
+    backup_age: Family<ContentsLabel, Level>,
 }
 
 impl Default for Series {
@@ -163,6 +169,7 @@ impl Default for Series {
             heartbeat_age: Gauge::default(),
             upgrade: Family::default(),
             upgraded: Level::default(),
+            backup_age: Family::default(),
         }
     }
 }
@@ -315,6 +322,12 @@ impl Series {
             "Nodes that run the release of the last upgrade",
             self.upgraded.clone(),
         );
+        catalog.gauge(
+            "axolotl_registry_backup_age_seconds",
+            &["contents"],
+            "Time since the start of the newest verified backup, which is full or state_only; absent before the first",
+            self.backup_age.clone(),
+        );
     }
 
     fn set(&self, status: &StatusResponse, now: SystemTime) {
@@ -355,6 +368,19 @@ impl Series {
             .filter(|node| !matches!(node.state, NodeState::Failed | NodeState::Stopped));
         let oldest = awaited.filter_map(age).max().unwrap_or_default();
         self.heartbeat_age.set(oldest.as_secs_f64());
+        self.backup_age.clear();
+        if let Some(backup) = &status.backup
+            && let Ok(started) = humantime::parse_rfc3339(&backup.time)
+        {
+            let contents = match backup.summary.state_only {
+                true => "state_only",
+                false => "full",
+            };
+            let age = now.duration_since(started).unwrap_or_default().as_secs();
+            self.backup_age
+                .get_or_create(&ContentsLabel { contents })
+                .set(age);
+        }
         let upgrade = status.upgrade.as_ref();
         self.upgraded.set(upgrade.map_or(0, |u| u.upgraded as u64));
         for phase in UpgradePhase::ALL {

@@ -6,6 +6,7 @@
 //! refused, and the process ends. Inputs run on the blocking pool, so that a caller who disconnects does not
 //! interrupt one half-way.
 
+mod backups;
 mod data;
 mod engine;
 mod lanes;

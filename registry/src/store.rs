@@ -274,6 +274,7 @@ impl Store {
             })?,
             swap: self.get_meta("swap")?,
             observers: self.get_meta("observers")?.unwrap_or_default(),
+            backup: self.get_meta("backup")?,
             upgrade: self.get_meta("upgrade")?,
         })
     }

@@ -14,6 +14,7 @@ use axolotl_registry::{
     store::{self, Store},
 };
 use clap::Parser;
+use serde_json::json;
 
 /// A port at which no registry can answer.
 const NO_PORT: u16 = 1;
@@ -104,6 +105,42 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
     );
     assert_eq!(api.status().await.nodes.len(), 4);
     registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_admin_token_does_not_choose_the_password_of_the_authority_key() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = home.path();
+    let password = dir.join("password");
+    fs::write(&password, "a password\n").unwrap();
+    let flag = format!("--backup-password-file={}", password.display());
+    let registry = TestRegistry::start(dir, &[&flag]).await;
+    let api = registry.api();
+    api.register_all(4).await;
+    for path in ["/backup/sources", "/nodes/node1/snapshot"] {
+        api.get(path).await.problem(401);
+    }
+    let token = fs::read_to_string(&api.admin_token).unwrap();
+    let post = async |token: &str, body: serde_json::Value| {
+        let request = api.http.post(format!("{}/backup/registry", api.url));
+        api.send(request.bearer_auth(token).json(&body))
+            .await
+            .unwrap()
+    };
+    post("the-token-of-another", json!({})).await.problem(401);
+    let chosen = post(&token, json!({ "password": "mine" })).await;
+    assert_eq!(chosen.problem(403).code, "foreign_backup_password");
+    fs::write(
+        dir.join("registry.backup"),
+        post(&token, json!({})).await.body,
+    )
+    .unwrap();
+    registry.stop().await;
+
+    let restore = args("restore", dir, "new", NO_PORT);
+    backup::restore(&restore).await.unwrap();
+    let key = |data: &str| fs::read(dir.join(data).join("authority_key")).unwrap();
+    assert_eq!(key("new"), key("data"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,6 +16,7 @@
 pub mod accounts;
 pub mod amount;
 pub mod authority;
+pub mod backup;
 pub mod balance;
 pub mod bench;
 pub mod block;

@@ -210,8 +210,8 @@ fn read_file<T>(
 /// An export was asked of a directory that a node uses.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{} is in use by process {pid}: export needs a stopped node. Stop an observer, or the whole chain (`axolotl down`); a \
-     validator that stops alone is replaced",
+    "{} is in use by process {pid}: export needs a stopped node. Use `axolotl backup`, or stop an observer or the whole chain \
+     (`axolotl down`); a validator that stops alone is replaced",
     path.display()
 )]
 struct NodeIsRunning {
@@ -497,4 +497,4 @@ fn print(
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

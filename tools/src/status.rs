@@ -219,6 +219,18 @@ pub(crate) fn render(
     if let Some(upgrade) = status.upgrade.as_ref().filter(|u| u.phase.is_shown()) {
         line(&mut text, &format!("Upgrade {upgrade}"));
     }
+    if let Some(backup) = &status.backup {
+        let (age, summary) = (seen(&backup.time, now), &backup.summary);
+        let kind = if summary.state_only {
+            "state only, "
+        } else {
+            ""
+        };
+        line(
+            &mut text,
+            &format!("Last backup: {age}, {kind}up to block {}", summary.height),
+        );
+    }
     if let Some(next) = status.forks.and_then(|forks| forks.next) {
         line(&mut text, &format!("Next fork: {next}"));
     }

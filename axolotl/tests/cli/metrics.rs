@@ -123,6 +123,7 @@ fn every_alert_has_a_runbook_and_tests() {
     );
     let runbooks = read("docs/runbooks.md");
     let clusters = [
+        "system/backups",
         "system/cannot_heal",
         "system/clocks",
         "system/docker_healing",

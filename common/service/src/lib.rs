@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`bearer`] | tokens that callers of HTTP show |
 //! | [`control_socket`] | calls by the user that runs a process, without a token |
+//! | [`duty_cycle`] | background work that keeps to a share of a core |
 //! | [`host_names`] | names by which browsers may call a server |
 //! | [`http_client`] | calls to other servers, and which of them are believed |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
@@ -24,6 +25,7 @@
 
 pub mod bearer;
 pub mod control_socket;
+pub mod duty_cycle;
 pub mod host_names;
 pub mod http_client;
 pub mod http_server;

@@ -37,6 +37,8 @@ spec:
             matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
       ports:
         - {protocol: TCP, port: 8080}
+        # Backups.
+        - {protocol: TCP, port: 8545}
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: gateway}

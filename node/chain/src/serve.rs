@@ -196,10 +196,24 @@ impl Chain {
                 }
                 Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
             }
-            SnapshotRequest::Epochs { head, after } => {
-                let Some(base) = at(*head) else {
-                    return Ok(None);
-                };
+            SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
+                at(*head).map_or(Ok(None), |base| self.serve_from(&base, request))
+            }
+        }
+    }
+
+    /// Answers a request from a view that the caller holds, whichever height the request names.
+    pub(super) fn serve_from(
+        &self,
+        base: &Base,
+        request: &SnapshotRequest,
+    ) -> Result<Option<SnapshotAnswer>, StorageError> {
+        match request {
+            SnapshotRequest::Head(_) => {
+                let block = self.inner.served_block(Height(base.height()))?;
+                Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
+            }
+            SnapshotRequest::Epochs { after, .. } => {
                 let (mut blocks, mut bytes): (Vec<ServedBlock>, _) = (Vec::new(), 0);
                 for height in base.epoch_blocks(after.0, MAX_EPOCHS)? {
                     let Some(raw) = self.inner.raw_block(Height(height))? else {
@@ -213,14 +227,30 @@ impl Chain {
                 }
                 Ok(Some(SnapshotAnswer::Epochs(blocks)))
             }
-            SnapshotRequest::Part { head, part } => {
-                let Some(base) = at(*head) else {
-                    return Ok(None);
-                };
+            SnapshotRequest::Part { part, .. } => {
                 // On a busy machine the copy takes longer, and the chain keeps its pace.
-                let part = at_low_priority(|| read_part(&*base, part, PartLimits::default()))??;
+                let part = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
                 Ok(part.map(SnapshotAnswer::Part))
             }
         }
+    }
+
+    /// Returns whether the last checkpoint includes this block, and otherwise asks for one without waiting for it. To be
+    /// repeated: another checkpoint may be under way.
+    ///
+    /// # Errors
+    /// Every error is final: the process must end.
+    pub fn request_checkpoint(&self, height: Height) -> Result<bool, StorageError> {
+        self.inner.check()?;
+        if self.inner.layers.base().height() >= height.0 {
+            return Ok(true);
+        }
+        let mut checkpointer = lock(&self.inner.checkpointer);
+        if checkpointer.height() < height.0 {
+            checkpointer.want();
+        }
+        drop(checkpointer);
+        self.inner.keep_failure(self.inner.checkpoint_if_due())?;
+        Ok(false)
     }
 }

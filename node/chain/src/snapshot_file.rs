@@ -6,6 +6,7 @@
 //! | command | answers come from | they go to |
 //! |---|---|---|
 //! | export | the chain, and are recorded | a check that keeps nothing |
+//! | stream | the same, while the node runs | the same check, without the older blocks |
 //! | verify | the file | the same check |
 //! | import | the file | the store of a new node |
 //!
@@ -345,10 +346,35 @@ impl Chain {
         with_blocks: bool,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let (mut recorder, mut records) = (Recorder::new(self, file, with_blocks)?, Vec::new());
+        let mut records = Vec::new();
         let check = EpochCheck::new(self.spec().clone(), &mut records);
-        let copied = copy(&mut recorder, check, report);
-        copied.map_err(|error| match error {
+        self.record(file, with_blocks, check, report)
+    }
+
+    /// As [`Self::export_snapshot`], for a running node: verifying the older blocks, which is most of the work, is left to
+    /// the reader.
+    ///
+    /// # Errors
+    /// As [`Self::export_snapshot`].
+    pub fn stream_snapshot(
+        &self,
+        stream: impl Write,
+        with_blocks: bool,
+    ) -> Result<SnapshotContents, SnapshotFileError> {
+        let mut records = Vec::new();
+        let check = EpochCheck::new(self.spec().clone(), &mut records).skipping_older();
+        self.record(stream, with_blocks, check, &mut |_| {})
+    }
+
+    fn record(
+        &self,
+        file: impl Write,
+        with_blocks: bool,
+        check: EpochCheck<'_>,
+        report: &mut dyn FnMut(ExportProgress),
+    ) -> Result<SnapshotContents, SnapshotFileError> {
+        let mut recorder = Recorder::new(self, file, with_blocks)?;
+        copy(&mut recorder, check, report).map_err(|error| match error {
             SnapshotFileError::Unproven(fault) => SnapshotFileError::DamagedState(fault),
             error => error,
         })

@@ -9,6 +9,7 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
+use axolotl_common::registry_api::SNAPSHOT_PATH;
 use axolotl_service::{
     http_server::{
         Body, BodyError, Connection, HttpServer,
@@ -23,7 +24,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header, request::Parts},
     middleware,
     response::{IntoResponse, Response},
-    routing::post,
+    routing::{get, post},
 };
 use futures::FutureExt;
 use serde_json::value::RawValue;
@@ -45,7 +46,7 @@ use super::{
     groups::MAX_JOBS,
     heads,
     params::Params,
-    response,
+    response, snapshot,
     websocket::Socket,
 };
 
@@ -76,6 +77,7 @@ fn routes(rpc: Arc<Rpc>) -> Router {
             heads::around,
         ))
         .layer(cors)
+        .route(SNAPSHOT_PATH, get(snapshot::stream))
         .with_state(rpc)
 }
 

@@ -9,7 +9,8 @@
 //! `eth` answer from [`Chain`] and [`TxPool`]. Expensive work runs on blocking threads, a bounded number at a time,
 //! within a time and a gas limit. `answers` holds the results, within a budget of bytes, until they have been
 //! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
-//! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods.
+//! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` serves
+//! backups on the same port.
 //!
 //! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
 //! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
@@ -33,6 +34,7 @@ mod own;
 mod params_budget;
 mod places;
 mod response;
+mod snapshot;
 mod source;
 mod state;
 #[cfg(test)]
@@ -48,7 +50,9 @@ use std::{
 };
 
 use axolotl_chain::Chain;
-use axolotl_common::{Approval, Hash, Height, registry_api::NodeSelfStatus};
+use axolotl_common::{
+    Appointment, Approval, Hash, Height, PublicKey, registry_api::NodeSelfStatus,
+};
 use axolotl_ledger::Tx;
 use axolotl_service::{
     http_server::{
@@ -174,6 +178,8 @@ pub trait NodeHandle: Send + Sync {
     /// Adds approvals to a change of the validators that waits; invalid ones are ignored. Returns `false` when the
     /// node is busy.
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool;
+    /// The key that an appointment names, or that of the genesis without one; `None` when the node does not obey it.
+    fn authority(&self, appointment: Option<&Appointment>) -> Option<PublicKey>;
 }
 
 /// The parts of the node that the interface uses.
@@ -224,6 +230,7 @@ struct Rpc {
     sockets: SocketServer,
     /// Places of WebSocket connections.
     websockets: Arc<SocketPlaces>,
+    exports: snapshot::Exports,
     /// Cancelled when the node shuts down.
     closing: CancellationToken,
 }
@@ -262,6 +269,7 @@ impl Rpc {
             subscriptions,
             sockets,
             websockets,
+            exports: snapshot::Exports::new(),
             closing,
         })
     }

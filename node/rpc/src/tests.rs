@@ -7,6 +7,7 @@ mod history;
 mod hostile;
 mod http;
 mod methods;
+mod snapshot;
 mod traces;
 mod websocket;
 
@@ -272,6 +273,10 @@ impl NodeHandle for StandIn {
 
     fn approve(&self, _: axolotl_common::Hash, _: Vec<axolotl_common::Approval>) -> bool {
         true
+    }
+
+    fn authority(&self, _: Option<&axolotl_common::Appointment>) -> Option<PublicKey> {
+        Some(snapshot::authority().public())
     }
 
     fn status(&self) -> NodeSelfStatus {

@@ -444,6 +444,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             node: Arc::new(RpcNode {
                 node: Arc::clone(&node),
                 transactions,
+                authority,
             }),
             limits: config.rpc_limits.clone(),
             origins: config.rpc_origins.clone(),

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use axolotl_common::{Approval, Hash, Height, registry_api::NodeSelfStatus};
+use axolotl_common::{
+    Appointment, Approval, Hash, Height, PublicKey, registry_api::NodeSelfStatus,
+};
 use axolotl_engine::transactions::Transactions;
 use axolotl_ledger::Tx;
 use axolotl_rpc::NodeHandle;
 
-use crate::node::Node;
+use crate::{node::Node, registry_link::ObeyedAuthority};
 
 /// This node, as JSON-RPC uses it.
 pub(super) struct RpcNode {
     pub(super) node: Arc<Node>,
     pub(super) transactions: Transactions,
+    pub(super) authority: Option<ObeyedAuthority>,
 }
 
 impl NodeHandle for RpcNode {
@@ -34,5 +37,9 @@ impl NodeHandle for RpcNode {
 
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool {
         self.node.engine.approve(record, &approvals)
+    }
+
+    fn authority(&self, appointment: Option<&Appointment>) -> Option<PublicKey> {
+        Some(self.authority.as_ref()?.appointed(appointment)?.key)
     }
 }

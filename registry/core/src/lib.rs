@@ -35,6 +35,7 @@
 //! This is enough to survive a kill at any instruction: each handler emits a write before the effects that
 //! depend on it, and a process that starts continues from any prefix of the writes.
 
+mod backups;
 pub mod failover;
 pub mod fleet;
 mod handlers;
@@ -59,6 +60,7 @@ use axolotl_common::{
 };
 
 pub use self::{
+    backups::BackupWarning,
     handlers::{
         healing::ReportAnswer,
         streams::{ControlStream, Sent},

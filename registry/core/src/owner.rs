@@ -5,10 +5,10 @@ use axolotl_common::{
     genesis::GenesisError,
     recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
-        Coded, ConsensusFailure, ControlAnswer, DiscoverResponse, Event, HealthResponse, Heartbeat,
-        MembershipResponse, Notice, PlanResponse, RecoverRequest, RegisterRequest,
-        RegisterResponse, ReplicaStatus, SignedDirective, StatusResponse, TokensResponse,
-        UpgradeRequest, refusal_sign_bytes,
+        BackupSource, BackupSuccess, Coded, ConsensusFailure, ControlAnswer, DiscoverResponse,
+        Event, HealthResponse, Heartbeat, MembershipResponse, Notice, PlanResponse, RecoverRequest,
+        RegisterRequest, RegisterResponse, ReplicaStatus, SignedDirective, StatusResponse,
+        TokensResponse, UpgradeRequest, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -38,7 +38,7 @@ use crate::{
         call::{CallError, Signed},
         effect::{Effect, Moment, Outcome, Output},
         instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance},
-        node::Leaving,
+        node::{Leaving, NodeRecord},
         occurrence::Occurrence,
         plan::{Action, Plan, SeatChange, Waiting},
         reason::Fence,
@@ -48,7 +48,7 @@ use crate::{
         stored::{StartRecord, Stored, Write},
         upgrade::UpgradeChange,
     },
-    views::{discovery, disks, status, status::Overview, warnings},
+    views::{backup_sources, discovery, disks, status, status::Overview, warnings},
 };
 
 /// Events of one start of the registry are numbered `start << 32 | n`: the numbers grow across restarts without a
@@ -519,6 +519,11 @@ impl Core {
                     .iter()
                     .map(Notice::from),
             );
+            let backups = core
+                .state
+                .backups
+                .warnings(core.state.rules.backups, at.wall_ms);
+            warnings.extend(backups.iter().map(Notice::from));
             let plan = core.current_plan(at.now);
             warnings.extend(plan.alerts());
             let overview = Overview {
@@ -849,6 +854,34 @@ impl Core {
         fresh: StartId,
     ) -> Outcome<Result<Notice, CallError>> {
         self.turn(at, |core, out| core.healing(out).grant(request, fresh))
+    }
+}
+
+/// Backups.
+impl Core {
+    /// Returns the settings, with the authority key.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// `GET /backup/sources`.
+    pub fn backup_sources(&self, now: Now) -> Vec<BackupSource> {
+        backup_sources::sources(&self.state, now)
+    }
+
+    /// Returns the node with this label, if it may be asked for a snapshot.
+    pub fn backup_source(&self, label: &NodeId) -> Option<&NodeRecord> {
+        backup_sources::callable(&self.state, label)
+    }
+
+    /// `POST /backup/success`.
+    pub fn backup_succeeded(&mut self, at: Moment, report: BackupSuccess) -> Outcome<()> {
+        self.turn(at, |core, out| core.state.backups.succeeded(report, out))
+    }
+
+    /// `POST /backup/failure`.
+    pub fn backup_failed(&mut self, cause: String) {
+        self.state.backups.failed(cause);
     }
 }
 

@@ -6,6 +6,7 @@ use axolotl_common::{Height, NodeId, PublicKey, Zone, genesis::GenesisError, reg
 
 use crate::{
     Now,
+    backups::Backups,
     fleet::{Fleet, lifecycle::Managed, retention::Retention, scaling::Scaling, spares::Spares},
     membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
     mutant,
@@ -40,6 +41,7 @@ pub struct State {
     pub rules: Rules,
     pub(crate) disruption: Disruption,
     pub(crate) retention: Retention,
+    pub(crate) backups: Backups,
     /// The desired number of observers.
     pub scaling: Scaling,
     pub(crate) spares: Spares,
@@ -69,6 +71,7 @@ impl State {
             nodes: Nodes::restored(stored.nodes.into_values()),
             tokens: Tokens::restored(stored.join_token, stored.tokens),
             upgrades: Upgrades::restored(stored.upgrade),
+            backups: Backups::restored(stored.backup),
             retention: Retention::restored(stored.kept.into_values(), rules.keep_replaced, wall_ms),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
             spares: Spares::default(),

@@ -1,5 +1,6 @@
 //! What the HTTP API shows of the state.
 
+pub(crate) mod backup_sources;
 pub(crate) mod discovery;
 pub(crate) mod disks;
 pub(crate) mod status;

@@ -168,6 +168,10 @@ impl FromRequest<Api> for Call {
     }
 }
 
+/// Marks a request that came by the control socket, from the user who runs the registry.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OnControlSocket;
+
 /// A call of an operator: without the admin token the body is not read.
 #[derive(Debug)]
 pub(super) struct OperatorCall(Call);
@@ -188,6 +192,16 @@ impl OperatorCall {
     /// Reads the body.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, RequestFault> {
         self.0.json()
+    }
+
+    /// Whether the caller is the user who runs the registry, and not only has its admin token.
+    pub(super) fn is_on_control_socket(&self) -> bool {
+        self.0.parts.extensions.get::<OnControlSocket>().is_some()
+    }
+
+    /// See [`Call::streaming`].
+    pub(super) fn streaming(&self) -> Option<Busy> {
+        self.0.streaming()
     }
 }
 

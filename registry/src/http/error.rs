@@ -164,6 +164,32 @@ pub enum RequestFault {
         /// The runtime's explanation, for people.
         detail: String,
     },
+    /// A backup needs a password, and the registry has none.
+    #[error(
+        "the registry has no password to encrypt its authority key with; set BACKUP_PASSWORD_FILE for it, or run `axolotl backup \
+         --password-file` as its user on its machine"
+    )]
+    NoBackupPassword,
+    /// A caller with the admin token named the password of a backup.
+    #[error(
+        "a password is accepted on the control socket only, since it would reveal the authority key; set BACKUP_PASSWORD_FILE \
+         for the registry"
+    )]
+    ForeignBackupPassword,
+    /// A file that backups need cannot be used.
+    #[error("the registry's {setting}: {detail}")]
+    BackupSetting {
+        /// The setting that names the file.
+        setting: &'static str,
+        /// The fault, for people.
+        detail: String,
+    },
+    /// A node provides no snapshot.
+    #[error("{detail}")]
+    NoSnapshot {
+        /// The cause, for people.
+        detail: String,
+    },
 }
 
 fn join(notices: &[Notice]) -> String {
@@ -186,6 +212,10 @@ impl RequestFault {
                 StatusCode::UNPROCESSABLE_ENTITY
             }
             Self::NoRelease { .. } => StatusCode::CONFLICT,
+            Self::NoBackupPassword | Self::BackupSetting { .. } | Self::NoSnapshot { .. } => {
+                StatusCode::CONFLICT
+            }
+            Self::ForeignBackupPassword => StatusCode::FORBIDDEN,
             Self::ContentType { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::ForeignPage { .. } => StatusCode::FORBIDDEN,
             Self::ForeignHost { .. } => StatusCode::MISDIRECTED_REQUEST,

@@ -11,6 +11,7 @@
 //! that never end, idle connections and clients that do not read cannot block heartbeats.
 
 mod admission;
+mod backups;
 mod call;
 mod control;
 mod dashboard;
@@ -44,11 +45,12 @@ use axum::{Json, http::StatusCode};
 use tokio::sync::Semaphore;
 
 use crate::{
-    config::{GatewayAddress, OwnHosts},
+    config::{BackupConfig, GatewayAddress, OwnHosts},
     runtime::Runtime,
     service::Registry,
 };
 use admission::Admission;
+use backups::BackupAccess;
 use live::Live;
 
 /// Most requests of any caller that are processed at once; more are answered with 503.
@@ -103,6 +105,7 @@ pub struct Api {
     pub(crate) gateway: GatewayAddress,
     /// Names at which browsers may open the registry.
     pub(crate) hosts: OwnHosts,
+    backups: Arc<BackupAccess>,
 }
 
 impl Api {
@@ -112,6 +115,7 @@ impl Api {
         runtime: Arc<dyn Runtime>,
         gateway: GatewayAddress,
         hosts: OwnHosts,
+        backups: BackupConfig,
     ) -> Self {
         Self {
             registry,
@@ -121,6 +125,7 @@ impl Api {
             runtime,
             gateway,
             hosts,
+            backups: Arc::new(BackupAccess::new(backups)),
         }
     }
 }

@@ -61,7 +61,7 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
 }
 
 /// Returns the label or id in the path of a call.
-fn in_path<T>(id: Result<Path<T>, PathRejection>) -> Result<T, RequestFault> {
+pub(super) fn in_path<T>(id: Result<Path<T>, PathRejection>) -> Result<T, RequestFault> {
     id.map(|Path(id)| id).map_err(|e| RequestFault::BadLabel {
         detail: e.body_text(),
     })

@@ -19,7 +19,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     Api, REQUEST_TIMEOUT,
     admission::Place,
-    call::{self, Signer},
+    backups,
+    call::{self, OnControlSocket, Signer},
     control, dashboard,
     error::{ApiError, RequestFault},
     events, failures, forks, genesis, host, live, nodes, operator, probes, status, targets,
@@ -57,6 +58,11 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(operator::revoke_token))
         .routes(routes!(operator::recover))
         .routes(routes!(operator::backup))
+        .routes(routes!(backups::registry))
+        .routes(routes!(backups::sources))
+        .routes(routes!(backups::snapshot))
+        .routes(routes!(backups::success))
+        .routes(routes!(backups::failure))
         .routes(routes!(operator::shutdown))
         .routes(routes!(upgrades::upgrade))
         .routes(routes!(upgrades::pause))
@@ -100,6 +106,7 @@ pub fn operators_router(api: &Api, router: Router) -> Router {
     router.layer(middleware::map_request(move |mut request: Request| {
         let headers = request.headers_mut();
         headers.insert(header::AUTHORIZATION, token.clone());
+        request.extensions_mut().insert(OnControlSocket);
         ready(request)
     }))
 }

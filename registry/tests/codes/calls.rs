@@ -181,6 +181,15 @@ pub(crate) fn request_faults() -> Vec<Notice> {
         },
         RequestFault::BodyTooLarge { max_bytes: 1 << 20 },
         RequestFault::BodyBroken,
+        RequestFault::NoBackupPassword,
+        RequestFault::ForeignBackupPassword,
+        RequestFault::BackupSetting {
+            setting: "BACKUP_PASSWORD_FILE",
+            detail: "the first line is empty; write the password into it".to_owned(),
+        },
+        RequestFault::NoSnapshot {
+            detail: "it is serving another backup".to_owned(),
+        },
         RequestFault::NotJson {
             detail: "expected value at line 1 column 1".to_owned(),
         },

@@ -16,7 +16,7 @@ use axolotl_common::{
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
-    DiskWarning, Forming, ReportAnswer, Warning,
+    BackupWarning, DiskWarning, Forming, ReportAnswer, Warning,
     instance::Crash,
     occurrence::Occurrence,
     plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
@@ -137,6 +137,19 @@ fn tables() -> Vec<Table> {
             "`warnings` in `GET /status`, too.",
             DiskWarning::VARIANTS,
             disk_warnings(),
+        ),
+        table(
+            "Backups",
+            "`warnings` in `GET /status`, too.",
+            BackupWarning::VARIANTS,
+            notices([
+                BackupWarning::BackupOverdue {
+                    newest: Some("2026-01-01T03:00:00Z".to_owned()),
+                },
+                BackupWarning::BackupFailed {
+                    cause: "no node provided the chain".to_owned(),
+                },
+            ]),
         ),
         table(
             "Before the genesis",

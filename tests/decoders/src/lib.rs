@@ -602,6 +602,13 @@ pub const DECODERS: &[Decoder] = &[
         is_canonical: false,
     },
     Decoder {
+        name: "snapshot-ticket",
+        covers: &["node/rpc/src/snapshot.rs"],
+        samples: || samples::named("snapshot_ticket"),
+        recode: json::<api::SnapshotTicket>,
+        is_canonical: false,
+    },
+    Decoder {
         name: "registry-node",
         covers: &["registry/src/store.rs"],
         samples: || samples::named("stored_node"),

@@ -21,7 +21,15 @@ const CALLS: [&str; 10] = [
 ];
 
 /// Files that need no entry in the list, each with the reason.
-const EXCEPT: [(&str, &str); 32] = [
+const EXCEPT: [(&str, &str); 34] = [
+    (
+        "tools/src/backup/archive.rs",
+        "read only after its password authenticated it",
+    ),
+    (
+        "registry/src/http/backups.rs",
+        "refusals of the chain's own nodes, bounded in size",
+    ),
     (
         "node/engine/src/engine/previews.rs",
         "splits blocks that were read before, which `block` covers",

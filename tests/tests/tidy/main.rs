@@ -358,6 +358,7 @@ fn layers_of_the_registry_core_import_downwards() {
         "membership",
         "fleet",
         "upgrade",
+        "backups",
         "failover",
         "state",
         "planner",

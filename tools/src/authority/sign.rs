@@ -18,10 +18,11 @@ use crate::{output, password::PasswordArgs};
 /// Longest message: that with the longest list of peers, which takes more bytes as JSON.
 const MAX_MESSAGE_BYTES: usize = MAX_PEERS_DIRECTIVE_BYTES;
 /// What an authority signs. Approvals are for other keys.
-const DOMAINS: [&[u8]; 5] = [
+const DOMAINS: [&[u8]; 6] = [
     domain::RECORD,
     domain::DIRECTIVE,
     domain::OTHER_PROCESS,
+    domain::SNAPSHOT,
     domain::TOKEN_KEY,
     domain::CA_KEY,
 ];

@@ -1,5 +1,5 @@
 #[path = "../../../node/chain/src/tests/support/mod.rs"]
-mod support;
+pub(crate) mod support;
 
 use axolotl_chain::{RecordError, SnapshotFileError};
 use axolotl_common::{
@@ -19,11 +19,11 @@ use crate::authority::{ApproveRestartArgs, HolderArgs, RecordsArgs, approve_rest
 const HOLDERS: [u8; 3] = [101, 102, 103];
 
 /// A directory with a genesis document, and a stopped node of its chain.
-struct Place(tempfile::TempDir);
+pub(crate) struct Place(tempfile::TempDir);
 
 impl Place {
     /// Makes the node, with so many blocks.
-    fn new(blocks: u64) -> Self {
+    pub(crate) fn new(blocks: u64) -> Self {
         let place = Self(tempfile::tempdir().unwrap());
         let (spec, _) = spec_of(1_000, &[1, 2, 3, 4]);
         let mut genesis = spec.genesis.value().clone();
@@ -38,7 +38,7 @@ impl Place {
         place
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
@@ -52,7 +52,7 @@ impl Place {
         DataDir::identity(&self.path(node)).unwrap()
     }
 
-    fn export(&self, file: &str) -> anyhow::Result<ExitCode> {
+    pub(crate) fn export(&self, file: &str) -> anyhow::Result<ExitCode> {
         run(SnapshotArgs {
             command: SnapshotCommand::Export(ExportArgs {
                 file: self.path(file),

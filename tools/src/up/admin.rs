@@ -4,9 +4,12 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, bail};
 use axolotl_common::registry_api::Problem;
-use axolotl_service::user_file;
+use axolotl_service::{bearer::BearerToken, control_socket, user_file};
 
-use super::members::Member;
+use super::{
+    home::Home,
+    members::{self, Member, Role},
+};
 use crate::{http_client, options::RegistryArgs};
 
 /// Timeout of a call that changes something.
@@ -18,6 +21,34 @@ fn token_file(registry: &Member) -> PathBuf {
         Some(file) => launch.directory.join(file),
         None => registry.directory.join("admin_token"),
     }
+}
+
+/// How an operator calls the registry of a chain on this machine.
+#[derive(Debug)]
+pub(crate) enum AdminAccess {
+    /// By its control socket.
+    Socket(PathBuf),
+    /// At this URL, with the admin token.
+    Token(String, BearerToken),
+}
+
+/// Finds the registry of a home.
+pub(super) fn access(home: &Home) -> anyhow::Result<AdminAccess> {
+    if let Ok(socket) = control_socket::find(&home.join("registry")) {
+        return Ok(AdminAccess::Socket(socket));
+    }
+    // A home may have too long a path for a socket.
+    let registry = members::find(home, Role::Registry).with_context(|| {
+        format!(
+            "no chain of this user is running in {}; start it with `axolotl up`, or name another with --home, --docker, \
+             --data-dir or --registry",
+            home.quoted()
+        )
+    })?;
+    let file = token_file(&registry);
+    let token = user_file::read(&file).with_context(|| file.display().to_string())?;
+    let url = format!("http://{}", registry.address);
+    Ok(AdminAccess::Token(url, token.parse()?))
 }
 
 /// Returns the arguments for reading from a registry, which may require a token.

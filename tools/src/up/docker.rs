@@ -3,6 +3,7 @@
 //! The containers are Compose's, so that `docker compose stop node2` works on them. The Compose file and the recipe of the images
 //! are built in.
 
+pub(super) mod admin;
 mod client;
 pub(super) mod images;
 mod project;

@@ -13,9 +13,12 @@ use axolotl_common::{
     Appointment, Hash, KeyPair, Member, NodeId, SignedRecord, key_file,
     recovery::{RestartFault, check_restart},
 };
-use axolotl_service::{password::of_keys, user_file};
+use axolotl_service::{
+    password::{Password, of_keys},
+    user_file,
+};
 use axolotl_settings as settings;
-use axolotl_storage::files::{create_private_dir, sync_dir, write_atomic};
+use axolotl_storage::files::{create_private_dir, remove_if_there, sync_dir, write_atomic};
 use clap::Args;
 use zeroize::Zeroizing;
 
@@ -26,8 +29,10 @@ use super::{
     old_site, services,
 };
 use crate::{
+    backup::archive::{self, Archive},
     keys::KeyPasswordArgs,
     output::{self, Usage},
+    password::PasswordArgs,
     snapshot::{
         self, Verified,
         restart::{self, Restart, read_json},
@@ -41,11 +46,19 @@ const RECORD: &str = "restart.json";
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Restart from a snapshot")]
 pub(super) struct FromSnapshotArgs {
-    /// Restart a chain from a snapshot after losing all validators, with new keys and an empty home. Pass its
-    /// genesis.json as --genesis.
-    #[arg(long, value_name = "FILE", requires_all = ["genesis", "authority_key"])]
+    /// Restart a chain after losing all validators, with new keys and an empty home: from a directory of `axolotl backup`, or
+    /// from a snapshot file with its genesis.json as --genesis.
+    #[arg(long, value_name = "PATH")]
     pub(super) from_snapshot: Option<PathBuf>,
-    /// File with the authority key of the chain; KEY_PASSWORD_FILE decrypts it.
+    /// File whose first line is the password of the backup [default: BACKUP_PASSWORD_FILE, or a prompt].
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "from_snapshot",
+        conflicts_with = "authority_key"
+    )]
+    password_file: Option<PathBuf>,
+    /// File with the authority key of the chain, unless the backup has it; KEY_PASSWORD_FILE decrypts it.
     #[arg(long, value_name = "FILE", requires = "from_snapshot")]
     authority_key: Option<PathBuf>,
     /// Appointment of the authority key, if it is not the one in the genesis.
@@ -69,12 +82,7 @@ pub(super) struct FromSnapshotArgs {
 /// When the restart is refused or lacks approvals, or the home holds an unfinished restart and none was asked for.
 pub(super) async fn prepare(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
     let staging = home.join(STAGING);
-    let options = &args.restart;
-    let (Some(snapshot), Some(genesis), Some(key_file)) = (
-        &options.from_snapshot,
-        &args.genesis,
-        &options.authority_key,
-    ) else {
+    let Some(path) = &args.restart.from_snapshot else {
         ensure!(
             !staging.exists() || home.has_store(),
             "{0} holds an unfinished restart: repeat `axolotl up --from-snapshot …`, or discard it with `axolotl down --wipe \
@@ -83,12 +91,25 @@ pub(super) async fn prepare(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
         );
         return Ok(());
     };
+    let backup = path.is_dir().then(|| Archive::at(path));
+    let (snapshot, genesis) = match (&backup, &args.genesis) {
+        (Some(backup), _) => {
+            backup.check_finished()?;
+            (backup.file(archive::CHAIN), backup.file(archive::GENESIS))
+        }
+        (None, Some(genesis)) if path.is_file() => (path.clone(), genesis.into()),
+        (None, _) => bail!(Usage(format!(
+            "--from-snapshot {}: expected a directory that `axolotl backup` wrote, or a regular file that `axolotl snapshot \
+             export` wrote, with --genesis and --authority-key",
+            path.display()
+        ))),
+    };
     let site = NewSite {
         home,
         args,
-        snapshot,
-        genesis: Path::new(genesis),
-        key_file,
+        backup,
+        snapshot: &snapshot,
+        genesis: &genesis,
         staging,
     };
     site.prepare().await
@@ -97,19 +118,28 @@ pub(super) async fn prepare(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
 struct NewSite<'a> {
     home: &'a Home,
     args: &'a UpArgs,
+    backup: Option<Archive>,
     snapshot: &'a Path,
     genesis: &'a Path,
-    key_file: &'a Path,
     staging: PathBuf,
+}
+
+/// The key that signs the restart.
+struct Signer {
+    key: KeyPair,
+    appointment: Option<Appointment>,
+    /// What the new registry encrypts the key with.
+    password: Option<Password>,
 }
 
 impl NewSite<'_> {
     async fn prepare(&self) -> anyhow::Result<()> {
         let (args, options) = (self.args, &self.args.restart);
         self.check_home()?;
+        let signer = self.signer()?;
         args.note(&format!("Verifying {} …", self.snapshot.display()));
         let verified = snapshot::verify(self.genesis, self.snapshot)?;
-        let (key, appointment) = self.authority(&verified)?;
+        restart::check_authority(&verified.spec, &signer.key, signer.appointment.as_ref())?;
         let genesis = verified.spec.chain.genesis;
         old_site::ensure_gone(genesis, &options.old_node).await?;
         if options.old_node.is_empty() {
@@ -124,7 +154,7 @@ impl NewSite<'_> {
 
         let record = self.staging.join(RECORD);
         if !record.exists() {
-            let staged = self.stage(&verified, &key, appointment).await;
+            let staged = self.stage(&verified, &signer).await;
             // Nothing is signed yet. The next run removes whatever stays.
             staged.inspect_err(|_| drop(fs::remove_dir_all(&self.staging)))?;
         }
@@ -132,7 +162,7 @@ impl NewSite<'_> {
         self.check_record(&verified, &signed)?;
         // The imports may have taken hours.
         old_site::ensure_gone(genesis, &options.old_node).await?;
-        self.install(&signed).await?;
+        self.install(&signed, &signer).await?;
         output::note(&format!(
             "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
             signed.record.base_height, signed.record.number
@@ -151,32 +181,44 @@ impl NewSite<'_> {
              anyway, stop that chain with `axolotl down` and choose another --home",
             home.quoted()
         );
-        ensure!(
-            self.snapshot.is_file(),
-            Usage(format!(
-                "--from-snapshot {}: expected a regular file, as `axolotl snapshot export` writes it",
-                self.snapshot.display()
-            ))
-        );
         Ok(())
     }
 
-    /// Reads and checks the authority key, so that a wrong one fails before the imports.
-    fn authority(&self, verified: &Verified) -> anyhow::Result<(KeyPair, Option<Appointment>)> {
-        let name = || self.key_file.display().to_string();
-        let password = of_keys(
+    /// Reads the authority key: first, so that a wrong password fails before the long steps.
+    fn signer(&self) -> anyhow::Result<Signer> {
+        let options = &self.args.restart;
+        let setting = |name| {
             self.args
                 .plan
-                .text(settings::Role::Registry, "KEY_PASSWORD_FILE")
-                .map(Path::new),
-        )?;
-        let text = Zeroizing::new(user_file::read(self.key_file).with_context(name)?);
-        let password = password.as_ref().map(|password| password.as_str());
-        let key = key_file::read(&text, password).with_context(name)?;
-        let appointment = self.args.restart.appointment.as_deref();
-        let appointment = appointment.map(read_json).transpose()?;
-        restart::check_authority(&verified.spec, &key, appointment.as_ref()).with_context(name)?;
-        Ok((key, appointment))
+                .text(settings::Role::Registry, name)
+                .map(Path::new)
+        };
+        let password = of_keys(setting("KEY_PASSWORD_FILE"))?;
+        let (key, appointment) = match (&options.authority_key, &self.backup) {
+            (Some(file), _) => {
+                let name = || file.display().to_string();
+                let text = Zeroizing::new(user_file::read(file).with_context(name)?);
+                let password = password.as_ref().map(|password| password.as_str());
+                (key_file::read(&text, password).with_context(name)?, None)
+            }
+            (None, Some(backup)) => {
+                let file = options.password_file.as_deref();
+                let source = PasswordArgs {
+                    password_file: file.or(setting("BACKUP_PASSWORD_FILE")).map(Path::to_owned),
+                    password_fd: None,
+                };
+                let (key, appointment) = backup.authority(&source.existing("the backup")?)?;
+                let absent = "the backup has no authority key, since AUTHORITY_COMMAND signed; name it with --authority-key";
+                (key.context(absent)?, appointment)
+            }
+            (None, None) => bail!(Usage("a snapshot file needs --authority-key".to_owned())),
+        };
+        let named = options.appointment.as_deref().map(read_json).transpose()?;
+        Ok(Signer {
+            key,
+            appointment: named.or(appointment),
+            password,
+        })
     }
 
     /// Returns the password that the registry will pass to its nodes.
@@ -195,12 +237,7 @@ impl NewSite<'_> {
     }
 
     /// Imports the snapshot for each new validator, and signs the record that names them.
-    async fn stage(
-        &self,
-        verified: &Verified,
-        key: &KeyPair,
-        appointment: Option<Appointment>,
-    ) -> anyhow::Result<()> {
+    async fn stage(&self, verified: &Verified, signer: &Signer) -> anyhow::Result<()> {
         if self.staging.exists() {
             fs::remove_dir_all(&self.staging)
                 .with_context(|| self.staging.display().to_string())?;
@@ -227,9 +264,9 @@ impl NewSite<'_> {
         let restart = Restart {
             validators,
             epoch: self.args.restart.epoch,
-            appointment,
+            appointment: signer.appointment.clone(),
         };
-        let text = serde_json::to_vec_pretty(&restart.sign(&chain, key)?)?;
+        let text = serde_json::to_vec_pretty(&restart.sign(&chain, &signer.key)?)?;
         Ok(write_atomic(&self.staging.join(RECORD), &text)?)
     }
 
@@ -261,14 +298,14 @@ impl NewSite<'_> {
     }
 
     /// Puts the record into force, and moves everything into the home. Each step can be repeated.
-    async fn install(&self, signed: &SignedRecord) -> anyhow::Result<()> {
+    async fn install(&self, signed: &SignedRecord, signer: &Signer) -> anyhow::Result<()> {
         let (home, validators) = (self.home, &signed.record.members);
         let publish = |name: &str| {
             fs::rename(self.staging.join(name), home.join(name))
                 .with_context(|| home.join(name).display().to_string())?;
             anyhow::Ok(sync_dir(home.path())?)
         };
-        self.adopt().await?;
+        self.adopt(signer).await?;
         if self.staging.join("nodes").exists() {
             for validator in validators {
                 let data = self.data_dir(&validator.node_id);
@@ -288,7 +325,7 @@ impl NewSite<'_> {
     }
 
     /// Has the registry create its store.
-    async fn adopt(&self) -> anyhow::Result<()> {
+    async fn adopt(&self, signer: &Signer) -> anyhow::Result<()> {
         let (data, record) = (self.staging.join("registry"), self.staging.join(RECORD));
         create_private_dir(&data)?;
         let launch = services::in_home(
@@ -298,18 +335,27 @@ impl NewSite<'_> {
             &["registry", "adopt"],
         )?;
         let mut command = launch.command();
-        let appointment = self.args.restart.appointment.as_deref();
+        let [key, appointment] =
+            ["authority_key", "appointment.json"].map(|name| self.staging.join(name));
+        if let Some(appointed) = &signer.appointment {
+            write_atomic(&appointment, &serde_json::to_vec(appointed)?)?;
+        }
+        let appointment = signer.appointment.as_ref().map(|_| appointment.as_path());
         let paths = [
             ("--data-dir", data.as_path()),
             ("--restart", record.as_path()),
             ("--genesis", self.genesis),
-            ("--authority-key", self.key_file),
+            ("--authority-key", key.as_path()),
         ];
         let appointment = appointment.map(|file| ("--appointment", file));
         for (flag, path) in paths.into_iter().chain(appointment) {
             command.arg(flag).arg(absolute(path)?);
         }
-        let output = command.kill_on_drop(true).output().await?;
+        let password = signer.password.as_ref().map(|password| password.as_str());
+        write_atomic(&key, key_file::write(&signer.key, password).as_bytes())?;
+        let output = command.kill_on_drop(true).output().await;
+        remove_if_there(&key)?;
+        let output = output?;
         ensure!(
             output.status.success(),
             "creating the registry: {}",

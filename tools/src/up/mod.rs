@@ -37,7 +37,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-pub(crate) use self::members::gateway_at;
+pub(crate) use self::{admin::AdminAccess, members::gateway_at};
 pub use self::{
     docker::images::{BuildImagesArgs, run as build_images},
     launch::Environment,

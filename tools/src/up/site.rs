@@ -15,7 +15,7 @@ use axolotl_settings::{Launcher, Plan, SettingsFile, Sources};
 use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
-use super::home::Home;
+use super::{AdminAccess, admin, docker, home::Home};
 use crate::{config::Settings, output};
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
@@ -43,6 +43,14 @@ impl SiteArgs {
     /// Whether the chain consists of containers.
     pub fn is_docker(&self) -> bool {
         self.docker
+    }
+
+    /// Finds the chain's running registry.
+    pub(crate) fn admin_access(&self, sources: &Sources) -> anyhow::Result<AdminAccess> {
+        match self.docker {
+            true => docker::admin::access(sources),
+            false => admin::access(&self.home()?),
+        }
     }
 
     pub(crate) fn launcher(&self) -> Launcher {

@@ -36,6 +36,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: registry}
       ports:
         - {protocol: TCP, port: 8080}
+        - {protocol: TCP, port: 8545}
     - from:
         - podSelector:
             matchLabels: {app.kubernetes.io/name: axolotl, app.kubernetes.io/component: gateway}

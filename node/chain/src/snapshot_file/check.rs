@@ -22,7 +22,8 @@ use crate::{
 pub(super) struct EpochCheck<'a> {
     spec: Arc<ChainSpec>,
     follower: Follower,
-    ancestry: Ancestry,
+    /// `None` where the older blocks are left to the reader of the file.
+    ancestry: Option<Ancestry>,
     /// The records that came with the blocks, by their hashes.
     seen: BTreeMap<Hash, SignedRecord>,
     records: &'a mut Vec<SignedRecord>,
@@ -33,12 +34,18 @@ impl<'a> EpochCheck<'a> {
     pub(super) fn new(spec: Arc<ChainSpec>, records: &'a mut Vec<SignedRecord>) -> Self {
         let follower = Follower::new(spec.clone());
         Self {
-            ancestry: Ancestry::new(spec.clone(), &follower),
+            ancestry: Some(Ancestry::new(spec.clone(), &follower)),
             spec,
             follower,
             seen: BTreeMap::new(),
             records,
         }
+    }
+
+    /// Accepts the older blocks unverified.
+    pub(super) fn skipping_older(self) -> Self {
+        let ancestry = None;
+        Self { ancestry, ..self }
     }
 
     /// Notes the records of a verified block. The first one of a hash was verified with its signatures.
@@ -78,7 +85,9 @@ impl Walk for EpochCheck<'_> {
     fn follow(&mut self, block: &RawBlock) -> Result<(), CopyFault> {
         self.follower.follow(block)?;
         self.note(block);
-        self.ancestry.note(&self.follower);
+        if let Some(ancestry) = &mut self.ancestry {
+            ancestry.note(&self.follower);
+        }
         Ok(())
     }
 
@@ -102,7 +111,7 @@ pub(super) struct StateCheck {
     /// Hashes of the codes that were taken: a copying node asks for each once. As many as the state has, which the
     /// validators vouch for.
     codes: BTreeSet<B256>,
-    ancestry: Ancestry,
+    ancestry: Option<Ancestry>,
     oldest: (Height, B256),
 }
 
@@ -135,15 +144,16 @@ impl TakeState for StateCheck {
 
 /// Verifies older blocks.
 pub(super) struct OlderCheck {
-    ancestry: Ancestry,
+    ancestry: Option<Ancestry>,
     /// Lowest block that was verified, and the hash of the one below it.
     oldest: (Height, B256),
 }
 
 impl TakeOlder for OlderCheck {
     fn add(&mut self, blocks: &[Replacement]) -> Result<(), StorageError> {
-        let (_, oldest) = self.ancestry.verify(self.oldest, blocks, &|_| None)?;
-        self.oldest = oldest;
+        if let Some(ancestry) = &self.ancestry {
+            (_, self.oldest) = ancestry.verify(self.oldest, blocks, &|_| None)?;
+        }
         Ok(())
     }
 }

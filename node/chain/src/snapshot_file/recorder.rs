@@ -1,8 +1,9 @@
 //! Answers a copying node from a chain, and records the answers in a file.
 
-use std::io::Write;
+use std::{io::Write, sync::Arc};
 
 use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
+use axolotl_storage::state_store::Base;
 
 use super::{
     SnapshotFileError, Source,
@@ -11,8 +12,8 @@ use super::{
 use crate::{Chain, SnapshotAnswer, SnapshotRequest, StorageError};
 
 /// Older blocks are recorded together until they have so many bytes, and one at least: a sync to disk for each record
-/// costs an import little then.
-const BLOCKS_BYTES: usize = 4 << 20;
+/// costs an import little then, and a throttled reader works in short bursts.
+const BLOCKS_BYTES: usize = 512 << 10;
 const _: () = assert!(BLOCKS_BYTES + MAX_BLOCK_RECORD_BYTES <= MAX_RECORD_BYTES);
 
 /// Says what a damaged block means for an export.
@@ -26,6 +27,8 @@ fn of_node(error: StorageError) -> SnapshotFileError {
 /// Answers from a chain, and records the answers.
 pub(super) struct Recorder<'a, W: Write> {
     chain: &'a Chain,
+    /// The checkpoint that is recorded. It is released before the older blocks, because the store grows while it is held.
+    base: Option<Arc<Base>>,
     file: RecordWriter<W>,
     with_blocks: bool,
     /// The lowest block that was recorded.
@@ -39,8 +42,13 @@ impl<'a, W: Write> Recorder<'a, W> {
         file: W,
         with_blocks: bool,
     ) -> Result<Self, SnapshotFileError> {
+        let base = chain.inner.layers.base();
+        if base.height() == 0 {
+            return Err(SnapshotFileError::NoBlocks);
+        }
         Ok(Self {
             chain,
+            base: Some(base),
             file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
             with_blocks,
             lowest: Height(0),
@@ -50,9 +58,11 @@ impl<'a, W: Write> Recorder<'a, W> {
 
 impl<W: Write> Source for Recorder<'_, W> {
     fn ask(&mut self, request: SnapshotRequest) -> Result<SnapshotAnswer, SnapshotFileError> {
-        let answer = self.chain.serve_snapshot(&request).map_err(of_node)?;
+        let base = self.base.as_ref();
+        let base = base.expect("the state is asked for before the older blocks");
+        let answer = self.chain.serve_from(base, &request).map_err(of_node)?;
         let answer = answer.ok_or_else(|| match request {
-            SnapshotRequest::Head(_) => SnapshotFileError::NoBlocks,
+            SnapshotRequest::Head(_) => SnapshotFileError::MissingBlock(Height(base.height())),
             _ => SnapshotFileError::MissingEpochs,
         })?;
         self.file.write(Kind::Answer, &(&request, &answer))?;
@@ -68,11 +78,16 @@ impl<W: Write> Source for Recorder<'_, W> {
     }
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
+        self.base = None;
         let (mut blocks, mut bytes) = (Vec::new(), 0);
         let oldest = self.chain.oldest_block().max(Height(1));
         while self.with_blocks && self.lowest > oldest {
             let height = Height(self.lowest.0 - 1);
             let record = self.chain.inner.blocks.read(height);
+            // A running node may have pruned it meanwhile.
+            if height < self.chain.oldest_block() {
+                break;
+            }
             let record = record.map_err(|error| of_node(error.into()))?;
             let record = record.ok_or(SnapshotFileError::MissingBlock(height))?;
             bytes += record.size();

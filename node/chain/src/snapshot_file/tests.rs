@@ -133,6 +133,38 @@ fn a_state_that_ends_with_an_epoch_can_be_copied() {
     assert_eq!(view(&imported(dirs[2].path(), &file).0), view(&chain));
 }
 
+/// A stream whose reader lets the chain grow, and write a checkpoint, at each write.
+struct Overtaken<'a> {
+    chain: &'a Chain,
+    bytes: Vec<u8>,
+}
+
+impl std::io::Write for Overtaken<'_> {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        grow_by(self.chain, self.chain.head().height().0 + 1, &[1, 2, 5]);
+        self.chain.close().unwrap();
+        self.bytes.write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn a_stream_keeps_its_checkpoint_while_the_chain_grows() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = with_epochs(dir.path(), 20);
+    let (file, contents) = exported(&chain, true);
+    let mut stream = Overtaken {
+        chain: &chain,
+        bytes: Vec::new(),
+    };
+    assert_eq!(chain.stream_snapshot(&mut stream, true).unwrap(), contents);
+    assert!(chain.stats().checkpoint > 21, "{:?}", chain.stats());
+    assert!(stream.bytes == file);
+}
+
 fn refused(outcome: Result<Activated, RecordError>) -> RestartFault {
     match outcome {
         Err(RecordError::Misplaced(Misplaced::Void(Void::Restart(why)))) => why,

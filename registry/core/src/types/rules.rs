@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use axolotl_common::{PublicKey, QuorumRule, Zone};
 
-use super::{observers::ObserverRules, timings::Timings};
+use super::{backup::BackupRules, observers::ObserverRules, timings::Timings};
 use crate::Now;
 
 /// A report is recent when it is no older than the heartbeat interval and this slack.
@@ -38,6 +38,8 @@ pub struct Rules {
     pub approved_keys: BTreeSet<PublicKey>,
     /// For how long the data of a replaced validator is kept.
     pub keep_replaced: Duration,
+    /// When a backup is overdue.
+    pub backups: BackupRules,
     /// How many observers there are, and what they bear.
     pub observers: ObserverRules,
     /// Space that the data of one node may take, bytes: the registry warns before it is used up.
@@ -67,6 +69,7 @@ impl Rules {
             plain_http: false,
             approved_keys: BTreeSet::new(),
             keep_replaced: Duration::from_secs(3_600),
+            backups: BackupRules::DEFAULT,
             observers: ObserverRules::default(),
             node_disk: None,
             shares_disk: false,

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
+    backup::StoredBackup,
     instance::ManagedRecord,
     kept::KeptData,
     ledger::{Ledger, Memory},
@@ -134,6 +135,8 @@ pub enum Write {
     Target(StoredTarget),
     /// The number of observers that an operator requested.
     Observers(usize),
+    /// The newest verified backup.
+    Backup(StoredBackup),
     /// The last upgrade.
     Upgrade(Box<Upgrade>),
     /// The epoch in force, and the record that waits for a block.
@@ -230,6 +233,8 @@ pub struct Stored {
     pub swap: Option<Swap>,
     /// The number of observers that an operator requested.
     pub observers: usize,
+    /// The newest verified backup.
+    pub backup: Option<StoredBackup>,
     /// The last upgrade, under way or over.
     pub upgrade: Option<Upgrade>,
 }
@@ -308,6 +313,7 @@ impl Stored {
             }
             Write::Target(target) => self.target = Some(*target),
             Write::Observers(requested) => self.observers = *requested,
+            Write::Backup(backup) => self.backup = Some(backup.clone()),
             Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
             Write::Epoch(epoch) => self.epoch = *epoch,
             Write::Record { signed, epoch } => self.put_record(signed, *epoch)?,

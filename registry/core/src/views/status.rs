@@ -281,6 +281,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         zones: zones::zones(state, |label| nodes.get(label).is_some_and(votes)),
         upgrade: upgrade_shown(state),
         replicas: overview.replicas,
+        backup: state.backups.shown(),
         nodes,
     }
 }

@@ -82,6 +82,7 @@ fn status(failed: u64) -> StatusResponse {
         zones: None,
         upgrade: None,
         replicas: Vec::new(),
+        backup: None,
         nodes,
     }
 }
@@ -156,6 +157,8 @@ fn warnings_have_the_severity_of_their_kind() {
         ("open_registration", Severity::Info),
         ("stale_settings", Severity::Info),
         ("alerts_undelivered", Severity::Warning),
+        ("backup_overdue", Severity::Warning),
+        ("backup_failed", Severity::Warning),
         ("not_there", Severity::Warning),
     ];
     for (code, severity) in table {

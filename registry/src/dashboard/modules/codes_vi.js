@@ -21,6 +21,7 @@ export const codes = {
   cut_off: "không nghe thấy validator nào dù chúng đang chạy: registry có vẻ bị cắt khỏi mạng nên không làm gì", shutting_down: "mọi thứ đang được dừng lại",
   full_zone: "{validators} trên {n} validator nằm trong vùng {zone}, mà cần {quorum} để quyết định một khối: nếu vùng này hỏng, chuỗi đứng yên",
   alerts_undelivered: "webhook không nhận cảnh báo: {cause}; hãy kiểm tra bằng axolotl registry alerts test",
+  backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",
   stale_settings: "{nodes} đang chạy với cấu hình cũ; hãy khởi động lại lần lượt từng nút bằng SIGKILL hoặc kubectl delete pod, hoặc chạy axolotl down rồi up",
   open_registration: "đăng ký đang mở: ai đến được cổng này cũng vào được; hãy đặt REGISTRATION=token", shut_down: "đã tắt: không khởi động gì cho đến khi registry chạy lại",
 

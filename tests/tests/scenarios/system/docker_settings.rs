@@ -175,7 +175,7 @@ async fn the_program_alone_runs_protected_containers_that_heal() -> anyhow::Resu
             == Some(2)
     );
     let settings = "rpc_token_file = 'token'\nread_token_file = 'token'\nrecovery_trust = 'byzantine'\n\
-                    tls_cert_file = 'cert.pem'\ntls_key_file = 'key.pem'\n[node]\naddress_index = true\n";
+                    tls_cert_file = 'cert.pem'\ntls_key_file = 'key.pem'\nbackup_password_file = 'token'\n[node]\naddress_index = true\n";
     fs::write(here.join("chain.toml"), settings)?;
     ensure!(
         axolotl("up --docker --config chain.toml")
@@ -207,6 +207,13 @@ async fn the_program_alone_runs_protected_containers_that_heal() -> anyhow::Resu
     ])
     .await?;
     ensure!(replacement.contains("ADDRESS_INDEX=true"), "{replacement}");
+
+    let backup = axolotl("backup backups --docker --json").await?;
+    let backup: Value = serde_json::from_slice(&backup.stdout).context("no backup")?;
+    ensure!(
+        backup["password_checked"] == true && backup["oldest_block"] == 1,
+        "{backup}"
+    );
 
     // A new token reaches every node, and the settings are remembered.
     ensure!(axolotl("down --docker").await?.status.success());

@@ -1,5 +1,6 @@
 //! The system tier: scenarios that need root, Docker or third-party programs, and the slower process clusters.
 
+mod backups;
 mod browser;
 mod cannot_heal;
 mod clients;

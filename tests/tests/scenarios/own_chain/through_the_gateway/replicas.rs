@@ -11,8 +11,8 @@ use std::{
 use alloy_primitives::{Address, U256};
 use axolotl_chain::{Chain, StorageOptions};
 use axolotl_common::{
-    Approval, CommitCertificate, Epoch, Hash, Height, KeyPair, Member, NodeId, Round, VolumeId,
-    VoteKind,
+    Appointment, Approval, CommitCertificate, Epoch, Hash, Height, KeyPair, Member, NodeId,
+    PublicKey, Round, VolumeId, VoteKind,
     certificate::vote_sign_bytes,
     genesis::{GenesisDocument, dev_genesis},
     head_mark::{HEAD_HEADER, HeadMark},
@@ -332,5 +332,9 @@ impl NodeHandle for Replica {
 
     fn approve(&self, _: Hash, _: Vec<Approval>) -> bool {
         false
+    }
+
+    fn authority(&self, _: Option<&Appointment>) -> Option<PublicKey> {
+        None
     }
 }

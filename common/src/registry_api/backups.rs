@@ -1,0 +1,109 @@
+//! Online backups: what `axolotl backup` exchanges with the registry, and the registry with a node.
+
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{
+    authority::Appointment,
+    crypto::{PublicKey, Signature, domain, sign_bytes},
+    ids::{Hash, Height, NodeId},
+};
+
+/// Path on a node's JSON-RPC port at which it streams a snapshot.
+pub const SNAPSHOT_PATH: &str = "/snapshot";
+/// Header with the [`SnapshotTicket`] as JSON.
+pub const SNAPSHOT_TICKET_HEADER: &str = "axolotl-ticket";
+/// Shares of one core that a backup may be limited to, percent.
+pub const CPU_PERCENTS: RangeInclusive<u8> = 1..=100;
+/// The default share: a tenth of a machine with two cores.
+pub const DEFAULT_CPU_PERCENT: u8 = 20;
+
+/// The authority's permission to read one snapshot from one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotTicket {
+    /// Hash of the genesis document.
+    pub genesis: Hash,
+    /// Key of the node.
+    pub node: PublicKey,
+    /// Time of signing, milliseconds since 1970. A node accepts only recent tickets, in increasing order.
+    pub issued_ms: u64,
+    /// Whether the older blocks are included.
+    pub blocks: bool,
+    /// Share of one core that the node may spend.
+    pub cpu_percent: u8,
+    /// Appointment of the authority, unless that is the one in the genesis.
+    pub appointment: Option<Box<Appointment>>,
+    /// The authority's signature.
+    pub signature: Signature,
+}
+
+impl SnapshotTicket {
+    /// Returns the bytes that the authority signs.
+    pub fn sign_bytes(&self) -> Vec<u8> {
+        let terms = (self.issued_ms, self.blocks, self.cpu_percent);
+        sign_bytes(domain::SNAPSHOT, &(&self.genesis, &self.node, terms))
+    }
+}
+
+/// A node that can provide the chain, in `GET /backup/sources`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupSource {
+    /// Label.
+    pub node: NodeId,
+    /// Whether it has a seat.
+    pub is_validator: bool,
+    /// Lowest height from which on it holds every block; 1 for the whole chain.
+    pub oldest_block: Height,
+}
+
+/// `POST /backup/registry`.
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct RegistryBackupRequest {
+    /// Password to use instead of BACKUP_PASSWORD_FILE; accepted on the control socket only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<String>,
+}
+
+/// What a verified backup holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupSummary {
+    /// Height of the block whose state it holds.
+    pub height: Height,
+    /// Root of that state.
+    pub state_root: Hash,
+    /// Whether it leaves out the older blocks.
+    pub state_only: bool,
+    /// The node that provided the chain.
+    pub source: NodeId,
+    /// Size of all its files.
+    pub bytes: u64,
+}
+
+/// `POST /backup/success`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupSuccess {
+    /// The backup.
+    pub backup: BackupSummary,
+    /// Time since it was started, which is its age.
+    pub took_ms: u64,
+}
+
+/// `POST /backup/failure`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupFailure {
+    /// Why it failed, for people.
+    #[serde(deserialize_with = "crate::text::read")]
+    pub cause: String,
+}
+
+/// The newest backup, in `GET /status`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupStatus {
+    /// When it was started, RFC 3339.
+    pub time: String,
+    /// What it holds.
+    #[serde(flatten)]
+    pub summary: BackupSummary,
+}

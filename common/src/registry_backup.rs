@@ -1,0 +1,37 @@
+//! The encrypted backup of a registry: the seed of the authority key, then a JSON document with the store.
+//!
+//! The seed comes first and is binary, so that it is never part of a text.
+
+use zeroize::Zeroizing;
+
+use crate::{
+    crypto::KeyPair,
+    encrypted::{self, DecryptError, Purpose},
+};
+
+const SEED_BYTES: usize = 32;
+/// In place of the seed where the authority key lies behind a program.
+const NO_SEED: [u8; SEED_BYTES] = [0; SEED_BYTES];
+
+/// Encrypts a backup.
+pub fn encrypt(password: &str, key: Option<&KeyPair>, json: &[u8]) -> Vec<u8> {
+    let mut data = Zeroizing::new(Vec::with_capacity(SEED_BYTES + json.len()));
+    match key {
+        Some(key) => data.extend_from_slice(key.seed().as_slice()),
+        None => data.extend_from_slice(&NO_SEED),
+    }
+    data.extend_from_slice(json);
+    encrypted::encrypt(Purpose::BackUp, password, &data)
+}
+
+/// Returns the authority key of a backup, if it has one, and its JSON document.
+///
+/// # Errors
+/// When the bytes are something else, damaged, or encrypted with another password.
+pub fn decrypt(password: &str, bytes: &[u8]) -> Result<(Option<KeyPair>, Vec<u8>), DecryptError> {
+    let data = encrypted::decrypt(Purpose::BackUp, password, bytes)?;
+    let parts = data.split_first_chunk::<SEED_BYTES>();
+    let (seed, json) = parts.ok_or(DecryptError::Damaged)?;
+    let key = (*seed != NO_SEED).then(|| KeyPair::from_seed(seed));
+    Ok((key, json.to_vec()))
+}

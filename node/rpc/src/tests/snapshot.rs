@@ -1,0 +1,111 @@
+//! Who gets a snapshot, and what it holds.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axolotl_chain::verify_snapshot;
+use axolotl_common::{
+    Hash, KeyPair, Signature,
+    registry_api::{Notice, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket},
+};
+use axolotl_service::http_client;
+use reqwest::Response;
+
+use super::{Fixture, http::Server};
+use crate::RpcLimits;
+
+const TOKEN: &str = "a-token-of-clients";
+
+pub(super) fn authority() -> KeyPair {
+    KeyPair::from_seed(&[9; 32])
+}
+
+fn signed(ticket: SnapshotTicket, key: &KeyPair) -> SnapshotTicket {
+    let signature = key.sign(&ticket.sign_bytes());
+    SnapshotTicket {
+        signature,
+        ..ticket
+    }
+}
+
+/// Returns a valid ticket for a node.
+fn ticket(fixture: &Fixture) -> SnapshotTicket {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let ticket = SnapshotTicket {
+        genesis: fixture.context.chain.spec().chain.genesis,
+        node: fixture.validator.public(),
+        issued_ms: now.as_millis() as u64,
+        blocks: true,
+        cpu_percent: 100,
+        appointment: None,
+        signature: Signature::MISSING,
+    };
+    signed(ticket, &authority())
+}
+
+async fn ask(server: &Server, ticket: Option<&SnapshotTicket>) -> Response {
+    let client = http_client::builder().no_proxy().build().unwrap();
+    let request = client.get(format!("http://{}{SNAPSHOT_PATH}", server.address));
+    let json = serde_json::to_string(&ticket).unwrap();
+    let request = request.header(SNAPSHOT_TICKET_HEADER, json);
+    request.bearer_auth(TOKEN).send().await.unwrap()
+}
+
+async fn refusal(server: &Server, ticket: Option<&SnapshotTicket>) -> String {
+    let response = ask(server, ticket).await;
+    assert!(!response.status().is_success(), "{ticket:?}");
+    response.json::<Notice>().await.unwrap().code
+}
+
+#[tokio::test]
+async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
+    let mut fixture = Fixture::new(RpcLimits::default());
+    fixture.context.access.token = Some(TOKEN.parse().unwrap());
+    for _ in 0..3 {
+        fixture.mine();
+    }
+    let (chain, valid) = (fixture.context.chain.clone(), ticket(&fixture));
+    assert_eq!(chain.stats().checkpoint, 0);
+    let server = Server::of(fixture);
+
+    let stranger = KeyPair::from_seed(&[8; 32]);
+    let changed = |change: &dyn Fn(&mut SnapshotTicket)| {
+        let mut ticket = valid.clone();
+        change(&mut ticket);
+        ticket
+    };
+    let resigned = |change: &dyn Fn(&mut SnapshotTicket)| signed(changed(change), &authority());
+    assert_eq!(refusal(&server, None).await, "no_ticket");
+    for (ticket, code) in [
+        (signed(valid.clone(), &stranger), "no_ticket"),
+        (changed(&|t| t.cpu_percent = 99), "no_ticket"),
+        (changed(&|t| t.issued_ms += 1), "no_ticket"),
+        (resigned(&|t| t.node = stranger.public()), "no_ticket"),
+        (resigned(&|t| t.genesis = Hash([7; 32])), "no_ticket"),
+        (resigned(&|t| t.issued_ms -= 600_000), "stale_ticket"),
+        (resigned(&|t| t.issued_ms += 600_000), "stale_ticket"),
+    ] {
+        assert_eq!(refusal(&server, Some(&ticket)).await, code, "{ticket:?}");
+    }
+
+    let file = ask(&server, Some(&valid)).await.bytes().await.unwrap();
+    let contents = verify_snapshot(chain.spec(), &file[..]).unwrap();
+    assert_eq!(contents.block, chain.head().hash);
+    assert_eq!(contents.older_blocks, 2);
+    assert_eq!(refusal(&server, Some(&valid)).await, "stale_ticket");
+
+    let state_only = resigned(&|t| (t.issued_ms, t.blocks) = (t.issued_ms + 1, false));
+    let file = ask(&server, Some(&state_only)).await.bytes().await.unwrap();
+    let state = verify_snapshot(chain.spec(), &file[..]).unwrap();
+    assert_eq!(
+        (state.state_root, state.older_blocks),
+        (contents.state_root, 0)
+    );
+}
+
+#[tokio::test]
+async fn a_node_without_blocks_says_so() {
+    let fixture = Fixture::new(RpcLimits::default());
+    let valid = ticket(&fixture);
+    let server = Server::of(fixture);
+    assert_eq!(refusal(&server, Some(&valid)).await, "no_state");
+}

@@ -1,0 +1,82 @@
+use std::time::Duration;
+
+use axolotl_common::{
+    Hash, Height, NodeId,
+    registry_api::{BackupSummary, Coded},
+};
+
+use super::*;
+use crate::{Effect, Moment, Now, stored::Stored};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Reports a backup of this height that ends at one hour and took some; returns the backups after a restart.
+fn succeed(backups: &mut Backups, height: u64, hour: u64, took: u64) -> Backups {
+    let at = Moment {
+        now: Now::ZERO,
+        wall_ms: hour * HOUR_MS,
+    };
+    let backup = BackupSummary {
+        height: Height(height),
+        state_root: Hash([7; 32]),
+        state_only: false,
+        source: NodeId::numbered(1),
+        bytes: 1,
+    };
+    let (took_ms, mut out) = (took * HOUR_MS, Output::new(at, 1));
+    backups.succeeded(BackupSuccess { backup, took_ms }, &mut out);
+    let mut stored = Stored::default();
+    for effect in out.finish().0 {
+        if let Effect::Persist(write) = effect {
+            stored.write(&write).unwrap();
+        }
+    }
+    Backups::restored(stored.backup)
+}
+
+fn codes(backups: &Backups, rules: BackupRules, hour: u64) -> Vec<&'static str> {
+    let warnings = backups.warnings(rules, hour * HOUR_MS);
+    warnings.iter().map(Coded::code).collect()
+}
+
+#[test]
+fn a_backup_is_overdue_by_the_time_of_its_start() {
+    let required = BackupRules {
+        max_age: Duration::from_secs(5 * 3_600),
+        is_required: true,
+    };
+    let none = Backups::restored(None);
+    let one = succeed(&mut none.clone(), 7, 102, 2);
+    for (backups, rules, hour, is_overdue) in [
+        (&none, BackupRules::DEFAULT, 1_000, false),
+        (&none, required, 0, true),
+        (&one, required, 105, false),
+        (&one, required, 106, true),
+        (&one, BackupRules::DEFAULT, 136, false),
+        (&one, BackupRules::DEFAULT, 137, true),
+        (&one, BackupRules::OFF, 1_000_000, false),
+    ] {
+        let found = codes(backups, rules, hour) == ["backup_overdue"];
+        assert_eq!(found, is_overdue, "{backups:?} {rules:?} {hour}");
+    }
+}
+
+#[test]
+fn a_failure_is_shown_until_the_next_success() {
+    let mut backups = Backups::restored(None);
+    backups.failed("ệ".repeat(MAX_TEXT_LEN));
+    assert_eq!(codes(&backups, BackupRules::DEFAULT, 1), ["backup_failed"]);
+    assert!(backups.failure.as_ref().unwrap().len() <= MAX_TEXT_LEN);
+    succeed(&mut backups, 7, 2, 0);
+    assert_eq!(codes(&backups, BackupRules::DEFAULT, 2), [""; 0]);
+}
+
+#[test]
+fn the_backup_that_started_last_is_the_newest_unless_the_clock_was_set_back() {
+    let mut backups = Backups::restored(None);
+    for (height, hour, took, newest) in [(7, 10, 1, 7), (5, 11, 5, 7), (8, 12, 1, 8), (9, 3, 1, 9)]
+    {
+        succeed(&mut backups, height, hour, took);
+        assert_eq!(backups.shown().unwrap().summary.height, Height(newest));
+    }
+}

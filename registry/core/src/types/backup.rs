@@ -1,0 +1,37 @@
+//! What the registry knows of the backups that `axolotl backup` takes.
+
+use std::time::Duration;
+
+use axolotl_common::registry_api::BackupSummary;
+use serde::{Deserialize, Serialize};
+
+/// The newest verified backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredBackup {
+    /// When it was started, by the registry's wall clock, milliseconds since 1970.
+    pub started_ms: u64,
+    /// What it holds.
+    pub summary: BackupSummary,
+}
+
+/// When a backup is overdue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BackupRules {
+    /// Age above which the newest one is too old.
+    pub max_age: Duration,
+    /// Whether a chain without any is overdue, too.
+    pub is_required: bool,
+}
+
+impl BackupRules {
+    /// Suits daily backups, and leaves a chain alone that nobody backs up.
+    pub const DEFAULT: Self = Self {
+        max_age: Duration::from_secs(36 * 3_600),
+        is_required: false,
+    };
+    /// No backup is ever overdue.
+    pub const OFF: Self = Self {
+        max_age: Duration::MAX,
+        is_required: false,
+    };
+}

@@ -1,0 +1,271 @@
+//! The calls of `axolotl backup` (decision 44): the registry's own encrypted backup, a node's snapshot, and the outcome.
+//!
+//! The registry only relays a snapshot. It neither stores nor verifies it.
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use axolotl_common::{
+    NodeId, error_chain,
+    registry_api::{
+        BackupFailure, BackupSource, BackupSuccess, CPU_PERCENTS, DEFAULT_CPU_PERCENT, Notice,
+        Problem, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
+    },
+    tokens::ca_hash_in,
+};
+use axolotl_service::{
+    http_client::{ServerFault, Trust, read_body, trusting},
+    password::{self, Password},
+};
+use axum::{
+    Json,
+    body::Body,
+    extract::{
+        Path, Query, State,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use futures::StreamExt;
+use reqwest::redirect::Policy;
+use serde::Deserialize;
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use utoipa::IntoParams;
+
+use super::{
+    Api, REQUEST_TIMEOUT,
+    call::OperatorCall,
+    error::{ApiError, RequestFault},
+    operator::in_path,
+};
+use crate::{backup, config::BackupConfig};
+
+/// Time within which a node must accept or refuse a ticket.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+const _: () = assert!(NODE_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
+/// Most bytes that are read of a node's refusal.
+const MAX_REFUSAL_BYTES: usize = 4 << 10;
+/// Content type of the files of a backup.
+const BINARY: [(header::HeaderName, &str); 1] =
+    [(header::CONTENT_TYPE, "application/octet-stream")];
+
+/// What the calls share.
+#[derive(Debug)]
+pub(super) struct BackupAccess {
+    config: BackupConfig,
+    /// One backup is encrypted at a time, since each takes 32 MiB.
+    encrypting: Arc<Semaphore>,
+}
+
+impl BackupAccess {
+    pub(super) fn new(config: BackupConfig) -> Self {
+        let encrypting = Arc::new(Semaphore::new(1));
+        Self { config, encrypting }
+    }
+
+    fn password(&self) -> Result<Password, RequestFault> {
+        let file = self.config.password_file.as_deref();
+        let read = password::read(file.ok_or(RequestFault::NoBackupPassword)?);
+        read.map_err(|fault| unusable("BACKUP_PASSWORD_FILE", &fault))
+    }
+
+    /// Returns the CAs that a node at this address must have its certificate from.
+    fn trust(&self, url: &str) -> Result<Trust, RequestFault> {
+        let file = self.config.ca_file.as_deref();
+        let Some(file) = file.filter(|_| url.starts_with("https://")) else {
+            return Ok(Trust::System);
+        };
+        Trust::from_file(file, ca_hash_in).map_err(|fault| unusable("CA_FILE", &fault))
+    }
+}
+
+fn unusable(setting: &'static str, fault: &dyn Error) -> RequestFault {
+    let detail = fault.to_string();
+    RequestFault::BackupSetting { setting, detail }
+}
+
+/// Export the store and the authority key, encrypted with BACKUP_PASSWORD_FILE
+///
+/// The file is that of `axolotl registry backup`.
+#[utoipa::path(
+    post, path = "/backup/registry", operation_id = "backup_registry", tag = "operator", security(("admin" = [])),
+    request_body = RegistryBackupRequest,
+    responses(
+        (status = 200, content_type = "application/octet-stream", description = "the encrypted file"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 403, body = Problem, description = "a password was sent, and not by the control socket; or a cross-origin request"),
+        (status = 409, body = Problem, description = "the registry has no password"),
+    )
+)]
+pub(super) async fn registry(
+    State(api): State<Api>,
+    call: OperatorCall,
+) -> Result<Response, ApiError> {
+    let request: RegistryBackupRequest = call.json()?;
+    let password = match request.password.map(Password::new) {
+        Some(_) if !call.is_on_control_socket() => Err(RequestFault::ForeignBackupPassword),
+        Some(given) if !given.is_empty() => Ok(given),
+        _ => api.backups.password(),
+    }?;
+    let place = Arc::clone(&api.backups.encrypting).acquire_owned().await;
+    let (key, appointment, store) = api.registry.backup_contents().await?;
+    let encrypted = spawn_blocking(move || {
+        let _place = place;
+        backup::encrypted(&password, key.as_ref(), appointment, store)
+    });
+    let bytes = encrypted.await.map_err(|_| RequestFault::Ending)?;
+    Ok((BINARY, bytes).into_response())
+}
+
+/// Nodes that can provide the chain for a backup
+///
+/// In the order of preference: nodes without a seat, then followers, then the leader.
+#[utoipa::path(
+    get, path = "/backup/sources", operation_id = "backup_sources", tag = "operator", security(("admin" = [])),
+    responses(
+        (status = 200, body = Vec<BackupSource>),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+    )
+)]
+pub(super) async fn sources(
+    State(api): State<Api>,
+    _call: OperatorCall,
+) -> Result<Json<Vec<BackupSource>>, ApiError> {
+    Ok(Json(api.registry.backup_sources().await?))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct SnapshotQuery {
+    /// Whether the older blocks are left out.
+    #[serde(default)]
+    state_only: bool,
+    /// Share of one core that the node may spend; 20 by default.
+    #[param(minimum = 1, maximum = 100, nullable = false)]
+    cpu_percent: Option<u8>,
+}
+
+/// Stream a snapshot of the chain from a running node
+///
+/// The file is that of `axolotl snapshot export`. It is not verified, and breaks off if the node fails.
+#[utoipa::path(
+    get, path = "/nodes/{id}/snapshot", operation_id = "node_snapshot", tag = "operator", security(("admin" = [])),
+    params(("id" = String, Path, description = "label of the node"), SnapshotQuery),
+    responses(
+        (status = 200, content_type = "application/octet-stream", description = "the snapshot file"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 404, body = Problem, description = "there is no such node, or it is not approved"),
+        (status = 409, body = Problem, description = "the node refuses, or cannot be reached"),
+        (status = 422, body = Problem, description = "a parameter is invalid"),
+    )
+)]
+pub(super) async fn snapshot(
+    State(api): State<Api>,
+    id: Result<Path<NodeId>, PathRejection>,
+    query: Result<Query<SnapshotQuery>, QueryRejection>,
+    call: OperatorCall,
+) -> Result<Response, ApiError> {
+    let id = in_path(id)?;
+    let query = query.map_err(|e| RequestFault::BadQuery {
+        detail: e.body_text(),
+    })?;
+    let cpu_percent = query.cpu_percent.unwrap_or(DEFAULT_CPU_PERCENT);
+    if !CPU_PERCENTS.contains(&cpu_percent) {
+        let detail = "cpu_percent: expected 1 to 100".to_owned();
+        return Err(RequestFault::BadQuery { detail }.into());
+    }
+    let issued = api
+        .registry
+        .snapshot_ticket(id, !query.state_only, cpu_percent);
+    let (url, ticket) = issued.await?;
+    let failed = |detail| RequestFault::NoSnapshot { detail };
+    let ticket = ticket.map_err(|fault| failed(fault.to_string()))?;
+    let asked = timeout(NODE_TIMEOUT, ask(&url, api.backups.trust(&url)?, &ticket)).await;
+    let response = asked.map_err(|_| failed(format!("{url} does not answer the registry")))??;
+
+    let busy = call.streaming();
+    let chunks = response.bytes_stream().map(move |chunk| {
+        let _busy = &busy;
+        chunk
+    });
+    let chunks = chunks.take_until(api.registry.ending().clone().cancelled_owned());
+    Ok((BINARY, Body::from_stream(chunks)).into_response())
+}
+
+/// Shows a node its ticket; returns the response with the snapshot.
+async fn ask(
+    url: &str,
+    trust: Trust,
+    ticket: &SnapshotTicket,
+) -> Result<reqwest::Response, RequestFault> {
+    let failed = |error: reqwest::Error| {
+        let detail = match ServerFault::behind(&error) {
+            Some(ServerFault::OtherCa) => {
+                format!("the registry does not trust the certificate of {url}; set CA_FILE for it")
+            }
+            Some(fault) => format!("{url}: {fault}"),
+            None => {
+                let cause = error_chain(&error.without_url());
+                format!("the registry cannot reach {url}: {cause}")
+            }
+        };
+        RequestFault::NoSnapshot { detail }
+    };
+    let client = trusting(trust).no_proxy().redirect(Policy::none());
+    let ticket = serde_json::to_string(ticket).expect("plain data of ours is always JSON");
+    let path = format!("{}{SNAPSHOT_PATH}", url.trim_end_matches('/'));
+    let request = client.build().map_err(failed)?.get(path);
+    let request = request.header(SNAPSHOT_TICKET_HEADER, ticket);
+    let response = request.send().await.map_err(failed)?;
+    let detail = match response.status() {
+        StatusCode::OK => return Ok(response),
+        StatusCode::NOT_FOUND => "its release has no online backups; upgrade it".to_owned(),
+        status => {
+            let body = read_body(response, MAX_REFUSAL_BYTES)
+                .await
+                .map_err(failed)?;
+            let refusal = body.and_then(|body| serde_json::from_slice::<Notice>(&body).ok());
+            refusal.map_or_else(|| format!("{url} returned {status}"), |why| why.message)
+        }
+    };
+    Err(RequestFault::NoSnapshot { detail })
+}
+
+/// Report a verified backup
+///
+/// `GET /status` shows it, and warns once it is older than BACKUP_MAX_AGE.
+#[utoipa::path(
+    post, path = "/backup/success", operation_id = "backup_success", tag = "operator", security(("admin" = [])),
+    request_body = BackupSuccess,
+    responses(
+        (status = 204, description = "it is recorded"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+    )
+)]
+pub(super) async fn success(
+    State(api): State<Api>,
+    call: OperatorCall,
+) -> Result<StatusCode, ApiError> {
+    api.registry.backup_succeeded(call.json()?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Report a failed backup
+///
+/// `GET /status` warns until the next success, or a restart of the registry.
+#[utoipa::path(
+    post, path = "/backup/failure", operation_id = "backup_failure", tag = "operator", security(("admin" = [])),
+    request_body = BackupFailure,
+    responses(
+        (status = 204, description = "it is recorded"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+    )
+)]
+pub(super) async fn failure(
+    State(api): State<Api>,
+    call: OperatorCall,
+) -> Result<StatusCode, ApiError> {
+    let report: BackupFailure = call.json()?;
+    api.registry.backup_failed(report.cause).await;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,84 @@
+//! Online backups: what they need of core, store and authority key.
+
+use axolotl_common::{
+    Appointment, KeyPair, NodeId, Signature,
+    registry_api::{BackupSource, BackupSuccess, SnapshotTicket},
+};
+use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::Refusal};
+
+use super::{Registry, ServiceError};
+use crate::{signing::SigningFault, store::StoreCopy};
+
+impl Registry {
+    /// Returns the authority key, unless it lies behind a program, with its appointment and a copy of the store.
+    pub(crate) async fn backup_contents(
+        &self,
+    ) -> Result<(Option<KeyPair>, Option<Box<Appointment>>, StoreCopy), ServiceError> {
+        let store = self.copied_store().await?;
+        self.run(|owned, _| {
+            let settings = owned.core.settings();
+            let key = match &settings.authority {
+                AuthoritySigner::Key(key) => Some(key.clone()),
+                AuthoritySigner::Outside(_) => None,
+            };
+            Ok((key, settings.appointment.clone(), store))
+        })
+        .await
+    }
+
+    /// `GET /backup/sources`.
+    pub(crate) async fn backup_sources(&self) -> Result<Vec<BackupSource>, ServiceError> {
+        self.run(|owned, outside| Ok(owned.core.backup_sources(outside.at().now)))
+            .await
+    }
+
+    /// Returns the JSON-RPC address of a node, and a ticket for one snapshot from there, or why nobody signs it.
+    pub(crate) async fn snapshot_ticket(
+        &self,
+        label: NodeId,
+        blocks: bool,
+        cpu_percent: u8,
+    ) -> Result<(String, Result<SnapshotTicket, SigningFault>), ServiceError> {
+        let issued = self.run(move |owned, outside| {
+            let (core, settings) = (&owned.core, owned.core.settings());
+            let chain = core.state().membership.chain();
+            let chain = chain.ok_or(CallError::from(Refusal::StillForming))?;
+            let Some(node) = core.backup_source(&label) else {
+                return Err(CallError::from(Refusal::NoSuchNode { node: label }).into());
+            };
+            let mut ticket = SnapshotTicket {
+                genesis: chain.document.hash(),
+                node: node.public_key,
+                issued_ms: outside.at().wall_ms,
+                blocks,
+                cpu_percent,
+                appointment: settings.appointment.clone(),
+                signature: Signature::MISSING,
+            };
+            ticket.signature = settings.authority.sign(&ticket.sign_bytes());
+            Ok((node.rpc_url.clone(), ticket))
+        });
+        let (url, ticket) = issued.await?;
+        let Some(command) = &self.0.outside.signing else {
+            return Ok((url, Ok(ticket)));
+        };
+        let signature = command.sign(&ticket.sign_bytes()).await;
+        let ticket = signature.map(|signature| SnapshotTicket {
+            signature,
+            ..ticket
+        });
+        Ok((url, ticket))
+    }
+
+    /// `POST /backup/success`.
+    pub(crate) async fn backup_succeeded(&self, report: BackupSuccess) -> Result<(), ServiceError> {
+        self.input(move |core, at| core.backup_succeeded(at, report))
+            .await
+    }
+
+    /// `POST /backup/failure`.
+    pub(crate) async fn backup_failed(&self, cause: String) {
+        tracing::warn!(cause, "a backup failed");
+        self.note(move |core| core.backup_failed(cause)).await;
+    }
+}

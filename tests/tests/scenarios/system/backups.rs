@@ -1,0 +1,355 @@
+//! `axolotl backup` on a chain under load, and its restore after the loss of the site.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_common::registry_api::{Role, StatusResponse};
+use axolotl_tests::{
+    Cluster, Load, Options, Timers, binaries, checks,
+    cluster::{CALL, START},
+    load,
+    monitoring::Monitoring,
+    processes::{self, Signal},
+    settings::Secrets,
+    wait,
+};
+use axolotl_tools::json_rpc::JsonRpc;
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+    time::timeout,
+};
+
+use super::tmpfs::Tmpfs;
+
+/// Any command must end within this.
+const COMMAND: Duration = Duration::from_secs(90);
+
+/// A directory in which a user types commands, with ports of its own.
+struct Shell(Cluster);
+
+impl Shell {
+    fn command(&self, line: &str) -> anyhow::Result<Command> {
+        let (home, port) = (fs::canonicalize(self.0.home())?, self.0.ports().registry);
+        let mut ports = self.0.registry_env();
+        ports.retain(|(name, _)| name.ends_with("_PORT_BASE"));
+        let mut command = Command::new(binaries::axolotl()?);
+        command
+            .args(line.split_whitespace())
+            .env_clear()
+            .envs(ports.into_iter().chain([Timers::Short.variable()]))
+            .env("AXOLOTL_HOME", home.join("chain"))
+            .env("REGISTRY_PORT", port.to_string())
+            .env("GATEWAY_PORT", (port + 1).to_string())
+            .current_dir(home)
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        Ok(command)
+    }
+
+    /// Returns whether a command succeeded, and its standard output and error.
+    async fn output(&self, line: &str) -> anyhow::Result<(bool, String, String)> {
+        let output = timeout(COMMAND, self.command(line)?.output()).await;
+        let output = output.with_context(|| format!("`{line}` hangs"))??;
+        let (out, err) = (
+            String::from_utf8(output.stdout)?,
+            String::from_utf8(output.stderr)?,
+        );
+        println!("axolotl {line}: {}\n{out}{err}", output.status);
+        Ok((output.status.success(), out, err))
+    }
+
+    async fn run(&self, line: &str) -> anyhow::Result<String> {
+        let (succeeded, out, _) = self.output(line).await?;
+        ensure!(succeeded, "`{line}` failed");
+        Ok(out)
+    }
+
+    async fn json(&self, line: &str) -> anyhow::Result<Value> {
+        Ok(serde_json::from_str(
+            &self.run(&format!("{line} --json")).await?,
+        )?)
+    }
+
+    async fn refuses(&self, line: &str, reason: &str) -> anyhow::Result<()> {
+        let (succeeded, _, err) = self.output(line).await?;
+        ensure!(
+            !succeeded && err.contains(reason),
+            "`{line}` was not refused with {reason:?}"
+        );
+        Ok(())
+    }
+
+    async fn status(&self) -> anyhow::Result<StatusResponse> {
+        self.0.get("/status").await
+    }
+}
+
+/// Returns the names in a directory of backups beside its lock, sorted.
+fn listed(directory: &Path) -> anyhow::Result<Vec<String>> {
+    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().display().to_string()));
+    let mut names = names.collect::<anyhow::Result<Vec<String>>>()?;
+    names.retain(|name| name != ".axolotl-lock");
+    names.sort();
+    Ok(names)
+}
+
+fn path_of(backup: &Value) -> anyhow::Result<&str> {
+    backup["path"].as_str().context("no path")
+}
+
+/// Returns the hash and the state root of a block.
+async fn roots(node: &JsonRpc, height: u64) -> anyhow::Result<[Value; 2]> {
+    let block = node.call(
+        "eth_getBlockByNumber",
+        json!([format!("{height:#x}"), false]),
+    );
+    let block = block.await?;
+    Ok(["hash", "stateRoot"].map(|field| block[field].clone()))
+}
+
+/// Checks that a backup holds no secret key of a node or of the authority, in text or in binary.
+fn check_no_keys(backup: &Path, home: &Path) -> anyhow::Result<()> {
+    let mut keys: Vec<PathBuf> = vec![home.join("registry/authority_key")];
+    for node in fs::read_dir(home.join("nodes"))? {
+        let key = node?.path().join("data/node.key");
+        keys.extend(key.exists().then_some(key));
+    }
+    ensure!(keys.len() > 4, "{keys:?}");
+    let files = listed(backup)?;
+    ensure!(
+        files
+            == [
+                "chain.snapshot",
+                "genesis.json",
+                "manifest.json",
+                "registry.backup"
+            ]
+    );
+    for key in keys {
+        let seed = axolotl_common::key_file::read(&fs::read_to_string(&key)?, None)?.seed();
+        for secret in [
+            seed.to_vec(),
+            alloy_primitives::hex::encode(*seed).into_bytes(),
+        ] {
+            for file in &files {
+                let bytes = fs::read(backup.join(file))?;
+                let is_there = bytes.windows(secret.len()).any(|part| part == secret);
+                ensure!(!is_there, "{file} holds {}", key.display());
+            }
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()> {
+    let shell = Shell(Cluster::prepare(Options::default())?);
+    let here = shell.0.home();
+    fs::write(here.join("pass"), "a password\n")?;
+    fs::write(here.join("typo"), "a passwodr\n")?;
+    let up = shell.json("up --detach --min-nodes 2").await?;
+    let gateway = JsonRpc::new(up["rpc_url"].as_str().context("no rpc_url")?, CALL)?;
+    let first = load::transact(&gateway, 9, START).await?;
+    let traffic = Load::start(std::slice::from_ref(&gateway), 4).await?;
+    traffic.unthrottle();
+    shell
+        .run("registry scale --observers 1 --data-dir chain/registry")
+        .await?;
+    wait::until("an observer with every block", START, async || {
+        let sources = shell.0.get::<StatusResponse>("/status").await?.nodes;
+        let observer = sources.values().find(|node| node.role == Role::Observer);
+        let observer = observer.context("no observer")?;
+        let is_whole = observer.is_healthy && observer.catching_up.is_none();
+        ensure!(
+            is_whole && observer.height.0 > first.block_number,
+            "{observer:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    let before = shell.status().await?;
+
+    shell
+        .refuses("backup backups", "BACKUP_PASSWORD_FILE")
+        .await?;
+    let backup = shell.json("backup backups --password-file pass").await?;
+    let height = backup["height"].as_u64().context("no height")?;
+    ensure!(
+        backup["source"] == "node5" && backup["oldest_block"] == 1,
+        "{backup}"
+    );
+    ensure!(
+        height >= before.nodes[&"node5".parse()?].height.0,
+        "{backup}"
+    );
+    check_no_keys(&here.join(path_of(&backup)?), &here.join("chain"))?;
+    traffic.wait_for_more(4, START).await?;
+    let mut acknowledged = traffic.stop().await?;
+    let original = roots(&gateway, height).await?;
+    ensure!(
+        original[1].is_string() && original[1] == backup["state_root"],
+        "{original:?}"
+    );
+    let after = shell.status().await?;
+    let starts = |status: &StatusResponse| -> Vec<u64> {
+        status.nodes.values().map(|node| node.incarnation).collect()
+    };
+    ensure!(
+        (after.epoch, starts(&after)) == (before.epoch, starts(&before)),
+        "{after:?}"
+    );
+    ensure!(after.warnings.is_empty(), "{:?}", after.warnings);
+    let shown = shell
+        .run(&format!("status --registry {}", shell.0.registry_url()))
+        .await?;
+    ensure!(shown.contains(&format!("up to block {height}\n")));
+
+    let restore = format!(
+        "up --detach --accept-data-loss --from-snapshot {}",
+        path_of(&backup)?
+    );
+    shell.run("down --wipe").await?;
+    shell
+        .refuses(
+            &format!("{restore} --password-file typo"),
+            "password is wrong",
+        )
+        .await?;
+    shell
+        .refuses("up --detach --from-snapshot backups", "not a backup")
+        .await?;
+    shell
+        .run(&format!("{restore} --password-file pass"))
+        .await?;
+    ensure!(roots(&gateway, height).await? == original);
+    acknowledged.retain(|transfer| transfer.block_number <= height);
+    ensure!(
+        !acknowledged.is_empty(),
+        "the backup holds nothing of the load"
+    );
+    acknowledged.extend([first, load::transact(&gateway, 9, START).await?]);
+    checks::all_present(&[gateway], &acknowledged).await?;
+    // Its restart record is among the proofs of the next backup.
+    shell
+        .run("backup backups --password-file pass --keep 1")
+        .await?;
+    ensure!(listed(&here.join("backups"))?.len() == 1 && !here.join(path_of(&backup)?).exists());
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -> anyhow::Result<()>
+{
+    let mut shell = Shell(Cluster::prepare(Options {
+        nodes: 2,
+        registry_env: vec![Timers::Short.variable()],
+    })?);
+    let here = shell.0.home().to_owned();
+    let secrets = Secrets::write(&here)?;
+    let [token, certificate, key] = ["token", "cert.pem", "key.pem"].map(|name| secrets.path(name));
+    let settings = [
+        (
+            "NODE_ENV",
+            format!("RPC_TOKEN_FILE={token},TLS_CERT_FILE={certificate},TLS_KEY_FILE={key}"),
+        ),
+        ("CA_FILE", certificate),
+        ("BACKUP_PASSWORD_FILE", token),
+        ("BACKUP_MAX_AGE", "1h".to_owned()),
+    ];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value));
+    shell.0.start_registry_with(&settings)?;
+    shell.0.wait_healthy(2, START).await?;
+    let monitoring = Monitoring::of_registry(&shell.0.registry_url(), 2).await?;
+    monitoring.fired(&["AxolotlBackupOverdue"]).await?;
+    wait::until("the first block", START, async || {
+        let status = shell.status().await?;
+        ensure!(
+            status.nodes.values().all(|node| node.height.0 > 0),
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
+
+    let disk = Tmpfs::mount(here.join("disk"), "8m")?;
+    let remote = format!("backup disk --keep 2 --registry {}", shell.0.registry_url());
+    let admin = format!("{remote} --admin-token-file registry/admin_token");
+    shell.refuses(&remote, "needs --admin-token-file").await?;
+    shell
+        .refuses(
+            &format!("{remote} --admin-token-file token"),
+            "refuses the admin token",
+        )
+        .await?;
+    shell
+        .refuses(
+            &format!("{admin} --password-file key.pem"),
+            "password is not the one",
+        )
+        .await?;
+    shell
+        .refuses(&format!("{admin} --source node7"), "node7")
+        .await?;
+    monitoring.fired(&["AxolotlBackupFailed"]).await?;
+    ensure!(listed(&disk.0)?.is_empty());
+
+    let mut schedule = shell.command(&format!("{admin} --every 1s --json"))?;
+    let mut schedule = schedule.stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(schedule.stdout.take().context("no output")?).lines();
+    let mut taken = Vec::new();
+    while taken.len() < 3 {
+        let line = timeout(COMMAND, lines.next_line()).await??;
+        taken.push(serde_json::from_str::<Value>(
+            &line.context("the schedule ended")?,
+        )?);
+    }
+    ensure!(
+        taken[2]["removed"] == json!([taken[0]["path"]]),
+        "{taken:?}"
+    );
+    processes::signal(schedule.id().context("the schedule ended")?, Signal::TERM)?;
+    ensure!(timeout(COMMAND, schedule.wait()).await??.success());
+    let kept = listed(&disk.0)?;
+    ensure!(kept.len() == 2, "{kept:?}");
+    shell
+        .run(&format!(
+            "backup verify disk/{} --password-file token",
+            kept[1]
+        ))
+        .await?;
+
+    // The newest backup outlasts a restart of the registry.
+    shell.0.kill_registry().await?;
+    shell.0.start_registry_with(&settings)?;
+    wait::until("the age of the backup", START, async || {
+        let status = shell.status().await?;
+        let is_quiet = status
+            .warnings
+            .iter()
+            .all(|warning| !warning.code.starts_with("backup"));
+        ensure!(status.backup.is_some() && is_quiet, "{status:?}");
+        let young = monitoring
+            .query("axolotl_registry_backup_age_seconds < 600")
+            .await?;
+        ensure!(young.len() == 1, "{young:?}");
+        Ok(())
+    })
+    .await?;
+
+    let disk_space = rustix::fs::statvfs(&disk.0)?;
+    let free = usize::try_from(disk_space.f_bavail * disk_space.f_frsize)?;
+    fs::write(disk.0.join(".ballast"), vec![1; free - (200 << 10)])?;
+    shell.refuses(&admin, "nearly full").await?;
+    fs::remove_file(disk.0.join(".ballast"))?;
+    ensure!(listed(&disk.0)? == kept);
+    shell.0.wait_healthy(2, START).await?;
+    shell.0.finish().await
+}

@@ -1,0 +1,313 @@
+//! `axolotl backup`: writes chain and registry of a running system to a directory (decision 44).
+//!
+//! ```text
+//! node ──snapshot──▶ registry ──snapshot, genesis, its own encrypted backup──▶ this command ──▶ DIR
+//! ```
+//!
+//! A backup gets its name only after it was synced, read back and verified; older ones are removed only after that. The
+//! registry is notified of each outcome, and warns when backups fail or stay away.
+
+pub(crate) mod archive;
+mod client;
+mod take;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    env,
+    num::NonZeroUsize,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::{Duration, Instant, SystemTime},
+};
+
+use anyhow::{Context, bail};
+use axolotl_common::{NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
+use axolotl_service::{
+    password::{self, Password},
+    user_file,
+};
+use axolotl_settings::Sources;
+use clap::{Args, Subcommand, value_parser};
+use indicatif::DecimalBytes;
+use serde::Serialize;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::sleep,
+};
+
+use self::{
+    archive::{Archive, Manifest},
+    client::{AccessArgs, RegistryClient},
+};
+use crate::{
+    options::{self, OutputArgs},
+    output::{self, Usage},
+    table,
+    up::SiteArgs,
+};
+
+/// A schedule repeats a failed backup after this time, unless its own interval is shorter.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Lowest `--max-rate`: a server closes the connection of a much slower reader.
+const MIN_RATE: u64 = 1 << 20;
+
+/// Arguments of `axolotl backup`.
+#[derive(Args, Clone, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+    /// Directory of the backups; each becomes a subdirectory.
+    #[arg(value_name = "DIR", required = true)]
+    directory: Option<PathBuf>,
+    /// Keep running, and take a backup at this interval.
+    #[arg(long, value_name = "TIME", value_parser = interval)]
+    every: Option<Duration>,
+    #[command(flatten)]
+    options: TakeArgs,
+    #[command(flatten)]
+    password: BackupPasswordArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+/// What one backup holds, and how fast it is taken.
+#[derive(Args, Clone, Debug)]
+struct TakeArgs {
+    /// After each backup, remove all but the newest N of this chain; those with --state-only count separately [default: remove
+    /// none].
+    #[arg(long, value_name = "N", value_parser = options::count)]
+    keep: Option<NonZeroUsize>,
+    /// Leave out the older blocks and their receipts.
+    #[arg(long)]
+    state_only: bool,
+    /// Read the chain from this node only [default: one with the most blocks that does not vote, else a follower].
+    #[arg(long, value_name = "NODE")]
+    source: Option<NodeId>,
+    /// Share of one core that the node spends on reading, and then this command on verifying.
+    #[arg(long, value_name = "1-100", default_value_t = DEFAULT_CPU_PERCENT, value_parser = value_parser!(u8).range(1..=100))]
+    cpu_percent: u8,
+    /// Most bytes that are transferred per second.
+    #[arg(long, value_name = "SIZE", default_value = "32m", value_parser = rate)]
+    max_rate: u64,
+}
+
+#[derive(Args, Clone, Debug)]
+struct BackupPasswordArgs {
+    /// File whose first line is the password of the backup. A registry with BACKUP_PASSWORD_FILE encrypts with that, and this
+    /// one is only checked.
+    #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+#[derive(Subcommand, Clone, Debug)]
+enum BackupCommand {
+    /// Verify a backup again. Needs no running chain.
+    #[command(after_help = "Example:
+  axolotl backup verify backups/axolotl-20260101T030000Z --password-file backup.pass")]
+    Verify(VerifyArgs),
+}
+
+#[derive(Args, Clone, Debug)]
+struct VerifyArgs {
+    /// Directory of one backup.
+    backup: PathBuf,
+    /// File whose first line is the password of the backup. Without it, the encrypted part is checked for damage only.
+    #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let time = Some(options::time(text)?);
+    time.filter(|time| (1..=366 * 86_400).contains(&time.as_secs()))
+        .ok_or("expected a time from 1s to a year")
+}
+
+fn rate(text: &str) -> Result<u64, &'static str> {
+    let rate = user_file::value::size(text).filter(|rate| *rate >= MIN_RATE);
+    rate.ok_or("expected a size of 1m or more, such as 32m or 1g")
+}
+
+fn read_password(file: Option<&Path>) -> anyhow::Result<Option<Password>> {
+    let read = |file: &Path| {
+        password::read(file).with_context(|| format!("--password-file {}", file.display()))
+    };
+    file.map(read).transpose()
+}
+
+impl BackupArgs {
+    /// Returns the chain whose saved settings apply, unless the command is about files or another machine.
+    pub fn site(&self) -> Option<&SiteArgs> {
+        self.access.site().filter(|_| self.command.is_none())
+    }
+}
+
+/// A verified backup, as it is printed.
+#[derive(Debug, Serialize)]
+struct Outcome {
+    path: PathBuf,
+    #[serde(flatten)]
+    manifest: Manifest,
+    /// Whether the registry's part was decrypted, and not only checked for damage.
+    password_checked: bool,
+    /// Backups that `--keep` removed.
+    removed: Vec<PathBuf>,
+    seconds: f64,
+}
+
+impl Outcome {
+    fn text(&self, verb: &str) -> String {
+        let (manifest, summary) = (&self.manifest, &self.manifest.summary);
+        let (path, size) = (self.path.display(), DecimalBytes(summary.bytes));
+        let registry = match self.password_checked {
+            true => "encrypted; the password opens it",
+            false => "encrypted; the password was not checked",
+        };
+        let mut facts = vec![
+            (
+                "Backup",
+                format!("{path} {verb} ({size}, {:.1} s)", self.seconds),
+            ),
+            (
+                "Taken",
+                format!("{} from {}", manifest.time, summary.source),
+            ),
+            (
+                "Blocks",
+                format!("{} to {}", manifest.oldest_block, summary.height),
+            ),
+            ("State root", summary.state_root.to_string()),
+            (
+                "State",
+                format!("{} accounts, {} slots", manifest.accounts, manifest.slots),
+            ),
+            ("Registry", registry.to_owned()),
+        ];
+        let removed = self.removed.iter();
+        facts.extend(removed.map(|path| ("Removed", path.display().to_string())));
+        table::facts(&facts)
+    }
+}
+
+/// Takes a backup, or one at each interval until SIGINT or SIGTERM; or verifies one.
+///
+/// # Errors
+/// When a single backup fails or is interrupted. Nothing of it is left then.
+pub async fn run(args: BackupArgs, sources: Sources) -> anyhow::Result<ExitCode> {
+    if let Some(BackupCommand::Verify(args)) = &args.command {
+        return verify(args).await;
+    }
+    let directory = args.directory.as_deref();
+    args.access.check()?;
+    let job = Job {
+        directory: directory.ok_or_else(|| Usage("name a directory for the backups".to_owned()))?,
+        password: read_password(args.password.password_file.as_deref())?,
+        args: &args,
+        sources: &sources,
+    };
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let work = async {
+        match args.every {
+            Some(interval) => job.repeat(interval).await,
+            None => job.once().await,
+        }
+    };
+    tokio::select! {
+        ended = Box::pin(work) => return ended.map(|()| ExitCode::SUCCESS),
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+    }
+    match args.every {
+        Some(_) => Ok(ExitCode::SUCCESS),
+        None => bail!("interrupted; no unfinished backup is left"),
+    }
+}
+
+struct Job<'a> {
+    args: &'a BackupArgs,
+    sources: &'a Sources,
+    directory: &'a Path,
+    password: Option<Password>,
+}
+
+impl Job<'_> {
+    /// Takes a backup. The registry is looked for each time, since it may have a new address or token.
+    async fn take(&self) -> anyhow::Result<Outcome> {
+        let registry = RegistryClient::find(&self.args.access, self.sources)?;
+        let (options, password) = (&self.args.options, self.password.as_ref());
+        Box::pin(take::take(&registry, self.directory, options, password)).await
+    }
+
+    async fn once(&self) -> anyhow::Result<()> {
+        let outcome = self.take().await?;
+        match self.args.output.json {
+            true => output::print_json(&outcome),
+            false => output::print(&outcome.text("is written and verified")),
+        }
+    }
+
+    /// Takes backups for ever. A restarted schedule continues from the newest one in its directory.
+    async fn repeat(&self, interval: Duration) -> anyhow::Result<()> {
+        let newest = target::newest(self.directory, self.args.options.state_only);
+        let age = newest.and_then(|time| SystemTime::now().duration_since(time).ok());
+        let mut wait = age.map_or(Duration::ZERO, |age| interval.saturating_sub(age));
+        loop {
+            if !wait.is_zero() {
+                let due = humantime::format_rfc3339_seconds(SystemTime::now() + wait);
+                output::note(&format!("Next backup at {due}"));
+                sleep(wait).await;
+            }
+            let started = Instant::now();
+            wait = match self.take().await {
+                Ok(outcome) => {
+                    let text = match self.args.output.json {
+                        true => serde_json::to_string(&outcome)?,
+                        false => outcome.text("is written and verified"),
+                    };
+                    // Backups go on when nobody reads the output any more.
+                    let _ = output::print(&format!("{text}\n"));
+                    interval.saturating_sub(started.elapsed())
+                }
+                Err(error) => {
+                    output::note(&format!("axolotl: {}", error_chain(error.as_ref())));
+                    interval.min(RETRY_INTERVAL)
+                }
+            };
+        }
+    }
+}
+
+async fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+    let started = Instant::now();
+    let password = read_password(args.password_file.as_deref())?;
+    let archive = Archive::at(&args.backup);
+    let manifest = archive.manifest()?;
+    let spec = archive.read_genesis(env::temp_dir()).await?;
+    archive.verify_registry(&spec, password.as_ref())?;
+    let contents = archive.verify_chain(&spec, 100).await?;
+    if !manifest.describes(&spec, &contents) {
+        bail!(
+            "{}: its manifest describes another backup; its files were mixed up",
+            args.backup.display()
+        );
+    }
+    let outcome = Outcome {
+        path: args.backup.clone(),
+        manifest,
+        password_checked: password.is_some(),
+        removed: Vec::new(),
+        seconds: started.elapsed().as_secs_f64(),
+    };
+    match args.output.json {
+        true => output::print_json(&outcome)?,
+        false => output::print(&outcome.text("is valid"))?,
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,200 @@
+//! One backup: a directory of files that other commands read, too.
+//!
+//! | file | holds | as written by |
+//! |---|---|---|
+//! | `chain.snapshot` | state and blocks, with the validators' proofs | `axolotl snapshot export` |
+//! | `genesis.json` | the genesis document | |
+//! | `registry.backup` | store and authority key, encrypted | `axolotl registry backup` |
+//! | `manifest.json` | [`Manifest`] | |
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    path::{Path, PathBuf},
+    sync::Arc,
+    thread,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_chain::{SnapshotContents, verify_snapshot};
+use axolotl_common::{
+    Appointment, Hash, Height, KeyPair, encrypted, registry_api::BackupSummary, registry_backup,
+};
+use axolotl_ledger::ChainSpec;
+use axolotl_service::{duty_cycle::DutyCycle, password::Password};
+use axolotl_storage::{files::At, genesis_file::read_genesis};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use crate::{
+    output,
+    snapshot::restart::{check_authority, read_json},
+};
+
+pub(crate) const CHAIN: &str = "chain.snapshot";
+pub(crate) const GENESIS: &str = "genesis.json";
+pub(super) const REGISTRY: &str = "registry.backup";
+pub(super) const MANIFEST: &str = "manifest.json";
+/// Every file of a backup.
+pub(super) const FILES: [&str; 4] = [CHAIN, GENESIS, REGISTRY, MANIFEST];
+/// Leaves the thread that parses the genesis a tenth of the share of another one. Large ones take minutes, and the parser
+/// cannot pause.
+const GENESIS_NICENESS: i32 = 10;
+
+/// What a backup holds, for people and for retention. A restore relies on the proofs in the other files instead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    /// Name of its directory. Retention leaves a backup alone that was renamed.
+    pub(super) name: String,
+    /// When it was started: RFC 3339 with milliseconds, which sorts as text.
+    #[serde(deserialize_with = "axolotl_common::text::read")]
+    pub(super) time: String,
+    pub(super) chain_id: u64,
+    pub(super) genesis_hash: Hash,
+    #[serde(flatten)]
+    pub(super) summary: BackupSummary,
+    pub(super) oldest_block: Height,
+    pub(super) accounts: u64,
+    pub(super) slots: u64,
+}
+
+/// Returns the lowest block in a snapshot.
+pub(super) fn oldest_block(contents: &SnapshotContents) -> Height {
+    Height(contents.height.0 - contents.older_blocks)
+}
+
+impl Manifest {
+    /// Whether it is the manifest of this snapshot.
+    pub(super) fn describes(&self, spec: &ChainSpec, contents: &SnapshotContents) -> bool {
+        self.genesis_hash == spec.chain.genesis
+            && self.summary.height == contents.height
+            && self.summary.state_root.0 == contents.state_root.0
+            && self.oldest_block == oldest_block(contents)
+    }
+}
+
+/// The directory of a backup, complete or not.
+#[derive(Clone, Debug)]
+pub(crate) struct Archive(PathBuf);
+
+impl Archive {
+    pub(crate) fn at(path: &Path) -> Self {
+        Self(path.to_owned())
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    /// Fails unless this is a finished backup.
+    pub(crate) fn check_finished(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.file(MANIFEST).is_file(),
+            "{}: not a backup, since it has no {MANIFEST}; name one of the directories that `axolotl backup` created",
+            self.0.display()
+        );
+        Ok(())
+    }
+
+    pub(super) fn manifest(&self) -> anyhow::Result<Manifest> {
+        self.check_finished()?;
+        read_json(&self.file(MANIFEST))
+    }
+
+    /// Reads and checks the genesis. A large one needs files in `scratch`.
+    pub(super) async fn read_genesis(&self, scratch: PathBuf) -> anyhow::Result<Arc<ChainSpec>> {
+        let path = self.file(GENESIS);
+        let _spinner = output::spinner("reading the genesis").with_finish(CLEAR);
+        detached(move || {
+            // Where that is refused, the thread only delays others.
+            let _ = rustix::process::nice(GENESIS_NICENESS);
+            let head = read_genesis(&path, &scratch)?;
+            Ok(ChainSpec::with_state_root(head.document, head.state_root)?)
+        })
+        .await
+    }
+
+    /// Decrypts the authority key, unless that lies behind a program, and its appointment.
+    pub(crate) fn authority(
+        &self,
+        password: &Password,
+    ) -> anyhow::Result<(Option<KeyPair>, Option<Appointment>)> {
+        #[derive(Deserialize)]
+        struct Contents {
+            appointment: Option<Appointment>,
+        }
+        let path = self.file(REGISTRY);
+        let name = || path.display().to_string();
+        let bytes = fs::read(&path).at("read", &path)?;
+        let (key, json) = registry_backup::decrypt(password, &bytes).with_context(name)?;
+        let contents: Contents = serde_json::from_slice(&json).with_context(name)?;
+        Ok((key, contents.appointment))
+    }
+
+    /// Checks that the registry's part is intact; with the password also that its key is the chain's authority.
+    pub(super) fn verify_registry(
+        &self,
+        spec: &ChainSpec,
+        password: Option<&Password>,
+    ) -> anyhow::Result<()> {
+        let path = self.file(REGISTRY);
+        let name = || path.display().to_string();
+        let Some(password) = password else {
+            let bytes = fs::read(&path).at("read", &path)?;
+            return encrypted::check(&bytes).map(drop).with_context(name);
+        };
+        match self.authority(password)? {
+            (Some(key), appointment) => {
+                check_authority(spec, &key, appointment.as_ref()).with_context(name)
+            }
+            (None, _) => Ok(()),
+        }
+    }
+
+    /// Verifies the snapshot against the validators' signatures, on this share of a core.
+    pub(super) async fn verify_chain(
+        &self,
+        spec: &Arc<ChainSpec>,
+        cpu_percent: u8,
+    ) -> anyhow::Result<SnapshotContents> {
+        let (path, spec) = (self.file(CHAIN), Arc::clone(spec));
+        let file = File::open(&path).at("open", &path)?;
+        let length = file.metadata().at("look at", &path)?.len();
+        let bar = output::long_bar(length).with_message("verifying");
+        let file = bar.with_finish(CLEAR).wrap_read(file);
+        detached(move || {
+            let cycle = DutyCycle::new(cpu_percent);
+            verify_snapshot(&spec, Throttled { file, cycle }).context(CHAIN)
+        })
+        .await
+    }
+}
+
+/// A progress display disappears when it is dropped.
+pub(super) const CLEAR: indicatif::ProgressFinish = indicatif::ProgressFinish::AndClear;
+
+/// Runs long work on a thread for which an interrupted command does not wait.
+async fn detached<T: Send + 'static>(
+    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let (done, outcome) = oneshot::channel();
+    thread::Builder::new().spawn(move || drop(done.send(work())))?;
+    outcome.await?
+}
+
+/// Pauses a reader between its reads.
+struct Throttled<R> {
+    file: R,
+    cycle: DutyCycle,
+}
+
+impl<R: Read> Read for Throttled<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.cycle.rest(thread::park_timeout);
+        self.file.read(buffer)
+    }
+}

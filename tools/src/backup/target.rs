@@ -1,0 +1,232 @@
+//! The directory that backups go to: its lock, its free space, and retention.
+//!
+//! Whatever is not a whole backup, be it written or removed, has the name [`PARTIAL`], which the next run clears.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io::{ErrorKind, Write},
+    num::NonZeroUsize,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use anyhow::bail;
+use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
+use indicatif::DecimalBytes;
+use rustix::fs::{Advice, fadvise, statvfs};
+
+use super::archive::{Archive, FILES, MANIFEST, Manifest};
+use crate::output;
+
+/// What the name of a backup begins with.
+const PREFIX: &str = "axolotl-";
+pub(super) const PARTIAL: &str = ".axolotl-partial";
+const LOCK: &str = ".axolotl-lock";
+/// A file is synced whenever it has grown by this much: a validator on the same disk waits for those bytes with its next vote.
+const SYNC_BYTES: usize = 4 << 20;
+/// A backup leaves this part of its disk free, since validators may share the disk and exit when it is full …
+const RESERVED_PART: u64 = 20;
+/// … but no more than this, which a busy validator writes within hours.
+const MAX_RESERVED_BYTES: u64 = 2 << 30;
+
+/// Why the directory takes no more.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TargetError {
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(
+        "{}: the disk is nearly full: {} are left, and a backup leaves {} free. Free some space, lower --keep, or use --state-only",
+        path.display(), DecimalBytes(*free), DecimalBytes(*reserved)
+    )]
+    NoSpace {
+        path: PathBuf,
+        free: u64,
+        reserved: u64,
+    },
+}
+
+/// The directory, locked, with an unfinished backup that is removed on drop.
+#[derive(Debug)]
+pub(super) struct Target {
+    path: PathBuf,
+    partial: Archive,
+    _lock: File,
+}
+
+impl Target {
+    /// Creates and locks the directory, and begins a backup in it.
+    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        create_private_dir(path)?;
+        let lock_path = path.join(LOCK);
+        let mut options = File::options();
+        let lock = options.create(true).append(true).open(&lock_path);
+        let lock = lock.at("create", &lock_path)?;
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) => {
+                bail!("{}: another backup is being written there", path.display())
+            }
+            locked => locked.map_err(Into::into).at("lock", &lock_path)?,
+        }
+        let target = Self {
+            path: path.to_owned(),
+            partial: Archive::at(&path.join(PARTIAL)),
+            _lock: lock,
+        };
+        target.clear_partial()?;
+        target.check_space()?;
+        create_private_dir(target.partial.path())?;
+        Ok(target)
+    }
+
+    /// Returns the unfinished backup.
+    pub(super) fn partial(&self) -> &Archive {
+        &self.partial
+    }
+
+    fn clear_partial(&self) -> Result<(), FileError> {
+        match fs::remove_dir_all(self.partial.path()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.at("remove", self.partial.path()),
+        }
+    }
+
+    fn check_space(&self) -> Result<(), TargetError> {
+        let disk = statvfs(&self.path).map_err(Into::into);
+        let disk = disk.at("look at", &self.path)?;
+        let [free, total] = [disk.f_bavail, disk.f_blocks].map(|n| n.saturating_mul(disk.f_frsize));
+        let (path, reserved) = (
+            self.path.clone(),
+            MAX_RESERVED_BYTES.min(total / RESERVED_PART),
+        );
+        match free < reserved {
+            true => Err(TargetError::NoSpace {
+                path,
+                free,
+                reserved,
+            }),
+            false => Ok(()),
+        }
+    }
+
+    /// Creates a file of the unfinished backup, or empties it.
+    pub(super) fn create(&self, name: &str) -> Result<NewFile<'_>, TargetError> {
+        let (path, mut options) = (self.partial.file(name), File::options());
+        let file = options.write(true).create(true).truncate(true).mode(0o600);
+        Ok(NewFile {
+            file: file.open(&path).at("create", &path)?,
+            path,
+            target: self,
+            unsynced: 0,
+        })
+    }
+
+    /// Returns a free name for a backup that was started at this time.
+    pub(super) fn name_for(&self, started: SystemTime) -> String {
+        let time = humantime::format_rfc3339_seconds(started).to_string();
+        let plain = format!("{PREFIX}{}", time.replace(['-', ':'], ""));
+        let (mut name, mut number) = (plain.clone(), 1);
+        while self.path.join(&name).symlink_metadata().is_ok() {
+            number += 1;
+            name = format!("{plain}-{number}");
+        }
+        name
+    }
+
+    /// Gives the unfinished backup, which the caller has verified, its manifest and its name.
+    pub(super) fn publish(&self, manifest: &Manifest) -> anyhow::Result<PathBuf> {
+        let text = serde_json::to_string_pretty(manifest)? + "\n";
+        write_atomic(&self.partial.file(MANIFEST), text.as_bytes())?;
+        let path = self.path.join(&manifest.name);
+        fs::rename(self.partial.path(), &path).at("rename to", &path)?;
+        sync_dir(&self.path)?;
+        Ok(path)
+    }
+
+    /// Removes backups of the same chain and kind as a new one until `keep` are left, and returns them. The new one stays,
+    /// whatever the clock says. A failure is a warning, since the backup is done.
+    pub(super) fn retain(&self, new: &Manifest, keep: NonZeroUsize) -> Vec<PathBuf> {
+        let mut others = backups_in(&self.path, new.summary.state_only);
+        others.retain(|other| other.genesis_hash == new.genesis_hash && other.name != new.name);
+        others.sort_by(|a, b| b.time.cmp(&a.time));
+        let surplus = others.iter().skip(keep.get() - 1);
+        let mut paths: Vec<PathBuf> = surplus.map(|old| self.path.join(&old.name)).collect();
+        paths.retain(|path| {
+            let warn = |error: &anyhow::Error| {
+                output::note(&format!("warning: {} is kept: {error}", path.display()));
+            };
+            self.remove(path).inspect_err(warn).is_ok()
+        });
+        paths
+    }
+
+    fn remove(&self, path: &Path) -> anyhow::Result<()> {
+        for entry in fs::read_dir(path).at("list", path)? {
+            let entry = entry.at("list", path)?;
+            let name = entry.file_name();
+            if !FILES.iter().any(|file| name == *file) || !entry.file_type()?.is_file() {
+                bail!("{} in it is not part of a backup", name.display());
+            }
+        }
+        fs::rename(path, self.partial.path()).at("remove", path)?;
+        sync_dir(&self.path)?;
+        Ok(self.clear_partial()?)
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        if let Err(error) = self.clear_partial() {
+            output::note(&format!("warning: {error}; the next backup removes it"));
+        }
+    }
+}
+
+/// Returns the backups of one kind in a directory that still have the names that they were given. Links are not followed.
+fn backups_in(directory: &Path, state_only: bool) -> Vec<Manifest> {
+    let own = |entry: fs::DirEntry| {
+        let name = entry.file_name().into_string().ok()?;
+        if !name.starts_with(PREFIX) || !entry.file_type().ok()?.is_dir() {
+            return None;
+        }
+        let manifest = Archive::at(&entry.path()).manifest().ok()?;
+        (manifest.name == name && manifest.summary.state_only == state_only).then_some(manifest)
+    };
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(own).collect()
+}
+
+/// Returns when the newest backup of one kind in a directory was started.
+pub(super) fn newest(directory: &Path, state_only: bool) -> Option<SystemTime> {
+    let backups = backups_in(directory, state_only).into_iter();
+    let times = backups.filter_map(|backup| humantime::parse_rfc3339(&backup.time).ok());
+    times.max()
+}
+
+/// A file of the unfinished backup.
+pub(super) struct NewFile<'a> {
+    target: &'a Target,
+    path: PathBuf,
+    file: File,
+    unsynced: usize,
+}
+
+impl NewFile<'_> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), TargetError> {
+        self.file.write_all(bytes).at("write", &self.path)?;
+        self.unsynced += bytes.len();
+        match self.unsynced >= SYNC_BYTES {
+            true => self.sync(),
+            false => Ok(()),
+        }
+    }
+
+    /// Makes the bytes so far durable, and drops them from the page cache: so verification reads what is on the disk.
+    pub(super) fn sync(&mut self) -> Result<(), TargetError> {
+        self.unsynced = 0;
+        self.file.sync_all().at("sync", &self.path)?;
+        // Only advice, which a file system may refuse.
+        let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        self.target.check_space()
+    }
+}

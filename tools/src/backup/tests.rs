@@ -1,0 +1,284 @@
+//! The command against a registry whose nodes fail as a test wants.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    sync::{Arc, Mutex},
+};
+
+use axolotl_common::{Hash, Height, registry_api::BackupSource, registry_backup};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::TcpListener,
+};
+
+use super::{
+    archive::{CHAIN, MANIFEST, REGISTRY},
+    target::{PARTIAL, Target},
+    *,
+};
+use crate::snapshot::tests::{Place, support::authority};
+
+const PASSWORD: &str = "a password";
+
+/// A body, and the length that its response announces.
+type Reply = (Vec<u8>, usize);
+
+fn whole(body: Vec<u8>) -> Reply {
+    let length = body.len();
+    (body, length)
+}
+
+/// A chain of five blocks, a registry in front of it, and a directory for backups.
+struct Site {
+    place: Place,
+    registry: RegistryClient,
+    /// By path; any other gets an empty body.
+    replies: Arc<Mutex<BTreeMap<String, Reply>>>,
+    asked: Arc<Mutex<Vec<String>>>,
+    snapshot: Vec<u8>,
+}
+
+impl Site {
+    async fn new() -> Self {
+        let place = Place::new(5);
+        place.export("exported").unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let http = crate::http_client(Duration::from_secs(60)).unwrap();
+        let site = Self {
+            registry: RegistryClient::at(
+                http,
+                url.parse().unwrap(),
+                "the-token-of-a-test".parse().unwrap(),
+            ),
+            replies: Arc::default(),
+            asked: Arc::default(),
+            snapshot: fs::read(place.path("exported")).unwrap(),
+            place,
+        };
+        let own = registry_backup::encrypt(PASSWORD, Some(&authority()), b"{}");
+        site.reply("/backup/registry", whole(own));
+        site.reply(
+            "/genesis",
+            whole(fs::read(site.place.path("genesis.json")).unwrap()),
+        );
+        let sources = [1, 2, 3].map(|number| source(number, 1));
+        site.reply(
+            "/backup/sources",
+            whole(serde_json::to_vec(&sources).unwrap()),
+        );
+        site.reply("/nodes/node1/snapshot", whole(site.snapshot.clone()));
+        let (replies, asked) = (Arc::clone(&site.replies), Arc::clone(&site.asked));
+        tokio::spawn(async move {
+            loop {
+                let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+                let mut head = String::new();
+                while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await.unwrap() > 0
+                {
+                }
+                let length = head
+                    .lines()
+                    .find_map(|line| line.strip_prefix("content-length: "));
+                let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+                stream.read_exact(&mut body).await.unwrap();
+                let path = head.split([' ', '?']).nth(1).unwrap().to_owned();
+                let (body, length) = replies
+                    .lock()
+                    .unwrap()
+                    .get(&path)
+                    .cloned()
+                    .unwrap_or_default();
+                asked.lock().unwrap().push(path);
+                let head = format!(
+                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
+                );
+                stream
+                    .write_all(&[head.as_bytes(), &body].concat())
+                    .await
+                    .unwrap();
+            }
+        });
+        site
+    }
+
+    fn reply(&self, path: &str, reply: Reply) {
+        self.replies.lock().unwrap().insert(path.to_owned(), reply);
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.place.path("backups")
+    }
+
+    async fn take(&self, keep: usize, password: Option<&str>) -> anyhow::Result<Outcome> {
+        let options = TakeArgs {
+            keep: NonZeroUsize::new(keep),
+            state_only: false,
+            source: None,
+            cpu_percent: 100,
+            max_rate: 1 << 30,
+        };
+        let password = password.map(|text| Password::new(text.to_owned()));
+        take::take(
+            &self.registry,
+            &self.directory(),
+            &options,
+            password.as_ref(),
+        )
+        .await
+    }
+
+    fn reported(&self) -> String {
+        self.asked.lock().unwrap().last().unwrap().clone()
+    }
+
+    /// Returns what the directory holds beside its lock, sorted.
+    fn listed(&self) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.directory()).unwrap();
+        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
+        paths.retain(|path| !path.ends_with(".axolotl-lock"));
+        paths.sort();
+        paths
+    }
+
+    /// Copies a backup under another name, with a changed manifest.
+    fn copy(&self, of: &Outcome, name: &str, change: impl FnOnce(&mut Manifest)) -> PathBuf {
+        let (path, mut manifest) = (self.directory().join(name), of.manifest.clone());
+        fs::create_dir(&path).unwrap();
+        fs::copy(of.path.join(CHAIN), path.join(CHAIN)).unwrap();
+        name.clone_into(&mut manifest.name);
+        "2001-01-01T00:00:00.000Z".clone_into(&mut manifest.time);
+        change(&mut manifest);
+        fs::write(path.join(MANIFEST), serde_json::to_vec(&manifest).unwrap()).unwrap();
+        path
+    }
+}
+
+fn source(number: u64, oldest: u64) -> BackupSource {
+    BackupSource {
+        node: NodeId::numbered(number),
+        is_validator: true,
+        oldest_block: Height(oldest),
+    }
+}
+
+fn failure<T: std::fmt::Debug>(outcome: anyhow::Result<T>) -> String {
+    format!("{:#}", outcome.unwrap_err())
+}
+
+#[test]
+fn a_node_with_fewer_blocks_is_a_source_only_where_none_has_all() {
+    for (oldest, state_only, expected) in [
+        ([900, 1, 1], false, &[2, 3][..]),
+        ([900, 1, 1], true, &[1, 2, 3]),
+        ([900, 500, 500], false, &[2, 3, 1]),
+    ] {
+        let sources = (1..)
+            .zip(oldest)
+            .map(|(number, oldest)| source(number, oldest));
+        let expected: Vec<NodeId> = expected.iter().copied().map(NodeId::numbered).collect();
+        assert_eq!(take::candidates(sources.collect(), state_only), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_source_that_dies_or_sends_a_damaged_chain_is_followed_by_the_next() {
+    let site = Site::new().await;
+    let (mut damaged, length) = whole(site.snapshot.clone());
+    let half = damaged[..length / 2].to_vec();
+    damaged[length / 2] ^= 1;
+    site.reply("/nodes/node1/snapshot", (half, length));
+    site.reply("/nodes/node2/snapshot", whole(damaged));
+    site.reply("/nodes/node3/snapshot", whole(site.snapshot.clone()));
+    let good = site.take(1, None).await.unwrap();
+    assert_eq!(good.manifest.summary.source, NodeId::numbered(3));
+    assert!(fs::read(good.path.join(CHAIN)).unwrap() == site.snapshot);
+    assert_eq!(site.reported(), "/backup/success");
+
+    // A response that ends early without an error, as when the registry stops.
+    site.reply(
+        "/nodes/node3/snapshot",
+        whole(site.snapshot[..length - 1].to_vec()),
+    );
+    let text = failure(site.take(1, None).await);
+    for part in [
+        "node1: chain.snapshot broke off",
+        "node2: chain.snapshot: it is",
+        "truncated",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+    assert_eq!(site.reported(), "/backup/failure");
+    assert_eq!(site.listed(), [good.path], "the last good backup, alone");
+}
+
+#[tokio::test]
+async fn a_wrong_password_or_a_second_run_writes_nothing() {
+    let site = Site::new().await;
+    let text = failure(site.take(0, Some("another")).await);
+    assert!(text.contains("the password is not the one"), "{text}");
+    assert_eq!(site.listed(), [] as [PathBuf; 0]);
+
+    let running = Target::open(&site.directory()).unwrap();
+    let text = failure(site.take(0, None).await);
+    assert!(text.contains("another backup is being written"), "{text}");
+    assert!(running.partial().path().is_dir());
+}
+
+#[tokio::test]
+async fn retention_removes_only_older_backups_of_the_same_chain_and_kind() {
+    let site = Site::new().await;
+    let first = site.take(0, None).await.unwrap();
+    let old = site.copy(&first, "axolotl-old", |_| {});
+    let future = site.copy(&first, "axolotl-future", |m| {
+        m.time.replace_range(..4, "2999");
+    });
+    let mut kept = vec![
+        site.copy(&first, "axolotl-other", |m| m.genesis_hash = Hash([7; 32])),
+        site.copy(&first, "axolotl-state", |m| m.summary.state_only = true),
+        site.copy(&first, "axolotl-renamed", |m| m.name.push('x')),
+        site.copy(&first, "axolotl-annotated", |_| {}),
+        site.directory().join("axolotl-notes.txt"),
+    ];
+    fs::write(kept[3].join("README"), "mine").unwrap();
+    fs::write(&kept[4], "mine").unwrap();
+    // What a killed run leaves.
+    site.copy(&first, PARTIAL, |_| {});
+
+    let second = site.take(3, None).await.unwrap();
+    assert_eq!(second.removed, [old]);
+    let third = site.take(1, None).await.unwrap();
+    assert_eq!(third.removed, [future, second.path, first.path]);
+    kept.push(third.path);
+    kept.sort();
+    assert_eq!(site.listed(), kept);
+}
+
+#[tokio::test]
+async fn verifying_again_finds_damage_in_each_file() {
+    let site = Site::new().await;
+    let taken = site.take(0, None).await.unwrap();
+    let password_file = site.place.path("password");
+    fs::write(&password_file, PASSWORD).unwrap();
+    let mut args = VerifyArgs {
+        backup: taken.path.clone(),
+        password_file: Some(password_file),
+        output: OutputArgs { json: true },
+    };
+    verify(&args).await.unwrap();
+    args.password_file = None;
+    for name in archive::FILES {
+        let path = taken.path.join(name);
+        let bytes = fs::read(&path).unwrap();
+        fs::write(&path, &bytes[..bytes.len() - 2]).unwrap();
+        let text = failure(verify(&args).await);
+        assert!(text.contains(name), "{text}");
+        fs::write(&path, bytes).unwrap();
+    }
+    let key = axolotl_common::KeyPair::from_seed(&[77; 32]);
+    let foreign = registry_backup::encrypt(PASSWORD, Some(&key), b"{}");
+    fs::write(taken.path.join(REGISTRY), foreign).unwrap();
+    args.password_file = Some(site.place.path("password"));
+    let text = failure(verify(&args).await);
+    assert!(text.contains("not the authority key"), "{text}");
+}
