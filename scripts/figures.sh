@@ -13,6 +13,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib/speed.sh"
 # shellcheck source=scripts/lib/compare.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/compare.sh"
+# shellcheck source=scripts/lib/backup.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/backup.sh"
 
 usage() {
     cat <<'TEXT'
@@ -51,6 +53,8 @@ everything but compare, memory, speed, steady, scale, simulated, distance, failo
               (FIGURES_SIZES), and the next receipt after two of four are stopped; three times each (FIGURES_ROUNDS); 4 minutes
   serving     transfers per second and latency while a state of 3,000,000 accounts and slots is copied from the
               validators, over those without; 6 minutes
+  backup      transfers per second while backups run, over those without; then restores one and compares the state root.
+              FIGURES_ROUNDS (3) pairs of loads of FIGURES_DURATION (6) seconds; 2 minutes
   memory      memory of every process under steady load; an hour. Writes the samples to
               memory.csv in the target directory, and the plot to docs/memory-500.svg
   state-root  cost of state roots over large contracts; 20 minutes
@@ -458,7 +462,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        spares | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
+        spares | backup | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2
@@ -466,7 +470,7 @@ for argument in "$@"; do
         ;;
     esac
 done
-(($#)) || set -- load highest growth spares serving state-root hostile scenarios gateway subscribers logs \
+(($#)) || set -- load highest growth spares serving backup state-root hostile scenarios gateway subscribers logs \
     traces metrics dashboards reads
 
 say "commit $(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \
