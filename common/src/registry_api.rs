@@ -22,6 +22,7 @@ pub use self::{
         SignedDirective, StagedDraft, StopReason, control_path,
     },
     failure::ConsensusFailure,
+    history::{DataBudget, HistoryReport},
     notice::{Coded, Notice},
     observers::ObserverStatus,
     operator::{PlanResponse, ScaleRequest},
@@ -55,6 +56,7 @@ mod changes;
 mod data;
 mod directives;
 mod failure;
+mod history;
 mod notice;
 mod observers;
 mod operator;
@@ -283,6 +285,9 @@ pub struct Heartbeat {
     /// Whether the node keeps the state of every block since the genesis.
     #[serde(default)]
     pub archive: bool,
+    /// How the node retains blocks; absent if it cannot be a full copy, because of `HISTORY_BLOCKS` or its release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<HistoryReport>,
 }
 
 /// Answer to a heartbeat.
@@ -369,6 +374,15 @@ pub struct NodeStatus {
     /// shrink.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_full_in_s: Option<u64>,
+    /// The same in whole days.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_full_in_days: Option<u64>,
+    /// Lowest height from which on the node holds every block, by its last heartbeat.
+    #[serde(default)]
+    pub oldest_block: Height,
+    /// Whether the node is designated to keep every block, so that others may prune to their `DATA_BUDGET`.
+    #[serde(default)]
+    pub full_copy: bool,
     /// Fault of a node that reports in time, with a stable code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub symptom: Option<Symptom>,

@@ -186,6 +186,26 @@ tests:
               summary: A disk is predicted to fill up within a day
               description: 'node1 is running out of disk space'
               runbook: docs/runbooks.md#axolotldiskfullwithinaday
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_disk_full_in_seconds{instance="registry:9090", job="axolotl-registry", node="node1"}'
+        values: '691200x60 302400x60'
+    alert_rule_test:
+      - eval_time: 80m
+        alertname: AxolotlDiskFullWithinAWeek
+        exp_alerts: []
+      - eval_time: 100m
+        alertname: AxolotlDiskFullWithinAWeek
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              node: node1
+              severity: warning
+            exp_annotations:
+              summary: A disk is predicted to fill up within a week
+              description: 'node1 has disk space for 3.5 days'
+              runbook: docs/runbooks.md#axolotldiskfullwithinaweek
   - interval: 15s
     input_series:
       - series: 'axolotl_consensus_future_proposals_total{instance="node1:8080", job="axolotl-node", node="node1"}'

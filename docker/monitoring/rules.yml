@@ -141,6 +141,16 @@ groups:
           summary: A disk is predicted to fill up within a day
           description: "{{ $labels.node }} is running out of disk space"
           runbook: docs/runbooks.md#axolotldiskfullwithinaday
+      - alert: AxolotlDiskFullWithinAWeek
+        expr: >-
+          axolotl_registry_disk_full_in_seconds / 86400 < 7
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk is predicted to fill up within a week
+          description: '{{ $labels.node }} has disk space for {{ $value | printf "%.1f" }} days'
+          runbook: docs/runbooks.md#axolotldiskfullwithinaweek
       - alert: AxolotlBackupOverdue
         expr: >-
           axolotl_registry_warnings{code="backup_overdue"} == 1

@@ -36,10 +36,11 @@ use axolotl_service::{
 use clap::Args;
 
 pub use fault::{SettingFault, ValueFault};
+pub use history::Retention;
 pub use line::{Line, unknown_variables};
 pub use traces::TraceSettings;
 
-use history::{BlocksKept, StateKept};
+use history::{BlocksKept, BytesKept, StateKept};
 use memory::MemoryBudget;
 
 /// A value as it was given, with the result of parsing it.
@@ -177,6 +178,10 @@ pub struct NodeArgs {
     /// Number of blocks to retain with their receipts, or `all`; older ones are pruned once no other node needs them.
     #[arg(long, env = "HISTORY_BLOCKS", default_value = "all")]
     history_blocks: Given<BlocksKept>,
+    /// Size budget for the data directory, such as `100g`; unlimited if unset. Above it the node prunes old blocks that the
+    /// registry's full copies hold. Full copies and archive nodes ignore it.
+    #[arg(long, env = "DATA_BUDGET")]
+    data_budget: Option<Given<BytesKept>>,
     /// Retention of historical state for calls, balances and proofs: a duration such as `30m`, a number of blocks, or
     /// `all` (archive node). The minimum is 128 blocks.
     #[arg(long, env = "STATE_HISTORY", default_value = "30m")]
@@ -313,8 +318,8 @@ pub struct Config {
     pub sync: SyncMode,
     /// A block that is known to be of the chain.
     pub trusted_block: Option<TrustedBlock>,
-    /// How many blocks are kept; `None` for all.
-    pub history_blocks: Option<u64>,
+    /// Which blocks are kept.
+    pub retention: Retention,
     /// How far back the state of blocks is kept.
     pub state_history: StateHistory,
     /// Whether transactions are found by address.
@@ -410,6 +415,13 @@ impl NodeArgs {
         let trusted_block = trusted_block.filter(|given| !given.text.is_empty());
         let trusted_block = trusted_block.and_then(|given| faults.take("TRUSTED_BLOCK", given));
         let history_blocks = faults.take("HISTORY_BLOCKS", &self.history_blocks);
+        let data_budget = self.data_budget.as_ref();
+        let data_budget = data_budget.filter(|given| !given.text.is_empty());
+        let data_budget = data_budget.and_then(|given| faults.take("DATA_BUDGET", given));
+        if data_budget.is_some() {
+            let keeps_all = history_blocks.is_none_or(|blocks| blocks.0.is_none());
+            faults.check(keeps_all, || SettingFault::TwoRetentions);
+        }
         let state_history = faults.take("STATE_HISTORY", &self.state_history);
         let address_index = self.address_index.as_ref();
         let address_index = address_index
@@ -559,7 +571,7 @@ impl NodeArgs {
                     (mode, ..) => mode,
                 },
                 trusted_block,
-                history_blocks: history_blocks?.0,
+                retention: Retention::of(history_blocks?, data_budget, state_history?),
                 state_history: state_history?.0,
                 address_index: match address_index {
                     Some(given) => given?,

@@ -20,6 +20,7 @@ pub mod app;
 mod backfill;
 mod catch_up;
 pub mod config;
+mod history;
 pub mod metrics;
 pub(crate) mod node;
 pub mod process;

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_chain::{Chain, MIN_BLOCKS};
+use axolotl_chain::Chain;
 use axolotl_common::{
     Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{CatchUp, ChangeReport, LatencyReport, NodeSelfStatus, Notice, VoteReport},
@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use crate::{
     admin::{Readiness, Starting},
     catch_up::Pace,
+    history::History,
     metrics::Sample,
     release::VERSIONS,
     resources::ResourceMeter,
@@ -41,8 +42,8 @@ pub(crate) struct Node {
     pub(crate) sync: sync::SyncHandle,
     /// Which epochs are known from the registry.
     pub(crate) trust: sync::Trust,
-    /// Blocks that the node is to hold; `None` for all.
-    pub(crate) keep: Option<u64>,
+    /// Which blocks the node is to hold.
+    pub(crate) history: History,
     /// Whether the node is configured to keep all state.
     pub(crate) keeps_all_state: bool,
     pub(crate) data: Arc<DataDir>,
@@ -157,9 +158,7 @@ impl Node {
 
     /// Returns the lowest block that the node is to hold.
     pub(crate) fn floor(&self) -> Height {
-        let head = self.chain.head().height();
-        let kept = |keep: u64| head.0.saturating_sub(keep.max(MIN_BLOCKS)).max(1);
-        Height(self.keep.map_or(1, kept))
+        self.history.floor(self.chain.head().height())
     }
 
     /// Returns whether blocks that the node is to hold are missing below its oldest one. What it has dropped it does not lack.

@@ -70,6 +70,7 @@ impl ResourceMeter {
                 memory_bytes: proc_fs::resident_bytes(pid)?,
                 disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
                 disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+                disk_id: (disk.f_fsid ^ (disk.f_fsid >> 32)) as u32,
                 data_bytes: data_bytes(&self.data_dir),
                 reads: self.reads.take(time),
                 finality: self.finality.summary(now),

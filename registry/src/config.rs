@@ -599,6 +599,8 @@ impl Config {
                         RuntimeKind::Docker => docker.as_ref()?.engines.len() <= 1,
                         RuntimeKind::Kubernetes | RuntimeKind::None => false,
                     },
+                    disk_forecast_window: limits.disk_forecast_window,
+                    full_copies: limits.full_copies,
                     takes_lease: runtime? == RuntimeKind::Kubernetes,
                 },
                 gateway: gateway?,

@@ -50,6 +50,11 @@ struct CodeLabel {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct NodeLabel {
+    node: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ZoneLabels {
     zone: String,
     loss: &'static str,
@@ -108,7 +113,7 @@ fn state_name(state: NodeState) -> String {
     format!("{state:?}").to_lowercase()
 }
 
-/// The metrics. Label values come from enums and status codes: their number is bounded.
+/// The metrics. Label values come from enums, status codes and approved nodes: their number is bounded.
 #[derive(Debug)]
 struct Series {
     events: Family<EventLabels, Counter>,
@@ -123,6 +128,7 @@ struct Series {
     recoveries: Histogram,
     warnings: Family<CodeLabel, Level>,
     zones: Family<ZoneLabels, Level>,
+    disk_full_in: Family<NodeLabel, Level>,
     validators: Level,
     voting: Level,
     quorum: Level,
@@ -155,6 +161,7 @@ impl Default for Series {
             recoveries: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
             zones: Family::default(),
+            disk_full_in: Family::default(),
             validators: Level::default(),
             voting: Level::default(),
             quorum: Level::default(),
@@ -247,6 +254,12 @@ impl Series {
             &["zone", "loss"],
             "Validators by zone, with the effect of losing the zone: replacement (the chain keeps running), recovery or stop",
             self.zones.clone(),
+        );
+        catalog.gauge(
+            "axolotl_registry_disk_full_in_seconds",
+            &["node"],
+            "Time until a node's disk is full or its data reaches NODE_DISK, at the recent rate of growth; absent without growth",
+            self.disk_full_in.clone(),
         );
         let levels = [
             (
@@ -344,6 +357,15 @@ impl Series {
             };
             let validators = found.validators.len() as u64;
             self.zones.get_or_create(&labels).set(validators);
+        }
+        self.disk_full_in.clear();
+        for node in status.nodes.values().filter(|node| node.approved) {
+            if let Some(seconds) = node.disk_full_in_s {
+                let node = node.id.to_string();
+                self.disk_full_in
+                    .get_or_create(&NodeLabel { node })
+                    .set(seconds);
+            }
         }
         let margin = QuorumMargin::of(status);
         self.validators

@@ -6,7 +6,7 @@
 //! and continues. A runtime that does not answer is asked again at the next tick; nothing is started
 //! meanwhile.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
@@ -65,7 +65,16 @@ impl Reconciler {
     }
 
     /// Runs until the registry ends. The nodes that it started continue to run.
-    pub async fn run(mut self) {
+    pub async fn run(self) {
+        // Side by side, so that a slow call about a volume never delays healing.
+        let volumes = expand_volumes(self.registry.clone(), Arc::clone(&self.runtime), self.tick);
+        tokio::select! {
+            () = self.reconcile() => {}
+            Err(error) = volumes => tracing::debug!(%error, "the reconciler ends with the registry"),
+        }
+    }
+
+    async fn reconcile(mut self) {
         let ending = self.registry.ending().clone();
         loop {
             let next = match self.pass().await {
@@ -261,5 +270,25 @@ impl Reconciler {
         self.check().await?;
         self.looked = Some(self.registry.now());
         Ok(true)
+    }
+}
+
+/// Asks the runtime at every tick to expand the volumes that run short, and reports those that it does not.
+async fn expand_volumes(
+    registry: Registry,
+    runtime: Arc<dyn Runtime>,
+    tick: Duration,
+) -> Result<Infallible, ServiceError> {
+    loop {
+        sleep(tick).await;
+        let mut faults = Vec::new();
+        for volume in registry.short_volumes().await? {
+            match runtime.expand(&volume).await {
+                Ok(Some(bytes)) => registry.volume_expanding(volume.node, bytes).await?,
+                Ok(None) => {}
+                Err(fault) => faults.push((volume.node, Notice::new(fault.code(), &fault))),
+            }
+        }
+        registry.report_unexpanded(faults).await;
     }
 }

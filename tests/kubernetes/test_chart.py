@@ -36,7 +36,7 @@ EVERYTHING = {
     "imagePullSecrets": [{"name": "pull"}],
     "filesSecret": "mine",
     "genesis": "{}",
-    "nodes": {"podTemplate": TEMPLATE, "storage": {"className": "fast"}},
+    "nodes": {"podTemplate": TEMPLATE, "storage": {"className": "fast", "limit": "500Gi"}},
     "registry": {"podTemplate": TEMPLATE, "readZones": True, "storage": {"className": "fast"}},
     "gateway": {"podTemplate": TEMPLATE, "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}}},
 }
@@ -167,6 +167,7 @@ def test_no_variable_overrides_a_setting_silently():
         ({"setings": {}}, "setings"),
         ({"nodes": {"storage": {"class": "fast"}}}, "class"),
         ({"nodes": {"spares": 17}}, "spares"),
+        ({"nodes": {"storage": {"limit": "500 GB"}}}, "limit"),
         ({"nodes": {"podTemplate": {"spec": {"hostNetwork": True}}}}, "hostNetwork"),
         ({"gateway": {"podTemplate": {"spec": {"tolerations": [{"efect": "NoSchedule"}]}}}}, "efect"),
         ({"gateway": {"podTemplate": {"metadata": {"labels": {"app.kubernetes.io/name": "x"}}}}}, "is set by the chart"),

@@ -121,8 +121,8 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         "BACKUP_MAX_AGE" => "off".to_owned(),
         "HTTPS_PROXY" => "http://127.0.0.1:1".to_owned(),
         "NO_PROXY" | "REGISTRY_HOSTS" | "ZONE" => "example".to_owned(),
-        "NODE_CPUS" | "TARGET_NODES" => "2".to_owned(),
-        "MEMORY_BUDGET" | "NODE_DISK" | "PROCESS_NODE_MEMORY" => "8g".to_owned(),
+        "FULL_COPIES" | "NODE_CPUS" | "TARGET_NODES" => "2".to_owned(),
+        "DATA_BUDGET" | "MEMORY_BUDGET" | "NODE_DISK" | "PROCESS_NODE_MEMORY" => "8g".to_owned(),
         "OBSERVER_TARGET_RPS" | "RPC_MAX_LOG_BLOCKS" => "1000".to_owned(),
         _ => match &setting.value {
             Some(default) => default.clone(),

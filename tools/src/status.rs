@@ -234,6 +234,9 @@ pub(crate) fn render(
     if let Some(next) = status.forks.and_then(|forks| forks.next) {
         line(&mut text, &format!("Next fork: {next}"));
     }
+    for words in disks(status) {
+        line(&mut text, &words);
+    }
     for warning in &status.warnings {
         let words = Colour::Yellow.paint(&warning.message, colours);
         line(&mut text, &format!("Warning: {words}"));
@@ -277,6 +280,30 @@ pub(crate) fn render(
     text
 }
 
+/// Returns a line about the disk that is full first, and one about the full copies, where there are any.
+fn disks(status: &StatusResponse) -> impl Iterator<Item = String> {
+    let nodes = in_order(status);
+    let approved = nodes.iter().filter(|node| node.approved);
+    let first = approved
+        .filter_map(|node| Some((node.disk_full_in_s?, &node.id)))
+        .min();
+    let first =
+        first.map(|(seconds, node)| format!("First disk full in {} ({node})", time_left(seconds)));
+    let copies = nodes.iter().filter(|node| node.full_copy);
+    let copies: Vec<&str> = copies.map(|node| node.id.as_str()).collect();
+    let copies = (!copies.is_empty()).then(|| format!("Full copies: {}", copies.join(", ")));
+    first.into_iter().chain(copies)
+}
+
+/// Formats the time until a disk is full.
+fn time_left(seconds: u64) -> String {
+    match seconds / 86_400 {
+        0 | 1 => format!("{} h", seconds / 3_600),
+        days @ 2..1_000 => format!("{days} days"),
+        _ => "1000+ days".to_owned(),
+    }
+}
+
 /// Returns the nodes in the order of their numbers.
 pub(crate) fn in_order(status: &StatusResponse) -> Vec<&NodeStatus> {
     let mut nodes: Vec<&NodeStatus> = status.nodes.values().collect();
@@ -294,6 +321,7 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
         "MEMORY",
         "DISK FREE",
         "OF",
+        "FULL IN",
         "FINALITY P50",
         "P99",
         "READS/S",
@@ -313,13 +341,14 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
             text(|found| format!("{} MB", found.memory_bytes / 1_000_000)),
             text(|found| format!("{} GB", found.disk_free_bytes / 1_000_000_000)),
             text(|found| format!("{} GB", found.disk_total_bytes / 1_000_000_000)),
+            plain(node.disk_full_in_s.map_or(UNKNOWN.to_owned(), time_left)),
             time(finality.map(|finality| finality.p50_ms)),
             time(finality.map(|finality| finality.p99_ms)),
             plain(reads.map_or(UNKNOWN.to_owned(), |reads| reads.per_second.to_string())),
             time(reads.map(|reads| reads.p99_ms)),
         ]
     };
-    let rows: Vec<[Cell; 9]> = in_order(status).iter().map(row).collect();
+    let rows: Vec<[Cell; 10]> = in_order(status).iter().map(row).collect();
     table::render(headings, &rows, colours)
 }
 
@@ -476,13 +505,33 @@ node10  healthy  validator  128     3      0     2 min ago  http://127.0.0.1:854
         let found = json!({"cpu_percent": 130, "memory_bytes": 210_000_000_u64, "disk_free_bytes": 8_000_000_000_u64,
             "disk_total_bytes": 64_000_000_000_u64, "finality": {"p50_ms": 41, "p99_ms": 230},
             "reads": {"per_second": 50, "p50_ms": 2, "p99_ms": 8}});
+        busy.disk_full_in_s = Some(12 * 86_400 + 5);
         busy.resources = serde_json::from_value(found).unwrap();
         let expected = "\
-NODE    CPU    MEMORY  DISK FREE  OF     FINALITY P50  P99     READS/S  READ P99
-node2   130 %  210 MB  8 GB       64 GB  41 ms         230 ms  50       8 ms
-node10  -      -       -          -      -             -       -        -
+NODE    CPU    MEMORY  DISK FREE  OF     FULL IN  FINALITY P50  P99     READS/S  READ P99
+node2   130 %  210 MB  8 GB       64 GB  12 days  41 ms         230 ms  50       8 ms
+node10  -      -       -          -      -        -             -       -        -
 ";
         assert_eq!(resources(&status, false), expected);
+    }
+
+    #[test]
+    fn the_disk_that_is_full_first_and_the_full_copies_are_shown() {
+        for (seconds, shown) in [
+            (30 * 3_600, "30 h"),
+            (9 * 86_400, "9 days"),
+            (1 << 40, "1000+ days"),
+        ] {
+            let mut status = status();
+            for (node, seconds) in status.nodes.values_mut().zip([seconds, 2 * seconds]) {
+                (node.disk_full_in_s, node.full_copy, node.approved) = (Some(seconds), true, true);
+            }
+            let first = status.nodes.keys().next().unwrap();
+            let text = render(&status, None, now(), false);
+            let lines =
+                format!("\nFirst disk full in {shown} ({first})\nFull copies: node2, node10\n");
+            assert!(text.contains(&lines), "{text}");
+        }
     }
 
     #[test]

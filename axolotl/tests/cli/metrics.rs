@@ -126,6 +126,7 @@ fn every_alert_has_a_runbook_and_tests() {
         "system/backups",
         "system/cannot_heal",
         "system/clocks",
+        "system/disks",
         "system/docker_healing",
         "system/lying_proposer",
         "system/observers",

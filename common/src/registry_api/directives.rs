@@ -10,7 +10,7 @@ use super::Notice;
 use crate::{
     authority::Appointment,
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
-    ids::{Epoch, NodeId},
+    ids::{Epoch, Height, NodeId},
     membership::{EpochRecord, SignedRecord},
     recovery::{Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement},
 };
@@ -80,6 +80,15 @@ pub enum Directive {
         draft: Box<EpochRecord>,
         /// Nodes that hold the adopted block.
         holders: Vec<PublicKey>,
+    },
+    /// Become a full copy: promise durably to keep every block, and fetch those that are missing. No directive undoes this.
+    KeepHistory,
+    /// Prune blocks to meet the size budget, once. A full copy ignores this.
+    Prune {
+        /// Blocks at and above this height stay.
+        below: Height,
+        /// Full copies that hold all blocks below it. The node prunes only while it is connected to each of them.
+        copies: Vec<PublicKey>,
     },
 }
 

@@ -14,6 +14,9 @@ pub struct Resources {
     pub disk_free_bytes: u64,
     /// Size of that disk, bytes.
     pub disk_total_bytes: u64,
+    /// Hash of that file system's ID, the same for nodes that share it; 0 if unknown.
+    #[serde(default)]
+    pub disk_id: u32,
     /// Size of the files in the data directory, bytes; 0 where the node does not say.
     #[serde(default)]
     pub data_bytes: u64,

@@ -34,6 +34,8 @@ nodes:
   memory: 512Mi
   storage:
     size: 10Gi
+    # Volumes are expanded up to this size as they fill, if their class has allowVolumeExpansion. Empty: never.
+    limit: ""
     # Empty: the cluster's default class.
     className: ""
     accessMode: ReadWriteOnce

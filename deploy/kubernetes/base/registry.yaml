@@ -44,6 +44,7 @@ spec:
             # From node-image.yaml.
             - {name: KUBERNETES_IMAGE, value: axolotl-node}
             # Of each node. KUBERNETES_STORAGE_CLASS names a class; unset, the cluster's default counts.
+            # KUBERNETES_STORAGE_LIMIT lets volumes grow.
             - {name: KUBERNETES_STORAGE_SIZE, value: 10Gi}
             # Each node's token names the CA of this port.
             - {name: TLS_PORT, value: "9443"}

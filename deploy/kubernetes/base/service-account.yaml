@@ -20,10 +20,10 @@ rules:
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # Their data, and the tokens that admit them.
+  # Their data, and the tokens that admit them. `patch` expands volumes, up to KUBERNETES_STORAGE_LIMIT.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, list, create, delete]
+    verbs: [get, list, create, patch, delete]
   # `get` is for the registry's own back-up. Who may create pods can read every secret of the namespace anyway.
   - apiGroups: [""]
     resources: [secrets]

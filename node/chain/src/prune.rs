@@ -48,9 +48,18 @@ impl Chain {
         let dropped = self.inner.blocks.drop_below(bound, &stays);
         if self.inner.keep_failure(dropped.map_err(Into::into))? {
             let oldest = self.oldest_block();
-            tracing::info!(%oldest, "pruned old blocks (HISTORY_BLOCKS)");
+            tracing::info!(%oldest, "pruned old blocks");
         }
         Ok(())
+    }
+
+    /// Drops the oldest blocks until `bytes` are freed, within the limits of [`Chain::prune`].
+    ///
+    /// # Errors
+    /// When the block log fails.
+    pub fn prune_bytes(&self, bytes: u64, needed: Height) -> Result<(), StorageError> {
+        let enough = self.inner.blocks.height_freeing(bytes)?;
+        self.prune(MIN_BLOCKS, needed.min(enough))
     }
 }
 

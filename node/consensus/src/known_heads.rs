@@ -28,6 +28,12 @@ impl KnownHeads {
         }
     }
 
+    /// Forgets the validators that are in none of `sets`. Where full copies exist, those can fetch their blocks there.
+    pub fn forget_replaced(&mut self, sets: &[Option<&ValidatorSet>]) {
+        self.known
+            .retain(|key, _| sets.iter().flatten().any(|set| set.contains(key)));
+    }
+
     /// Notes the `reports` of connected peers, and returns the lowest head of the validators of the epochs `sets`, of which the
     /// first is in force; `None` while a quorum is not heard: a validator that is needed to go on may need any block.
     pub fn needed(

@@ -17,6 +17,10 @@ axolotl_common::mutants! {
     VolumeIgnored,
     /// The node drops old blocks whichever validators still need them.
     PrunedAboveHeads,
+    /// A full copy prunes when a permit arrives that was issued before its promise.
+    FullCopyPrunes,
+    /// The node prunes by a permit although the full copies that it names are gone.
+    PermitUnchecked,
     /// The node seals even when it sees its chain alive.
     VetoIgnored,
     /// The node applies the exit veto without any evidence.

@@ -54,6 +54,7 @@ use crate::{
     backfill,
     catch_up::Pace,
     config::Config,
+    history::History,
     metrics::Metrics,
     node::Node,
     prune,
@@ -382,6 +383,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     critical.spawn(async move { Ok(sync_task.await.context("sync failed")??) });
     critical.spawn(events::follow(chain.clone(), engine.clone(), sync.clone()));
 
+    let (history, history_requests) = History::open(config.retention, Arc::clone(&data));
     let node = Arc::new(Node {
         label: watch::Sender::new(label.clone()),
         volume_id: data.volume_id(),
@@ -393,7 +395,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         engine: engine.clone(),
         sync: sync.clone(),
         trust,
-        keep: config.history_blocks,
+        history,
         keeps_all_state: config.state_history == axolotl_chain::StateHistory::All,
         data: Arc::clone(&data),
         pace: Pace::default(),
@@ -469,9 +471,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         Arc::clone(&data),
         link,
     ));
-    if let Some(keep) = config.history_blocks {
-        critical.spawn(prune::run(Arc::clone(&node), keep));
-    }
+    critical.spawn(prune::run(Arc::clone(&node), history_requests));
     let scrub = scrub::run(chain.clone(), network, data.clone(), config.scrub_interval);
     critical.spawn(scrub);
     critical.spawn(scrub::watch_store(chain.clone()));

@@ -64,6 +64,7 @@ pub(super) async fn open_chain(
         awaits_state_from: awaits_state_from(config, &spec, data),
         state_history: config.state_history,
         address_index: Some(config.address_index),
+        segment_bytes: config.retention.segment_bytes(),
         ..StorageOptions::within(config.memory_budget)
     };
     let opened = tokio::task::spawn_blocking(move || {

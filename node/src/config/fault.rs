@@ -40,6 +40,11 @@ pub enum SettingFault {
     /// Two listeners share a port.
     #[error("PORT, HTTP_PORT and RPC_PORT must differ")]
     SamePorts,
+    /// Blocks are limited both by number and by size.
+    #[error(
+        "HISTORY_BLOCKS and DATA_BUDGET are both set; choose one (only DATA_BUDGET preserves full copies of the chain)"
+    )]
+    TwoRetentions,
     /// The node has no label.
     #[error("NODE_ID is not set, and is required without REGISTRY_URL")]
     NoLabel,

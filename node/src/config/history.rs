@@ -4,6 +4,57 @@ use std::str::FromStr;
 
 use axolotl_chain::{MIN_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
 use axolotl_service::user_file;
+use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
+
+/// Smallest `DATA_BUDGET`: less is most likely a number without its unit.
+const MIN_BUDGET_BYTES: u64 = 16 << 20;
+/// Blocks are pruned in whole segments, so a budget spans at least this many.
+const SEGMENTS_PER_BUDGET: u64 = 16;
+
+/// Which blocks a node keeps by its settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retention {
+    /// Every block.
+    All,
+    /// So many of the newest.
+    Blocks(u64),
+    /// As many as fit, with all other data, into so many bytes.
+    Bytes(u64),
+}
+
+impl Retention {
+    pub(super) fn of(blocks: BlocksKept, budget: Option<BytesKept>, state: StateKept) -> Self {
+        match (blocks.0, budget) {
+            (Some(blocks), _) => Self::Blocks(blocks),
+            // The successor of an archive node replays its blocks.
+            (None, Some(BytesKept(bytes))) if state.0 != StateHistory::All => Self::Bytes(bytes),
+            (None, _) => Self::All,
+        }
+    }
+
+    /// Returns the size of a segment of the block log.
+    pub(crate) fn segment_bytes(self) -> u64 {
+        let usual = BLOCK_LOG_OPTIONS.segment_bytes;
+        match self {
+            Self::Bytes(budget) => usual.min(budget / SEGMENTS_PER_BUDGET),
+            Self::All | Self::Blocks(_) => usual,
+        }
+    }
+}
+
+/// The value of `DATA_BUDGET`, bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BytesKept(u64);
+
+impl FromStr for BytesKept {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let size = user_file::value::size(text).filter(|size| *size >= MIN_BUDGET_BYTES);
+        size.map(Self)
+            .ok_or("expected a size such as 512m or 100g, 16 MiB at least")
+    }
+}
 
 /// The value of `STATE_HISTORY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -161,3 +161,26 @@ fn empty_values_are_none_or_faults() {
     assert_eq!(error.0.len(), 2, "{error}");
     assert_eq!(error.0[0], ValueFault::Empty.of("PORT", ""), "{error}");
 }
+
+#[test]
+fn only_a_setting_limits_the_blocks() {
+    let retention = |flags: &[&str]| {
+        let line = [&["--registry-url=http://registry:9090"], flags].concat();
+        read(&line).map(|config| config.retention)
+    };
+    assert_eq!(retention(&[]), Ok(Retention::All));
+    assert_eq!(retention(&["--data-budget="]), Ok(Retention::All));
+    let budget = "--data-budget=2 GiB";
+    assert_eq!(retention(&[budget]), Ok(Retention::Bytes(2 << 30)));
+    assert_eq!(
+        retention(&[budget, "--state-history=all"]),
+        Ok(Retention::All)
+    );
+    let both = retention(&[budget, "--history-blocks=5000"]).unwrap_err();
+    assert_eq!(both.0, [SettingFault::TwoRetentions]);
+    let no_unit = retention(&["--data-budget=100"]).unwrap_err().to_string();
+    assert!(
+        no_unit.starts_with("DATA_BUDGET=100: expected a size"),
+        "{no_unit}"
+    );
+}

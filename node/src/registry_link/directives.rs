@@ -16,7 +16,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{ObeyedAuthority, RegistryClient, control::LastDirective, peers::PeerList};
-use crate::node::Node;
+use crate::{history::HistoryRequest, node::Node};
 
 /// Name of the small record with the [`LastDirective`].
 pub(super) const DIRECTIVE_RECORD: &str = "directive";
@@ -126,6 +126,11 @@ impl Servant {
             // Lists of peers were applied before.
             Directive::Peers { .. } => {}
             Directive::Probe => self.prompt.notify_one(),
+            Directive::KeepHistory => self.node.history.request(HistoryRequest::Keep),
+            Directive::Prune { below, copies } => {
+                let request = HistoryRequest::Prune { below, copies };
+                self.node.history.request(request);
+            }
             Directive::Successor { epoch } => {
                 let answer = RecoveryAnswer {
                     successor: self.successor(epoch).await.map(Box::new),

@@ -150,6 +150,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let engine = node.engine.status();
     let evidence = engine.borrow().evidence.values().cloned().collect();
     let pool = node.txpool.stats();
+    let history = node.history.report(status.damaged_blocks > 0);
     Heartbeat {
         node_id: node.label(),
         incarnation: node.incarnation,
@@ -163,6 +164,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         tx_pool_queued: pool.count - pool.executable,
         data_lost: node.data.has_vanished(),
         archive: node.keeps_all_state && status.oldest_state <= Height(1),
+        history,
         peers: status.peers,
         reachable: status.reachable,
         syncing: is_behind(node, status.syncing, status.height),

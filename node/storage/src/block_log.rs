@@ -382,6 +382,33 @@ impl BlockLog {
         self.index.oldest()
     }
 
+    /// Returns the lowest height that [`Self::drop_below`] needs in order to free `bytes`, or as many as it can.
+    ///
+    /// # Errors
+    /// When the index cannot be read.
+    pub fn height_freeing(&self, bytes: u64) -> Result<Height, LogError> {
+        let (segments, _) = self.reader.bounds();
+        let (Some(first), Some(last)) = (segments.first(), segments.last()) else {
+            return Ok(self.oldest());
+        };
+        let kept = segments.iter().find(|base| **base - first >= bytes);
+        let kept = *kept.unwrap_or(last);
+        // Downwards, because backfilled and repaired blocks lie behind newer ones.
+        let (oldest, mut height) = (self.oldest(), self.top());
+        while height > oldest {
+            let below = Height(height.0 - 1);
+            if self
+                .index
+                .get(below)?
+                .is_none_or(|position| position < kept)
+            {
+                break;
+            }
+            height = below;
+        }
+        Ok(height)
+    }
+
     /// Removes the segments that hold only blocks below `height`. Blocks for which `stays` holds are appended again before,
     /// and stay readable. Returns whether a segment was removed. Older blocks that were fetched after newer ones stay until
     /// these are below `height`, too.

@@ -1,6 +1,7 @@
 //! One handler for each kind of input. Handlers coordinate the parts of the state, through their methods.
 
 pub(crate) mod announce;
+pub(crate) mod disks;
 pub(crate) mod healing;
 pub(crate) mod heartbeats;
 pub(crate) mod instances;

@@ -41,6 +41,12 @@ axolotl_common::mutants! {
     HistoryErased,
     /// The registry removes the last copy of old blocks: it counts nodes that lack them.
     LastCopyErased,
+    /// The registry permits pruning before the nodes that it designated as full copies have promised to be that.
+    PromiseNotAwaited,
+    /// The registry permits pruning while a full copy is still backfilling.
+    PartialCopyCounts,
+    /// The registry permits pruning of blocks that a full copy has not received yet.
+    LaggingCopyCounts,
     /// The registry removes data and keys while a recovery is open.
     KeptInVain,
     /// The registry acts without the lease of its cluster.

@@ -4,14 +4,17 @@ pub mod disk;
 pub mod liveness;
 pub mod tokens;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use axolotl_common::{
     Height, NodeId, PublicKey,
-    registry_api::{Directive, Heartbeat},
+    registry_api::{DataBudget, Directive, Heartbeat, HistoryReport},
 };
 
-use self::disk::DiskTrend;
+use self::disk::{DiskContext, DiskTrend};
 use crate::{
     Now,
     types::{
@@ -34,6 +37,16 @@ impl Node {
             .beat
             .as_ref()
             .is_some_and(|(_, beat)| beat.data_lost)
+    }
+
+    /// Returns how the node retains blocks, by its last heartbeat.
+    pub(crate) fn history(&self) -> Option<HistoryReport> {
+        self.live.beat.as_ref()?.1.history
+    }
+
+    /// Returns the size budget that applies to the node, by its last heartbeat.
+    pub(crate) fn budget(&self) -> Option<DataBudget> {
+        self.history()?.applied_budget()
     }
 }
 
@@ -120,7 +133,9 @@ impl Nodes {
                     refusals: Bucket::of_key(),
                     stream: 0,
                     caught_up_since: None,
-                    disk: DiskTrend::default(),
+                    disk: DiskTrend::restored(record.growth),
+                    is_fetching: false,
+                    history_ordered: None,
                     orders: VecDeque::new(),
                 };
                 self.nodes
@@ -206,6 +221,27 @@ impl Nodes {
         }
     }
 
+    /// Queues a directive about a node's blocks, unless it got one within `interval`.
+    pub(crate) fn order_history(
+        &mut self,
+        label: &NodeId,
+        order: Directive,
+        interval: Duration,
+        out: &mut Output,
+    ) {
+        let now = out.at.now;
+        // It displaces no other directive, and does not wait for a stream: it would be out of date.
+        if let Some(Node { live, .. }) = self.nodes.get_mut(label)
+            && live.stream != 0
+            && live.orders.len() < MAX_DIRECTIVES
+            && live.history_ordered.is_none_or(|at| now >= at + interval)
+        {
+            live.history_ordered = Some(now);
+            live.orders.push_back(order);
+            out.push(Effect::NotifyStreams);
+        }
+    }
+
     /// Handles a heartbeat without a body: the node is alive, and its state is the one that it reported last.
     pub fn touch(&mut self, now: Now, wall_ms: u64, label: &NodeId) {
         if let Some(node) = self.nodes.get_mut(label) {
@@ -227,6 +263,8 @@ impl Nodes {
         beat: Heartbeat,
         is_caught_up: bool,
         disk_limit: Option<u64>,
+        disk_window: Duration,
+        is_neighbour_fetching: bool,
     ) {
         let Some(Node { live, .. }) = self.nodes.get_mut(&beat.node_id) else {
             return;
@@ -235,9 +273,16 @@ impl Nodes {
         live.heard_ms = at.wall_ms;
         live.head = beat.height;
         live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
-        // What a node fetches to catch up is no trend.
-        if let Some(resources) = beat.resources.filter(|_| beat.catching_up.is_none()) {
-            live.disk.add(at.now, disk::space(&resources, disk_limit).0);
+        let before = live.beat.as_ref().map(|(_, before)| before);
+        let was_fetching =
+            std::mem::replace(&mut live.is_fetching, disk::is_fetching(before, &beat));
+        if let Some(resources) = beat.resources {
+            let context = DiskContext {
+                window: disk_window,
+                limit: disk_limit,
+                is_fetching: was_fetching || live.is_fetching || is_neighbour_fetching,
+            };
+            live.disk.add(at.now, beat.incarnation, resources, context);
         }
         live.beat = Some((at.now, beat));
     }
@@ -316,6 +361,10 @@ pub struct Live {
     pub caught_up_since: Option<Now>,
     /// Space left for the node's data.
     pub disk: DiskTrend,
+    /// Whether the node was fetching data in bulk at its last heartbeat.
+    pub is_fetching: bool,
+    /// When the node was last sent a directive about its blocks.
+    pub history_ordered: Option<Now>,
     /// Directives other than those that let the node catch up, to be sent once; see [`MAX_DIRECTIVES`].
     pub orders: VecDeque<Directive>,
 }

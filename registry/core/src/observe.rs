@@ -8,6 +8,7 @@ pub(crate) mod expiry;
 pub(crate) mod fences;
 pub(crate) mod forks;
 pub(crate) mod forming;
+pub(crate) mod full_copies;
 pub(crate) mod history;
 pub(crate) mod load;
 pub(crate) mod places;
@@ -16,6 +17,7 @@ pub(crate) mod rollout;
 pub(crate) mod seats;
 pub(crate) mod snapshot;
 pub(crate) mod spares;
+pub(crate) mod volumes;
 
 #[cfg(test)]
 mod tests;

@@ -17,7 +17,7 @@ use crate::{
     Now,
     handlers::{
         announce::{Announced, Announcer},
-        healing,
+        disks as disk_reports, healing,
         healing::{Healing, Progress},
         instances::Instances,
         inventory::{Inventory, Sightings},
@@ -30,12 +30,13 @@ use crate::{
         upgrading::Upgrader,
     },
     membership::disruption::Budget,
-    observe::{budget, expiry, fences},
+    observe::{budget, expiry, fences, volumes},
     planner::observed::KeptStep,
     recovery::Recovery,
     state::State,
     types::{
         call::{CallError, Signed},
+        disks::{DiskEvent, ShortVolume},
         effect::{Effect, Moment, Outcome, Output},
         instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance},
         node::{Leaving, NodeRecord},
@@ -71,6 +72,8 @@ pub struct Core {
     signing_fault: Option<Notice>,
     /// Size of the registry's back-up in its cluster; 0 where there is none.
     backup_bytes: usize,
+    /// Volumes that the runtime failed to expand, with its reasons.
+    unexpanded: Vec<(NodeId, Notice)>,
     reports: warnings::ShellReports,
     announced: Announced,
     /// Reasons for waiting in the last plan.
@@ -116,6 +119,7 @@ impl Core {
             runtime_fault: None,
             signing_fault: None,
             backup_bytes: 0,
+            unexpanded: Vec::new(),
             reports: warnings::ShellReports::default(),
             announced: Announced::default(),
             waiting: Vec::new(),
@@ -257,7 +261,11 @@ impl Core {
         signed: Signed,
         beat: Heartbeat,
     ) -> Outcome<Result<HealthResponse, CallError>> {
-        self.turn(at, |core, out| core.registrar(out).heartbeat(signed, beat))
+        self.turn(at, |core, out| {
+            let health = core.registrar(out).heartbeat(signed, beat)?;
+            disk_reports::review(&mut core.state, &core.recovery, &signed.key, out);
+            Ok(health)
+        })
     }
 
     /// `GET /health`: returns the known state; counts as a heartbeat when the node signed the request.
@@ -515,7 +523,7 @@ impl Core {
             );
             warnings.extend(core.reports.warnings().map(|found| Notice::from(&found)));
             warnings.extend(
-                disks::disk_warnings(&core.state, core.backup_bytes)
+                disks::disk_warnings(&core.state, at.now, core.backup_bytes, &core.unexpanded)
                     .iter()
                     .map(Notice::from),
             );
@@ -604,6 +612,37 @@ impl Core {
     /// Records the size of the registry's back-up in its cluster, bytes.
     pub fn note_backup(&mut self, bytes: usize) {
         self.backup_bytes = bytes;
+    }
+
+    /// Returns the volumes that the runtime should expand; none while this registry must not act.
+    pub fn short_volumes(&self, now: Now) -> Vec<ShortVolume> {
+        let is_fenced = fences::fence(&self.state, &self.recovery, now).is_some();
+        match is_fenced || self.state.provenance.is_unconfirmed() {
+            true => Vec::new(),
+            false => volumes::short(&self.state, now),
+        }
+    }
+
+    /// The runtime accepted a request to expand a node's volume to so many bytes.
+    pub fn volume_expanding(&mut self, at: Moment, node: NodeId, bytes: u64) -> Outcome<()> {
+        let event = DiskEvent::VolumeExpanding {
+            node,
+            mib: bytes >> 20,
+        };
+        self.turn(at, |_, out| out.event(&Occurrence::Disk(event)))
+    }
+
+    /// Records the volumes that the runtime failed to expand, and logs each reason once.
+    pub fn note_unexpanded(&mut self, faults: Vec<(NodeId, Notice)>) {
+        let is_known = |fault: &Notice| {
+            self.unexpanded
+                .iter()
+                .any(|(_, known)| known.code == fault.code)
+        };
+        if let Some((node, fault)) = faults.iter().find(|(_, fault)| !is_known(fault)) {
+            tracing::warn!(%node, code = fault.code, "cannot expand the volume of {node}: {fault}");
+        }
+        self.unexpanded = faults;
     }
 
     /// Records why the last alert was not delivered; `None` when it was.

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod call;
+pub mod disks;
 pub mod effect;
 pub mod instance;
 pub mod kept;

@@ -13,6 +13,7 @@ use super::{
     cluster::{
         BUDGETS, CLAIMS, Cluster, ClusterError, EVENTS, PODS, Resource, SECRETS, Verb, core, named,
     },
+    volumes::new_claim,
 };
 
 /// Annotation of the storage class that claims without a class get.
@@ -95,6 +96,11 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
         let line = "the Role lacks create on events: kubectl describe will not show why a node was replaced";
         report.add(Mark::Unknown, line);
     }
+    if options.storage_limit.is_some() && !cluster.may(Verb::Patch, CLAIMS).await? {
+        let line =
+            "the Role lacks patch on persistentvolumeclaims, which KUBERNETES_STORAGE_LIMIT needs";
+        report.add(Mark::Missing, line);
+    }
     let policy = cluster.policy_version().await?;
     match policy {
         Some(version) => report.add(Mark::Good, format!("disruption budgets: policy/{version}")),
@@ -140,9 +146,13 @@ pub(super) async fn try_node(
         Ok(files) => files,
         Err(error) => return vec![("node files", Err(error))],
     };
+    let claim = match new_claim(cluster, options, &spec.node).await {
+        Ok(claim) => claim,
+        Err(error) => return vec![("PersistentVolumeClaim", Err(error))],
+    };
     let secret = options.secret(&spec.node, "check", "check", &files);
     let objects = [
-        ("PersistentVolumeClaim", CLAIMS, options.claim(&spec.node)),
+        ("PersistentVolumeClaim", CLAIMS, claim),
         ("Secret", SECRETS, secret),
         ("Pod", PODS, options.pod(&spec, "check", "check")),
     ];
@@ -164,7 +174,10 @@ async fn storage(cluster: &Cluster, options: &KubernetesOptions, report: &mut Re
     let path = named.map_or_else(|| path.to_owned(), |name| format!("{path}/{name}"));
     let is_default = |class: &Value| class["metadata"]["annotations"][DEFAULT_CLASS] == "true";
     match (cluster.read(classes, &path).await, named) {
-        (Ok(_), Some(name)) => report.add(Mark::Good, format!("storage class {name}")),
+        (Ok(class), Some(name)) => {
+            report.add(Mark::Good, format!("storage class {name}"));
+            expansion(&class, options, report);
+        }
         (Err(error), Some(name)) if error.is_missing() => {
             let line =
                 format!("storage class {name} not found; check KUBERNETES_STORAGE_CLASS");
@@ -172,9 +185,12 @@ async fn storage(cluster: &Cluster, options: &KubernetesOptions, report: &mut Re
         }
         (Ok(all), None) => {
             let mut classes = all["items"].as_array().into_iter().flatten();
-            match classes.any(is_default) {
-                true => report.add(Mark::Good, "default storage class"),
-                false => report.add(
+            match classes.find(|class| is_default(class)) {
+                Some(class) => {
+                    report.add(Mark::Good, "default storage class");
+                    expansion(class, options, report);
+                }
+                None => report.add(
                     Mark::Missing,
                     "no default storage class; set KUBERNETES_STORAGE_CLASS",
                 ),
@@ -187,5 +203,14 @@ async fn storage(cluster: &Cluster, options: &KubernetesOptions, report: &mut Re
         (Err(error), _) => {
             report.add(Mark::Unknown, format!("storage class: {error}"));
         }
+    }
+}
+
+/// Notes a storage class that cannot expand volumes although the settings ask for that.
+fn expansion(class: &Value, options: &KubernetesOptions, report: &mut Report) {
+    if options.storage_limit.is_some() && class["allowVolumeExpansion"] != true {
+        let line =
+            "the storage class lacks allowVolumeExpansion, which KUBERNETES_STORAGE_LIMIT needs";
+        report.add(Mark::Missing, line);
     }
 }

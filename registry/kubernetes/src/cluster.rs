@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use axolotl_registry_runtime::RuntimeFault;
 use http::{Method, Request, header::CONTENT_TYPE, uri::InvalidUri};
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::{Client, Config};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -258,6 +258,16 @@ impl Cluster {
 
     pub(super) async fn pod(&self, name: &str) -> Result<Option<Pod>, ClusterError> {
         match self.call(Verb::Get, PODS, name, "", None).await {
+            Err(error) if error.is_missing() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    pub(super) async fn claim(
+        &self,
+        name: &str,
+    ) -> Result<Option<PersistentVolumeClaim>, ClusterError> {
+        match self.call(Verb::Get, CLAIMS, name, "", None).await {
             Err(error) if error.is_missing() => Ok(None),
             found => found.map(Some),
         }

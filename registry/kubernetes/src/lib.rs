@@ -28,6 +28,7 @@ mod rights;
 mod settings;
 mod template;
 mod tokens;
+mod volumes;
 mod watch;
 mod zones;
 
@@ -41,7 +42,10 @@ use std::{
 };
 
 use axolotl_common::{NodeId, Zone, registry_api::RuntimeInfo, tokens::TokenKey};
-use axolotl_registry_core::instance::{Capabilities, Change, Found, Instance, SpawnSpec};
+use axolotl_registry_core::{
+    instance::{Capabilities, Change, Found, Instance, SpawnSpec},
+    types::disks::ShortVolume,
+};
 use axolotl_registry_runtime::{Attempt, NodeFile, Runtime, RuntimeError, RuntimeFault};
 use futures::future::{BoxFuture, FutureExt, ready};
 use k8s_openapi::{
@@ -65,6 +69,7 @@ pub use disruptions::PodBudget;
 pub use keys::destroy_key;
 pub use lease::{Lease, Renewal};
 pub use template::{PodTemplate, PodTemplateError};
+pub use volumes::parse_quantity;
 
 /// Time after which a pod that is being stopped must have ended: its grace period, and what the kubelet needs.
 const STOP_TIMEOUT: Duration = Duration::from_secs(GRACE_S as u64 + 5);
@@ -93,6 +98,8 @@ pub struct KubernetesOptions {
     pub storage_class: Option<String>,
     /// Size of a volume, such as `10Gi`.
     pub storage_size: String,
+    /// Size up to which volumes are expanded, bytes; `None`: they are not.
+    pub storage_limit: Option<u64>,
     /// Access mode of volumes.
     pub access_mode: String,
     /// Memory of a pod, such as `512Mi`.
@@ -290,7 +297,8 @@ impl Inner {
         let node = &spec.node;
         let owner = &self.owner().await?;
         let mut pod = self.options.pod(spec, owner, &self.options.digest());
-        let claim = match self.cluster.create(CLAIMS, &self.options.claim(node)).await {
+        let claim = volumes::new_claim(&self.cluster, &self.options, node).await?;
+        let claim = match self.cluster.create(CLAIMS, &claim).await {
             Err(error) if error.is_taken() => {
                 let name = self.options.claim_name(node);
                 self.cluster.get(CLAIMS, &name).await?
@@ -486,6 +494,13 @@ impl Runtime for KubernetesRuntime {
 
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
         async move { self.inner.stale().await.map_err(RuntimeFault::from) }.boxed()
+    }
+
+    fn expand<'a>(
+        &'a self,
+        volume: &'a ShortVolume,
+    ) -> BoxFuture<'a, Result<Option<u64>, RuntimeFault>> {
+        volumes::expand(&self.inner.cluster, &self.inner.options, volume).boxed()
     }
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {

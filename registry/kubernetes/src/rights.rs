@@ -13,7 +13,7 @@ use super::{
     },
 };
 
-/// Every verb that is used. Events are not among them: without that right nobody reads them with `kubectl`.
+/// Every verb that healing needs. Creating events and patching claims are not among them: without those rights nodes still start.
 const NEEDED: [(Resource, &[Verb]); 7] = [
     (
         PODS,

@@ -12,7 +12,10 @@ use std::{
 };
 
 use axolotl_common::{NodeId, registry_api::Notice};
-use axolotl_registry_core::instance::{Capabilities, Change, Found, Instance, SpawnSpec};
+use axolotl_registry_core::{
+    instance::{Capabilities, Change, Found, Instance, SpawnSpec},
+    types::disks::ShortVolume,
+};
 use futures::future::{BoxFuture, FutureExt, ready};
 use strum::IntoStaticStr;
 use tokio::sync::mpsc;
@@ -270,6 +273,15 @@ pub trait Runtime: Send + Sync {
     /// Returns the running nodes that were started with other settings than a node gets now.
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
         ready(Ok(Vec::new())).boxed()
+    }
+
+    /// Requests a larger volume for a node, if this runtime expands volumes and is not doing so already. Returns the requested
+    /// size, bytes. A repeated or late call never shrinks a volume.
+    fn expand<'a>(
+        &'a self,
+        _volume: &'a ShortVolume,
+    ) -> BoxFuture<'a, Result<Option<u64>, RuntimeFault>> {
+        ready(Ok(None)).boxed()
     }
 
     /// Whether the runtime stores a lease. Only one that is confined to a single machine does.

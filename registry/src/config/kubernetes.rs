@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_common::tokens::TokenKey;
-use axolotl_registry_kubernetes::{KubernetesOptions, PodTemplate};
+use axolotl_registry_kubernetes::{KubernetesOptions, PodTemplate, parse_quantity};
 use axolotl_service::user_file;
 use clap::{Args, Subcommand};
 
@@ -23,7 +23,7 @@ pub enum KubernetesCommand {
     /// Check the cluster's permissions, storage class and API versions without creating anything.
     #[command(after_help = "Example, in the registry's pod:
   kubectl exec deploy/registry -- axolotl registry kubernetes check")]
-    Check(CheckArgs),
+    Check(Box<CheckArgs>),
     /// Destroy the key in a removed node's volume; the registry runs this in a pod.
     #[command(hide = true)]
     DestroyKey {
@@ -51,6 +51,9 @@ pub struct KubernetesArgs {
     /// RUNTIME=kubernetes: size of each node's volume.
     #[arg(long, env = "KUBERNETES_STORAGE_SIZE", default_value = "10Gi")]
     pub kubernetes_storage_size: String,
+    /// RUNTIME=kubernetes: size up to which a node's volume is expanded as it fills, such as 500Gi [default: no expansion].
+    #[arg(long, env = "KUBERNETES_STORAGE_LIMIT")]
+    pub kubernetes_storage_limit: Option<String>,
     /// RUNTIME=kubernetes: volume access mode: ReadWriteOnce, or ReadWriteOncePod if the storage supports it.
     #[arg(long, env = "KUBERNETES_ACCESS_MODE", default_value = "ReadWriteOnce")]
     pub kubernetes_access_mode: String,
@@ -95,11 +98,18 @@ impl KubernetesConfig {
             ("KUBERNETES_STORAGE_SIZE", &args.kubernetes_storage_size),
             ("KUBERNETES_NODE_MEMORY", &args.kubernetes_node_memory),
         ] {
-            if !is_quantity(text) {
+            if parse_quantity(text).is_none() {
                 faults.add(format!(
                     "{name}={text:?}: expected a size such as 512Mi or 10Gi"
                 ));
             }
+        }
+        let limit = args.kubernetes_storage_limit.as_deref().unwrap_or_default();
+        let size = &args.kubernetes_storage_size;
+        if !limit.is_empty() && parse_quantity(limit) < parse_quantity(size) {
+            faults.add(format!(
+                "KUBERNETES_STORAGE_LIMIT={limit:?}: expected a size such as 500Gi, and at least KUBERNETES_STORAGE_SIZE ({size})"
+            ));
         }
         let mode = &args.kubernetes_access_mode;
         faults.choice("KUBERNETES_ACCESS_MODE", mode, &ACCESS_MODES);
@@ -136,6 +146,10 @@ impl KubernetesConfig {
             image: args.kubernetes_image.trim().to_owned(),
             storage_class: given(args.kubernetes_storage_class),
             storage_size: args.kubernetes_storage_size,
+            storage_limit: args
+                .kubernetes_storage_limit
+                .as_deref()
+                .and_then(parse_quantity),
             access_mode: args.kubernetes_access_mode.trim().to_owned(),
             memory: args.kubernetes_node_memory,
             cpus: None,
@@ -175,13 +189,6 @@ fn is_prefix(text: &str) -> bool {
         && text.len() <= MAX_PREFIX
 }
 
-/// Whether a text is a size as Kubernetes writes it.
-fn is_quantity(text: &str) -> bool {
-    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
-    let has_number = unit.len() < text.len();
-    has_number && ["", "k", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"].contains(&unit)
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -218,11 +225,26 @@ mod tests {
     }
 
     #[test]
+    fn a_storage_limit_is_a_size_that_volumes_can_grow_to() {
+        for (limit, is_valid) in [
+            ("", true),
+            ("10Gi", true),
+            ("1Ti", true),
+            ("9Gi", false),
+            ("1tb", false),
+        ] {
+            let args = Check::parse_from(["check", "--kubernetes-storage-limit", limit]).args;
+            assert_eq!(args.read().is_ok(), is_valid, "{limit}");
+        }
+    }
+
+    #[test]
     fn names_and_sizes_are_those_of_kubernetes() {
         assert!(is_prefix("") && is_prefix("a-1-"));
         assert!(
             !is_prefix("A") && !is_prefix("-a") && !is_prefix("a_b") && !is_prefix(&"a".repeat(31))
         );
+        let is_quantity = |text| parse_quantity(text).is_some();
         assert!(is_quantity("512Mi") && is_quantity("10G") && is_quantity("100"));
         assert!(
             !is_quantity("Mi")

@@ -212,15 +212,23 @@ fn observers_have_bounds_and_one_target() {
 #[test]
 fn limits_of_nodes_are_read_with_their_units() {
     let limits = |flags: &[&str]| read(flags).map(|config| config.limits);
-    assert_eq!(limits(&["--node-cpus", ""]).unwrap(), NodeLimits::default());
+    let none = NodeLimits {
+        disk_forecast_window: Duration::from_secs(6 * 3_600),
+        ..NodeLimits::default()
+    };
+    assert_eq!(limits(&["--node-cpus", ""]).unwrap(), none);
     let flags = [
         "--node-cpus=0.5",
         "--node-disk=20g",
+        "--disk-forecast-window=1day",
+        "--full-copies=3",
         "--process-node-memory=512m",
     ];
     let expected = NodeLimits {
         cpus: Some(0.5),
         disk: Some(20 << 30),
+        disk_forecast_window: Duration::from_secs(86_400),
+        full_copies: Some(3),
         process_memory: Some(512 << 20),
     };
     assert_eq!(limits(&flags).unwrap(), expected);
@@ -229,9 +237,11 @@ fn limits_of_nodes_are_read_with_their_units() {
         "--node-cpus=nan",
         "--node-disk=1m",
         "--process-node-memory=much",
+        "--disk-forecast-window=5s",
+        "--full-copies=1",
     ];
     let faults = limits(&wrong[1..]).unwrap_err();
-    assert_eq!(faults.0.len(), 3, "{faults}");
+    assert_eq!(faults.0.len(), 5, "{faults}");
     assert!(limits(&wrong[..1]).is_err());
 }
 

@@ -1,8 +1,12 @@
-//! The store as a whole, and data of removed nodes: for these see the methods of `Core` with the same names.
+//! The store as a whole, volumes, and data of removed nodes: for these see the methods of `Core` with the same names.
 
 use std::path::{Path, PathBuf};
 
-use axolotl_common::{NodeId, registry_api::PlanResponse};
+use axolotl_common::{
+    NodeId,
+    registry_api::{Notice, PlanResponse},
+};
+use axolotl_registry_core::types::disks::ShortVolume;
 use rustix::fs::statvfs;
 
 use super::{Registry, ServiceError};
@@ -28,6 +32,23 @@ impl Registry {
             Ok(())
         })
         .await
+    }
+
+    /// Returns the volumes that the runtime should expand.
+    pub async fn short_volumes(&self) -> Result<Vec<ShortVolume>, ServiceError> {
+        self.run(|owned, outside| Ok(owned.core.short_volumes(outside.at().now)))
+            .await
+    }
+
+    /// Records that the runtime accepted a request to expand a volume.
+    pub async fn volume_expanding(&self, node: NodeId, bytes: u64) -> Result<(), ServiceError> {
+        self.input(move |core, at| core.volume_expanding(at, node, bytes))
+            .await
+    }
+
+    /// Records the volumes that the runtime failed to expand; an empty list clears the warning.
+    pub async fn report_unexpanded(&self, faults: Vec<(NodeId, Notice)>) {
+        self.note(move |core| core.note_unexpanded(faults)).await;
     }
 
     /// `POST /nodes/{id}/prune`.

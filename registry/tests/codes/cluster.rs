@@ -291,11 +291,25 @@ pub(crate) fn disk_warnings() -> Vec<Notice> {
     notices([
         DiskWarning::DiskFillsUp {
             node: node(3),
-            hours: 9,
+            hours: 130,
+            days: 5,
         },
         DiskWarning::DiskNearlyFull {
             node: node(3),
             left_mb: 700,
+        },
+        DiskWarning::VolumeNotExpanded {
+            nodes: vec![node(1), node(3)],
+            fault: Notice::new(
+                "kubernetes_volume_at_limit",
+                "it has reached KUBERNETES_STORAGE_LIMIT=500Gi; raise the limit",
+            ),
+        },
+        DiskWarning::FullCopiesMissing { have: 2, wanted: 3 },
+        DiskWarning::OverBudget {
+            node: node(4),
+            used_mib: 1_400,
+            budget_mib: 1_024,
         },
         DiskWarning::BackupFillsUp {
             kb: 800,

@@ -23,6 +23,7 @@ use axolotl_registry_core::{
     reason::{Fence, Reason, Removal, Stop},
     recovery::{Advice, Lack, Objection, Summary},
     types::{
+        disks::DiskEvent,
         kept::{DataStep, KeptFor},
         milestone::{Arithmetic, Milestone, Opening, Staging},
         node::Leaving,
@@ -158,7 +159,14 @@ fn tables() -> Vec<Table> {
             forming(),
         ),
         Table {
-            others: &["data", "observers", "recovery", "upgrade", "waiting"],
+            others: &[
+                "data",
+                "disk",
+                "observers",
+                "recovery",
+                "upgrade",
+                "waiting",
+            ],
             ..table(
                 "Events",
                 "`code` in `GET /events`, in the log and in the metric `axolotl_registry_events_total`; answers to \
@@ -169,6 +177,18 @@ fn tables() -> Vec<Table> {
                 occurrences(),
             )
         },
+        table(
+            "Full copies and volumes",
+            "`code` in `GET /events`, too.",
+            DiskEvent::VARIANTS,
+            notices([
+                DiskEvent::FullCopyDesignated { node: node(2) },
+                DiskEvent::VolumeExpanding {
+                    node: node(3),
+                    mib: 15_360,
+                },
+            ]),
+        ),
         table(
             "Number of observers",
             "`code` in `GET /events`, too.",

@@ -2,12 +2,14 @@
 //! does: a version that is forgotten, an answer that is lost, an object that somebody else changed.
 
 use std::{
+    cmp::Ordering,
     collections::BTreeMap,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
+use axolotl_registry_kubernetes::parse_quantity;
 use axum::{
     Router,
     body::Bytes,
@@ -37,6 +39,8 @@ pub(crate) struct Moods {
     pub(crate) forbidden: Option<(&'static str, &'static str)>,
     /// Pods that are deleted keep their container: their machine is gone.
     pub(crate) machines_gone: bool,
+    /// The storage class has `allowVolumeExpansion`.
+    pub(crate) allows_expansion: bool,
 }
 
 #[derive(Default)]
@@ -167,6 +171,34 @@ impl Inner {
         answer(&json!({ "status": { "allowed": allowed } }))
     }
 
+    /// Refuses a change of a claim as RBAC, validation and the admission plugin `PersistentVolumeClaimResize` do.
+    fn refuse_resize(&self, old: &Value, new: &Value) -> Option<Response> {
+        let request = |claim: &Value| {
+            parse_quantity(claim["spec"]["resources"]["requests"]["storage"].as_str()?)
+        };
+        let (code, reason, message) = match request(new).cmp(&request(old)) {
+            _ if self.moods.forbidden == Some(("patch", "persistentvolumeclaims")) => (
+                403,
+                "Forbidden",
+                "cannot patch resource persistentvolumeclaims",
+            ),
+            Ordering::Equal => return None,
+            _ if old["status"]["phase"] != "Bound" => {
+                (422, "Invalid", "spec is immutable except for bound claims")
+            }
+            Ordering::Less => (422, "Invalid", "field can not be less than status.capacity"),
+            Ordering::Greater if self.moods.allows_expansion => return None,
+            Ordering::Greater => (
+                403,
+                "Forbidden",
+                "the storageclass that provisions the pvc must support resize",
+            ),
+        };
+        let mut failure = failure(code, reason);
+        failure["message"] = json!(message);
+        Some((StatusCode::from_u16(code).unwrap(), failure.to_string()).into_response())
+    }
+
     fn handle(&mut self, method: &Method, uri: &Uri, body: &[u8]) -> Response {
         let path = uri.path();
         let body = || serde_json::from_slice::<Value>(body).unwrap();
@@ -184,6 +216,9 @@ impl Inner {
                 true => refuse(403, "exceeded quota"),
                 false => answer(&body()),
             };
+        }
+        if path == "/apis/storage.k8s.io/v1/storageclasses/fast" {
+            return answer(&json!({ "allowVolumeExpansion": self.moods.allows_expansion }));
         }
         if path == "/apis/policy" {
             return answer(&json!({ "versions": [{ "version": "v1beta1" }, { "version": "v1" }] }));
@@ -221,6 +256,11 @@ impl Inner {
                 match *method {
                     Method::PATCH => merge(&mut object, &change),
                     _ => object = change,
+                }
+                if path.contains("/persistentvolumeclaims/")
+                    && let Some(refusal) = self.refuse_resize(&self.objects[path], &object)
+                {
+                    return refusal;
                 }
                 answer(&self.put(path, "MODIFIED", object))
             }
@@ -321,6 +361,21 @@ impl ApiServer {
         let path = inner.objects.keys().find(|path| path.ends_with(end));
         let path = path.unwrap().clone();
         inner.delete(&path);
+    }
+
+    /// Returns the size that a claim requests.
+    pub(crate) fn requested(&self, claim: &str) -> String {
+        let claim = self.object(claim).unwrap();
+        claim["spec"]["resources"]["requests"]["storage"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    /// Gives a claim the capacity that it requests, as the provisioner or the resizer does.
+    pub(crate) fn provide(&self, claim: &str) {
+        let status = json!({ "phase": "Bound", "capacity": { "storage": self.requested(claim) } });
+        self.change(claim, &json!({ "status": status }));
     }
 
     /// Ends the process of a pod, which the kubelet then starts again.

@@ -1,6 +1,7 @@
 //! The Kubernetes runtime against an API server of the test's own, for orderings that a real one seldom shows.
 
 mod api_server;
+mod volumes;
 
 use std::{fs, path::Path};
 
@@ -24,6 +25,7 @@ fn options(address: std::net::SocketAddr) -> KubernetesOptions {
         image: "axolotl-node".to_owned(),
         storage_class: None,
         storage_size: "1Gi".to_owned(),
+        storage_limit: None,
         access_mode: "ReadWriteOnce".to_owned(),
         memory: "512Mi".to_owned(),
         cpus: None,

@@ -42,16 +42,16 @@ const COMMAND: Duration = Duration::from_secs(90);
 const TRANSFERS: usize = 20;
 
 /// A machine on which `axolotl up` is typed.
-struct Machine {
-    cluster: Cluster,
+pub(crate) struct Machine {
+    pub(crate) cluster: Cluster,
     home: PathBuf,
     program: PathBuf,
     /// Further variables of every command.
-    variables: Vec<(String, String)>,
+    pub(crate) variables: Vec<(String, String)>,
 }
 
 impl Machine {
-    fn prepare() -> anyhow::Result<Self> {
+    pub(crate) fn prepare() -> anyhow::Result<Self> {
         let cluster = Cluster::prepare(Options::default())?;
         let home = fs::canonicalize(cluster.home())?.join("chain");
         Ok(Self {
@@ -103,7 +103,7 @@ impl Machine {
     }
 
     /// Starts a chain in the background; returns its document, and a client of its address.
-    async fn up(&self, words: &[&str]) -> anyhow::Result<(Value, JsonRpc)> {
+    pub(crate) async fn up(&self, words: &[&str]) -> anyhow::Result<(Value, JsonRpc)> {
         let words = [&["up", "--detach", "--json"], words].concat();
         let document: Value = serde_json::from_str(&self.run(&words).await?)?;
         let url = document["rpc_url"].as_str().context("no rpc_url")?;
@@ -112,7 +112,7 @@ impl Machine {
     }
 
     /// Runs a command line without quotes.
-    async fn type_in(&self, line: &str) -> anyhow::Result<String> {
+    pub(crate) async fn type_in(&self, line: &str) -> anyhow::Result<String> {
         self.run(&line.split_whitespace().collect::<Vec<_>>()).await
     }
 
@@ -130,7 +130,7 @@ impl Machine {
     }
 
     /// Returns the id of the only process of a program.
-    fn pid(&self, program: &str) -> anyhow::Result<u32> {
+    pub(crate) fn pid(&self, program: &str) -> anyhow::Result<u32> {
         let mut found = self.left();
         found.retain(|process| process.program == program);
         ensure!(found.len() == 1, "{} processes of {program}", found.len());

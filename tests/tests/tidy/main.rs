@@ -87,23 +87,34 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 15] = [
+const NODE_MODULES: [(&str, &[&str]); 16] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
     ("config", &[]),
+    ("history", &["config", "metrics"]),
     ("metrics", &[]),
     (
         "node",
-        &["admin", "catch_up", "metrics", "release", "resources"],
+        &[
+            "admin",
+            "catch_up",
+            "history",
+            "metrics",
+            "release",
+            "resources",
+        ],
     ),
-    ("prune", &["node"]),
+    ("prune", &["config", "history", "node"]),
     ("release", &[]),
     ("resources", &["metrics"]),
     ("scrub", &[]),
     ("traces", &["admin", "node"]),
     ("vote_paths", &["node"]),
-    ("registry_link", &["admin", "config", "node", "release"]),
+    (
+        "registry_link",
+        &["admin", "config", "history", "node", "release"],
+    ),
     ("app", &[ALL]),
     ("process", &["app", "config", "registry_link"]),
 ];

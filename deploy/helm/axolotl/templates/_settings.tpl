@@ -16,6 +16,7 @@ kubernetes_namespace: --namespace
 kubernetes_node_memory: nodes.memory
 kubernetes_pod_template_file: nodes.podTemplate
 kubernetes_storage_class: nodes.storage.className
+kubernetes_storage_limit: nodes.storage.limit
 kubernetes_storage_size: nodes.storage.size
 node_registry_url: registry.service.clusterIP
 port: ""

@@ -67,6 +67,9 @@ spec:
             - {name: KUBERNETES_NODE_MEMORY, value: {{ quote .Values.nodes.memory }}}
             - {name: KUBERNETES_STORAGE_SIZE, value: {{ quote .Values.nodes.storage.size }}}
             - {name: KUBERNETES_ACCESS_MODE, value: {{ .Values.nodes.storage.accessMode }}}
+            {{- with .Values.nodes.storage.limit }}
+            - {name: KUBERNETES_STORAGE_LIMIT, value: {{ quote . }}}
+            {{- end }}
             {{- with .Values.nodes.storage.className }}
             - {name: KUBERNETES_STORAGE_CLASS, value: {{ quote . }}}
             {{- end }}

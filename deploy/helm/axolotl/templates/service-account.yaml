@@ -20,7 +20,7 @@ rules:
     verbs: [create]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, list, create, delete]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update, delete]

@@ -316,3 +316,33 @@ fn old_blocks_are_dropped_and_those_that_change_the_validators_stay() {
     drop(chain);
     check(&open(dir.path(), options));
 }
+
+#[test]
+fn pruning_by_size_frees_what_is_asked_and_no_segment_more() {
+    const SEGMENT: u64 = 32 << 10;
+    let dir = tempfile::tempdir().unwrap();
+    let options = StorageOptions {
+        segment_bytes: SEGMENT,
+        ..options(NEVER)
+    };
+    let chain = open(dir.path(), options);
+    grow(&chain, 1_300);
+    chain.close().unwrap();
+    let freed_by = |bytes, needed| {
+        let before = chain.inner.blocks.total_bytes();
+        chain.prune_bytes(bytes, Height(needed)).unwrap();
+        before - chain.inner.blocks.total_bytes()
+    };
+    assert_eq!(freed_by(0, u64::MAX), 0);
+    assert_eq!(freed_by(SEGMENT, 2), 0, "no full copy holds them");
+    for bytes in [1, 2 * SEGMENT] {
+        let freed = freed_by(bytes, u64::MAX);
+        assert!((bytes..=bytes + SEGMENT).contains(&freed), "{freed}");
+    }
+    // A budget that the state alone exceeds.
+    assert!(freed_by(u64::MAX, u64::MAX) > 0);
+    let oldest = chain.oldest_block();
+    assert!((Height(250)..=Height(300)).contains(&oldest), "{oldest}");
+    assert!(chain.block(oldest).unwrap().is_some());
+    assert_eq!(freed_by(u64::MAX, u64::MAX), 0);
+}

@@ -160,7 +160,11 @@ impl Turn<'_> {
                 return self.answer_with(reply, outcome, None);
             }
             Directive::Stop { .. } => return self.answer_with(reply, self.dismiss(), None),
-            Directive::Peers { .. } | Directive::Successor { .. } | Directive::Probe => {
+            Directive::Peers { .. }
+            | Directive::Successor { .. }
+            | Directive::Probe
+            | Directive::KeepHistory
+            | Directive::Prune { .. } => {
                 return self.answer_with(reply, Err(DirectiveError::Foreign), None);
             }
         };

@@ -23,3 +23,17 @@ fn blocks_stay_for_validators_that_may_come_back() {
         "away for a day"
     );
 }
+
+#[test]
+fn a_replaced_validator_can_be_forgotten() {
+    let mut heads = KnownHeads::new(Duration::ZERO);
+    let (own, before, after) = (key(1).public(), set(0, &[1, 2, 3, 4]), set(1, &[1, 2, 3]));
+    let reports = [2, 3]
+        .map(|number| (key(number).public(), Height(90)))
+        .into();
+    for (set, expected) in [(&before, 0), (&after, 90)] {
+        heads.forget_replaced(&[Some(set)]);
+        let needed = heads.needed(Duration::ZERO, &own, &[Some(set)], &reports);
+        assert_eq!(needed, Some(Height(expected)));
+    }
+}

@@ -36,6 +36,8 @@ pub(crate) struct Disk {
     pub(crate) staged: Option<Staged>,
     /// The chain contradicts a record of the authority: this volume is kept, and never votes again.
     pub(crate) conflict: bool,
+    /// The promise to keep every block.
+    pub(crate) is_full_copy: bool,
 }
 
 impl Disk {
@@ -49,6 +51,7 @@ impl Disk {
             generation: 0,
             staged: None,
             conflict: false,
+            is_full_copy: false,
         }
     }
 

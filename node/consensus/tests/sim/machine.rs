@@ -54,6 +54,8 @@ pub(crate) enum FleetFault {
     Scale(usize),
     /// An operator removes a node; its data is deleted, or kept.
     Leave { place: usize, delete: bool },
+    /// Every node is above its size budget from now on.
+    Budgets,
     /// Clients read this often in a second from now on.
     Reads(u32),
     /// An operator upgrades all nodes; a broken release ends at once.
@@ -114,6 +116,8 @@ pub(crate) struct Machine {
     /// Reads of clients in a second, and the nodes that the registry started as observers.
     pub(crate) reads: u32,
     pub(crate) observers: BTreeSet<usize>,
+    /// See [`FleetFault::Budgets`].
+    pub(crate) has_budgets: bool,
     /// The runtime does not answer.
     pub(crate) is_away: bool,
     pub(crate) late: Micros,

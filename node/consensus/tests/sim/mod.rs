@@ -4,6 +4,7 @@
 //! clocks. Each run has a period of faults, then all of them are lifted and every honest node must add blocks again.
 //! A failure prints the seed that replays it.
 
+pub(crate) mod budgets;
 pub(crate) mod byzantine;
 pub(crate) mod disk;
 pub(crate) mod execution;

@@ -24,6 +24,7 @@ use super::{
     ledger::{authority, chain_ref, document, genesis_record},
     machine::{Fleet, zone},
     net::Micros,
+    world::budgets::FULL_COPIES,
 };
 
 /// Interval at which nodes send heartbeats. Shorter than in production, so that a run is short.
@@ -75,6 +76,7 @@ pub(crate) fn settings(n: usize, trust: Trust, fleet: Option<Fleet>) -> Settings
             },
             trust,
             keep_replaced: KEEP_REPLACED,
+            full_copies: Some(FULL_COPIES),
             zones: (0..fleet.map_or(0, |fleet| fleet.zones))
                 .map(zone)
                 .collect(),

@@ -5,6 +5,7 @@ use axolotl_common::{PublicKey, membership::MAX_MEMBERS, registry_api::Heartbeat
 use super::notices;
 use crate::{
     MAX_REPORTED_PEERS, Now,
+    nodes::disk,
     planner::observed::CAUGHT_UP_BLOCKS,
     state::State,
     types::{
@@ -66,10 +67,27 @@ pub(crate) fn heartbeat(
     if level && joins {
         state.fleet.note_join(true, now);
     }
+    let (window, is_shared) = (
+        state.rules.disk_forecast_window,
+        is_neighbour_fetching(state, &beat, now),
+    );
+    let at = Moment { now, wall_ms };
     state
         .nodes
-        .report(Moment { now, wall_ms }, beat, level, disk_limit);
+        .report(at, beat, level, disk_limit, window, is_shared);
     Ok(())
+}
+
+/// Whether a trusted node is fetching data in bulk onto the disk of the node that sent a heartbeat.
+fn is_neighbour_fetching(state: &State, beat: &Heartbeat, now: Now) -> bool {
+    let nodes = state.nodes.all().values();
+    let fetching = nodes.filter(|node| node.live.is_fetching && state.is_trusted(&node.record));
+    let mut beats = fetching.filter_map(|node| node.live.beat.as_ref());
+    beats.any(|(at, other)| {
+        let both = other.resources.zip(beat.resources);
+        state.rules.is_news(*at, now)
+            && both.is_some_and(|(one, other)| disk::is_same_disk(&one, &other))
+    })
 }
 
 /// Whether a validator that was given up as silent is the first to report again.

@@ -107,6 +107,8 @@ pub(crate) fn register(
         },
         leaving: None,
         archive: known.is_some_and(|node| node.record.archive),
+        full_copy: known.is_some_and(|node| node.record.full_copy),
+        growth: known.and_then(|node| node.record.growth),
     };
     let registered = match known {
         Some(node) => {

@@ -11,14 +11,14 @@
 //! An operator may have the data removed before its time, and against the other conditions too.
 //!
 //! A node holds the blocks of another one when its head is as high, and its oldest block as low: one that took over the state
-//! of a peer fetches the older blocks later.
+//! of a peer fetches the older blocks later. A node that may prune them for its size budget does not count.
 
 use axolotl_common::{
     Height, NodeId, PublicKey,
     registry_api::{Heartbeat, KeptDataStatus, NodeState},
 };
 
-use super::history;
+use super::{full_copies, history};
 use crate::{
     Now,
     fleet::retention::Kept,
@@ -130,6 +130,7 @@ fn few_copies(state: &State, data: &KeptData, verdicts: &Verdicts) -> Option<Kep
         let lives = verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy);
         // What a stranger says proves nothing, and it may leave at any time.
         let counts = lives && !node.has_lost_data() && state.may_validate(&node.record);
+        let counts = counts && !full_copies::may_prune(state, node);
         let beat = node.live.beat.as_ref();
         // Block 0 is the genesis, which nobody has to fetch.
         let oldest = data.oldest.max(Height(1));

@@ -6,6 +6,7 @@
 
 use axolotl_common::{Height, NodeId, registry_api::NodeState};
 
+use super::full_copies;
 use crate::{nodes::liveness::Verdicts, state::State};
 
 /// Fewest other living nodes that must hold the blocks of a node that goes, however few may lie.
@@ -22,6 +23,7 @@ pub(crate) fn copies_needed(state: &State) -> usize {
 /// keep fewer blocks by their settings.
 pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
     let node = state.nodes.all().get(label);
+    let is_full_copy = node.is_some_and(|node| node.record.full_copy);
     let Some((_, own)) = node.and_then(|node| node.live.beat.as_ref()) else {
         return false;
     };
@@ -39,8 +41,12 @@ pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts)
             let holds = beat.oldest <= oldest;
             // Standbys and observers may all be removed at once, when nobody needs them.
             let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
-            copies += usize::from(holds && has_seat);
-            are_fetched |= !holds && beat.catching_up.is_some();
+            let may_prune = full_copies::may_prune(state, node);
+            let keeps_all = node.record.full_copy && full_copies::stays(state, node);
+            copies += usize::from(holds && (keeps_all || has_seat) && !may_prune);
+            // The successor of a full copy may not have started to fetch, or not be designated yet.
+            let may_succeed = keeps_all || (is_full_copy && has_seat && may_prune);
+            are_fetched |= !holds && (beat.catching_up.is_some() || may_succeed);
         }
     }
     are_fetched && copies < copies_needed(state)

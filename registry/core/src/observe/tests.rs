@@ -1,3 +1,4 @@
+mod disks;
 mod living;
 mod spares;
 
@@ -112,6 +113,7 @@ fn beat_reaching(state: &mut State, now: Now, i: u8, height: u64, others: &[u8])
         tx_pool_queued: 0,
         data_lost: false,
         archive: false,
+        history: None,
         peers: 0,
         reachable: others.iter().map(|other| key(*other).public()).collect(),
         syncing: false,

@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::rights::Standing;
+use super::{disks::Growth, rights::Standing};
 use crate::Now;
 
 /// A validator that equivocated.
@@ -70,6 +70,8 @@ impl NodeRecord {
             standing: Standing::Undecided,
             leaving: None,
             archive: false,
+            full_copy: false,
+            growth: None,
         }
     }
 
@@ -158,6 +160,12 @@ pub struct NodeRecord {
     /// Whether the node last reported that it is an archive.
     #[serde(default)]
     pub archive: bool,
+    /// Whether the node is designated to keep every block. Only its own report shows that it has promised to.
+    #[serde(default)]
+    pub full_copy: bool,
+    /// The recent growth of the node's disk, for a registry that has just started.
+    #[serde(default)]
+    pub growth: Option<Growth>,
 }
 
 /// How a node leaves by the operator's decision.

@@ -13,6 +13,7 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
+    disks::DiskEvent,
     instance::Crash,
     kept::DataStep,
     milestone::Milestone,
@@ -309,6 +310,10 @@ pub enum Occurrence {
     #[serde(untagged)]
     #[strum(transparent)]
     Data(DataStep),
+    /// A node is to keep every block, or gets a larger volume.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Disk(DiskEvent),
     /// Another number of observers is wanted.
     #[serde(untagged)]
     #[strum(transparent)]
@@ -349,6 +354,7 @@ impl Occurrence {
             | Self::Equivocated { .. } => EventKind::Unhealthy,
             Self::Waiting(waiting) if waiting.is_alert() => EventKind::Warning,
             Self::Data(step) => step.kind(),
+            Self::Disk(_) => EventKind::Decision,
             Self::Observers(event) => event.kind(),
             Self::Upgrade(event) => event.kind(),
             Self::Leads { .. } => EventKind::Leader,
@@ -409,6 +415,7 @@ impl Occurrence {
             | Self::Revoked { node } => Some(node),
             Self::NoBlocks { node, .. } => node.as_ref(),
             Self::Data(step) => Some(step.node()),
+            Self::Disk(event) => Some(event.node()),
             Self::Upgrade(event) => event.node(),
             Self::Started { .. }
             | Self::StartedForming { .. }
@@ -594,6 +601,7 @@ impl fmt::Display for Occurrence {
                 f.write_str("; no node is started until the registry restarts")
             }
             Self::Data(step) => step.fmt(f),
+            Self::Disk(event) => event.fmt(f),
             Self::Observers(event) => event.fmt(f),
             Self::Upgrade(event) => event.fmt(f),
             Self::Recovery(milestone) => milestone.fmt(f),

@@ -46,6 +46,10 @@ pub struct Rules {
     pub node_disk: Option<u64>,
     /// Whether the runtime keeps the data of all its nodes on one disk.
     pub shares_disk: bool,
+    /// Time that the trend of a disk covers.
+    pub disk_forecast_window: Duration,
+    /// Nodes that keep every block once others prune to a size budget; `None`: as many as a quorum.
+    pub full_copies: Option<usize>,
     /// Zones in which the runtime can start nodes; none where it has no choice.
     pub zones: BTreeSet<Zone>,
     /// Whether a lease decides which of several running registries may act: see [`Core::hold_lease`].
@@ -73,6 +77,8 @@ impl Rules {
             observers: ObserverRules::default(),
             node_disk: None,
             shares_disk: false,
+            disk_forecast_window: Duration::from_secs(6 * 3_600),
+            full_copies: None,
             zones: BTreeSet::new(),
             takes_lease: false,
         }

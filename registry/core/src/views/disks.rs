@@ -1,15 +1,24 @@
-//! When the space for a node's data is used up, by the trend of the last hours, and that for the registry's back-up.
+//! Warnings about space: for the data of nodes, for their size budgets, and for the registry's back-up.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
-use axolotl_common::NodeId;
+use axolotl_common::{NodeId, registry_api::Notice};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use crate::{nodes::disk::space, state::State};
+use crate::{
+    Now,
+    nodes::{
+        Node,
+        disk::{DAY, space},
+    },
+    observe::full_copies,
+    state::State,
+    types::text::names,
+};
 
-/// The operator is warned when the space lasts for less than this, as by the alert `AxolotlDiskFullWithinADay`.
-const WARN_BEFORE: Duration = Duration::from_secs(24 * 3_600);
+/// The operator is warned when a budget is exceeded by this part of it: a node overshoots a little before it prunes.
+const BUDGET_SLACK_PART: u64 = 8;
 /// The operator is warned when less than this part of the space is left, whatever the trend is.
 const LEAST_PART: u64 = 20;
 /// Most data of a Secret, in which a Kubernetes cluster keeps the registry's back-up, KiB.
@@ -28,6 +37,8 @@ pub enum DiskWarning {
         node: NodeId,
         /// Whole hours until then.
         hours: u64,
+        /// The same in whole days.
+        days: u64,
     },
     /// Little space is left.
     DiskNearlyFull {
@@ -35,6 +46,29 @@ pub enum DiskWarning {
         node: NodeId,
         /// Megabytes left.
         left_mb: u64,
+    },
+    /// The runtime failed to expand volumes that run short.
+    VolumeNotExpanded {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+        /// The runtime's reason for the first of them.
+        fault: Notice,
+    },
+    /// Nodes are near their size budget or above it, and may not prune.
+    FullCopiesMissing {
+        /// Complete full copies.
+        have: usize,
+        /// Those that there must be.
+        wanted: usize,
+    },
+    /// A node stays above its size budget although it may prune.
+    OverBudget {
+        /// Label of the node.
+        node: NodeId,
+        /// Size of its data, MiB.
+        used_mib: u64,
+        /// Its budget, MiB.
+        budget_mib: u64,
     },
     /// The cluster soon takes no newer back-up of the registry.
     BackupFillsUp {
@@ -48,14 +82,41 @@ pub enum DiskWarning {
 impl fmt::Display for DiskWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::DiskFillsUp { node, hours } => {
-                write!(
-                    f,
-                    "{node} will run out of disk space in about {hours} h at the recent rate of growth"
-                )?;
+            Self::DiskFillsUp { node, hours, days } => {
+                write!(f, "{node} will run out of disk space in about ")?;
+                match days {
+                    0 | 1 => write!(f, "{hours} h")?,
+                    _ => write!(f, "{days} days")?,
+                }
+                f.write_str(" at the recent rate of growth")?;
             }
             Self::DiskNearlyFull { node, left_mb } => {
                 write!(f, "{node} has {left_mb} MB left for its data")?;
+            }
+            Self::VolumeNotExpanded { nodes, fault } => {
+                return write!(
+                    f,
+                    "cannot expand the volume of {}: {fault}",
+                    names(nodes, ", ")
+                );
+            }
+            Self::FullCopiesMissing { have, wanted } => {
+                return write!(
+                    f,
+                    "{have} of {wanted} full copies hold every block, so no node prunes to its DATA_BUDGET; unless one is \
+                     backfilling, start the missing ones, add a node without a budget, or lower FULL_COPIES"
+                );
+            }
+            Self::OverBudget {
+                node,
+                used_mib,
+                budget_mib,
+            } => {
+                return write!(
+                    f,
+                    "{node} has {used_mib} MiB of data and a DATA_BUDGET of {budget_mib} MiB; it cannot prune its state, its \
+                     indexes, the last 1,000 blocks or those that a validator lacks; raise DATA_BUDGET"
+                );
             }
             Self::BackupFillsUp { kb, most_kb } => {
                 return write!(
@@ -65,41 +126,90 @@ impl fmt::Display for DiskWarning {
                 );
             }
         }
-        f.write_str("; enlarge its disk or NODE_DISK, or retain fewer blocks (HISTORY_BLOCKS)")
+        f.write_str(
+            "; enlarge its disk or NODE_DISK, or retain fewer blocks (DATA_BUDGET, HISTORY_BLOCKS)",
+        )
     }
 }
 
-/// Returns the warnings about space.
-pub(crate) fn disk_warnings(state: &State, backup_bytes: usize) -> Vec<DiskWarning> {
+/// Returns the warnings about space, each for the node that it concerns most.
+pub(crate) fn disk_warnings(
+    state: &State,
+    now: Now,
+    backup_bytes: usize,
+    unexpanded: &[(NodeId, Notice)],
+) -> Vec<DiskWarning> {
+    let is_current = |node: &&Node| {
+        let beat = node.live.beat.as_ref();
+        beat.is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after)
+    };
+    let nodes = state.nodes.all().values().filter(is_current);
+    let nodes: Vec<&Node> = nodes
+        .filter(|node| state.is_trusted(&node.record))
+        .collect();
+    let volumes = unexpanded
+        .first()
+        .map(|(_, fault)| DiskWarning::VolumeNotExpanded {
+            nodes: unexpanded.iter().map(|(node, _)| node.clone()).collect(),
+            fault: fault.clone(),
+        });
     let kb = backup_bytes.div_ceil(1 << 10);
     let backup = (kb > LARGE_BACKUP_KB).then_some(DiskWarning::BackupFillsUp {
         kb,
         most_kb: SECRET_KB,
     });
-    disk_warning(state).into_iter().chain(backup).collect()
+    let warnings = [
+        nearly_full(state, &nodes),
+        fills_up(&nodes),
+        volumes,
+        copies_missing(state, now).or_else(|| over_budget(&nodes)),
+        backup,
+    ];
+    warnings.into_iter().flatten().collect()
 }
 
-/// Returns the warning about the node whose space is used up first, if one is near that.
-fn disk_warning(state: &State) -> Option<DiskWarning> {
-    let reports = state.nodes.all().values().filter_map(|node| {
+fn nearly_full(state: &State, nodes: &[&Node]) -> Option<DiskWarning> {
+    let short = nodes.iter().filter_map(|node| {
         let (_, beat) = node.live.beat.as_ref()?;
         let (left, total) = space(&beat.resources?, state.disk_limit(&node.record));
-        let is_short = left < total / LEAST_PART;
-        let full_in = node.live.disk.full_in().unwrap_or(Duration::MAX);
-        let is_near = is_short || full_in < WARN_BEFORE;
-        is_near.then_some((!is_short, full_in, left, &node.record.label))
+        (left < total / LEAST_PART).then_some((left, &node.record.label))
     });
-    let (is_trend, full_in, left, node) = reports.min()?;
-    let node = node.clone();
-    Some(match is_trend {
-        true => DiskWarning::DiskFillsUp {
-            node,
-            hours: full_in.as_secs() / 3_600,
-        },
-        false => DiskWarning::DiskNearlyFull {
-            node,
-            left_mb: left / 1_000_000,
-        },
+    short.min().map(|(left, node)| DiskWarning::DiskNearlyFull {
+        node: node.clone(),
+        left_mb: left / 1_000_000,
+    })
+}
+
+fn fills_up(nodes: &[&Node]) -> Option<DiskWarning> {
+    let filling = nodes.iter().filter(|node| node.live.disk.is_filling());
+    let times = filling.filter_map(|node| Some((node.live.disk.full_in()?, &node.record.label)));
+    times.min().map(|(time, node)| DiskWarning::DiskFillsUp {
+        node: node.clone(),
+        hours: time.as_secs() / 3_600,
+        days: time.as_secs() / DAY.as_secs(),
+    })
+}
+
+fn copies_missing(state: &State, now: Now) -> Option<DiskWarning> {
+    if !full_copies::are_needed(state) {
+        return None;
+    }
+    let have = full_copies::complete(state, &state.verdicts(now)).len();
+    let wanted = full_copies::wanted(state);
+    (have < wanted).then_some(DiskWarning::FullCopiesMissing { have, wanted })
+}
+
+fn over_budget(nodes: &[&Node]) -> Option<DiskWarning> {
+    let budgets = nodes
+        .iter()
+        .filter_map(|node| Some((node.budget()?, &node.record.label)));
+    let over =
+        budgets.filter(|(budget, _)| budget.excess() > budget.limit_bytes / BUDGET_SLACK_PART);
+    let (budget, node) = over.max_by_key(|(budget, _)| budget.excess())?;
+    Some(DiskWarning::OverBudget {
+        node: node.clone(),
+        used_mib: budget.used_bytes >> 20,
+        budget_mib: budget.limit_bytes >> 20,
     })
 }
 

@@ -14,7 +14,7 @@ use super::{discovery::first_address, zones};
 use crate::{
     Now,
     fleet::lifecycle::Managed,
-    nodes::{Node, liveness::Verdict},
+    nodes::{Node, disk::DAY, liveness::Verdict},
     observe::{expiry, forming, load, spares},
     state::State,
     types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
@@ -89,6 +89,8 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
     let role = state.role(record);
     // One that is cut off from the others does not know yet that its seat went to another node.
     let votes = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
+    let is_gone = matches!(verdict.state, NodeState::Failed | NodeState::Stopped);
+    let disk_full_in = node.live.disk.full_in().filter(|_| !is_gone);
     NodeStatus {
         id: record.label.clone(),
         address,
@@ -113,7 +115,10 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
         voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),
         catching_up: beat.and_then(|beat| beat.catching_up),
         resources: beat.and_then(|beat| beat.resources),
-        disk_full_in_s: node.live.disk.full_in().map(|left| left.as_secs()),
+        disk_full_in_s: disk_full_in.map(|time| time.as_secs()),
+        disk_full_in_days: disk_full_in.map(|time| time.as_secs() / DAY.as_secs()),
+        oldest_block: beat.map(|beat| beat.oldest).unwrap_or_default(),
+        full_copy: record.full_copy,
         symptom,
         proposal_faults: proposal_faults(state, &record.public_key),
         peers: beat.map(|beat| beat.peers).unwrap_or_default(),
@@ -186,6 +191,9 @@ fn unregistered_status(state: &State, managed: &Managed, verdict: Verdict) -> No
         catching_up: None,
         resources: None,
         disk_full_in_s: None,
+        disk_full_in_days: None,
+        oldest_block: Height(0),
+        full_copy: false,
         symptom: None,
         proposal_faults: None,
         peers: 0,

@@ -41,6 +41,7 @@ fn options() -> KubernetesOptions {
         image: "registry.example/axolotl-node:1.0".to_owned(),
         storage_class: Some("fast".to_owned()),
         storage_size: "10Gi".to_owned(),
+        storage_limit: None,
         access_mode: "ReadWriteOnce".to_owned(),
         memory: "512Mi".to_owned(),
         cpus: None,

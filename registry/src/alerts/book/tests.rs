@@ -43,6 +43,9 @@ fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
         catching_up: None,
         resources: None,
         disk_full_in_s: None,
+        disk_full_in_days: None,
+        oldest_block: Height(0),
+        full_copy: false,
         runtime: None,
     };
     (id, status)

@@ -57,7 +57,11 @@ export const codes = {
 
   // Observers and disks
   observers_requested: "chạy ít nhất {requested} nút quan sát", observers_scaled: "muốn có {wanted} nút quan sát thay vì {before}: tải là {load}",
-  disk_fills_up: "{node} hết chỗ cho dữ liệu sau khoảng {hours} giờ, theo xu hướng vài giờ qua", disk_nearly_full: "{node} chỉ còn {left_mb} MB cho dữ liệu",
+  disk_fills_up: "{node} hết chỗ cho dữ liệu sau khoảng {days} ngày ({hours} giờ), theo xu hướng vài giờ qua", disk_nearly_full: "{node} chỉ còn {left_mb} MB cho dữ liệu",
+  volume_not_expanded: "không mở rộng được ổ đĩa của {nodes}: {fault}", volume_expanding: "đang mở rộng ổ đĩa của {node} lên {mib} MiB",
+  full_copy_designated: "{node} là bản đầy đủ: giữ mọi khối, bất kể DATA_BUDGET",
+  full_copies_missing: "{have} trên {wanted} bản đầy đủ có mọi khối, nên chưa nút nào xóa bớt khối theo DATA_BUDGET",
+  over_budget: "{node} có {used_mib} MiB dữ liệu, vượt DATA_BUDGET {budget_mib} MiB và không xóa bớt được nữa; hãy tăng DATA_BUDGET",
   backup_fills_up: "bản sao lưu của registry trong cụm chiếm {kb} KiB, và không được cập nhật nữa khi vượt quá {most_kb} KiB; hãy tự sao lưu mỗi ngày",
 
   // Refusals

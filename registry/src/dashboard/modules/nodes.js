@@ -4,7 +4,7 @@ import { el, say, show } from "./dom.js";
 import { byLabel, clock, number, tone } from "./format.js";
 import { explain, t } from "./language.js";
 
-const COLUMNS = ["node", "state", "role", "#height", "#peers", "#pool", "#queued", "heartbeat", "why"];
+const COLUMNS = ["node", "state", "role", "#height", "#peers", "#pool", "#queued", "#disk_full_in", "heartbeat", "why"];
 
 /** Returns why a node is in its state, with what its peers report of it. */
 export function reason(node) {
@@ -15,9 +15,16 @@ export function reason(node) {
   return parts.join("; ");
 }
 
+/** Returns the time until a node's disk is full. */
+function timeLeft({ disk_full_in_s: seconds, disk_full_in_days: days }) {
+  if (days === undefined) return "–";
+  if (days < 2) return t("hours", { count: Math.floor(seconds / 3600) });
+  return t("days", { count: days < 1000 ? days : `${number(1000)}+` });
+}
+
 function row() {
   const cells = COLUMNS.map((name) => el("td", { class: name.startsWith("#") ? "number" : name === "why" ? "why" : null }));
-  const [id, state, role, height, peers, pool, queued, heartbeat, why] = cells;
+  const [id, state, role, height, peers, pool, queued, disk, heartbeat, why] = cells;
   const badge = el("span");
   state.append(badge);
   const element = el("tr", {}, cells);
@@ -28,11 +35,12 @@ function row() {
     say(id, node.is_leader ? `${node.id} · ${t("leads")}` : node.id);
     say(badge, t(node.state));
     badge.className = `badge ${tone(node)}`;
-    say(role, node.voting ? `${t(node.role)}, ${t("votes")}` : t(node.role));
+    say(role, [t(node.role), node.voting && t("votes"), node.full_copy && t("full_copy")].filter(Boolean).join(", "));
     say(height, number(node.height));
     say(peers, node.peers);
     say(pool, number(node.tx_pool_size - node.tx_pool_queued));
     say(queued, number(node.tx_pool_queued));
+    say(disk, timeLeft(node));
     // A node that never reported has the time 0.
     say(heartbeat, Date.parse(node.last_seen) ? clock(node.last_seen) : t("never"));
     say(why, reason(node));

@@ -27,6 +27,7 @@ export const texts = {
 
   resources: "Machines", cpu: "CPU (one core is 100 %)", memory: "Memory", disk_free: "Free disk space", finality_p50: "Proposal to commit, median", finality_p99: "Proposal to commit, p99",
   reads: "Reads/s", read_p99: "Read latency, p99", observers: "Observers", spares: "Spares ready",
+  disk_full_in: "Disk full in", days: "{count} days", hours: "{count} h", full_copy: "full copy",
   node: "Node", state: "State", role: "Role", peers: "Peers", heartbeat: "Last heartbeat", why: "Reason", never: "never",
   starting: "starting", syncing: "syncing", healthy: "healthy", unreachable: "unreachable", failed: "failed", unfit: "unfit", sealed: "sealed", draining: "draining", stopped: "stopped",
   validator: "validator", learner: "learner", standby: "standby", observer: "observer",

@@ -27,6 +27,7 @@ export const texts = {
 
   resources: "Máy", cpu: "CPU (một lõi là 100 %)", memory: "Bộ nhớ", disk_free: "Dung lượng đĩa trống", finality_p50: "Từ đề xuất đến chốt, trung vị", finality_p99: "Từ đề xuất đến chốt, 99 %",
   reads: "Lượt đọc/giây", read_p99: "Trả lời một lượt đọc, 99 %", observers: "Nút quan sát", spares: "Nút dự phòng sẵn sàng",
+  disk_full_in: "Đĩa đầy sau", days: "{count} ngày", hours: "{count} giờ", full_copy: "bản đầy đủ",
   node: "Nút", state: "Trạng thái", role: "Vai trò", peers: "Nút kề", heartbeat: "Nhịp báo cuối", why: "Lý do", never: "chưa có",
   starting: "đang khởi động", syncing: "đang đồng bộ", healthy: "khỏe", unreachable: "không liên lạc được", failed: "hỏng", unfit: "không đủ điều kiện", sealed: "đã niêm phong", draining: "đang rút", stopped: "đã dừng",
   validator: "validator", learner: "đang học", standby: "dự phòng", observer: "quan sát",

@@ -97,6 +97,9 @@ impl World {
 
     /// Adds the older blocks that another node has; looks again later while some are missing.
     pub(super) fn backfill(&mut self, node: usize) {
+        if self.machine.has_budgets && !self.nodes[node].disk.is_full_copy {
+            return;
+        }
         let own = &self.nodes[node].disk.chain;
         let oldest = own.oldest;
         let hash = |chain: &Chain| chain.at(oldest).map(|stored| stored.hash);

@@ -478,6 +478,7 @@ impl World {
             FleetFault::Runtime { answers } => self.machine.is_away = !answers,
             FleetFault::Late(late) => self.machine.late = late,
             FleetFault::Scale(target) => self.scale(target)?,
+            FleetFault::Budgets => self.machine.has_budgets = true,
             FleetFault::Reads(reads) => self.machine.reads = reads,
             FleetFault::Upgrade { is_broken } => self.upgrade(is_broken)?,
             FleetFault::Leave { place, delete } => {
@@ -603,5 +604,6 @@ impl World {
             && members.iter().all(votes)
             && self.has_observers(state)
             && self.has_spares(&members)
+            && self.has_full_copies(members.len())
     }
 }

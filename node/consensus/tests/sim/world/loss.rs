@@ -42,6 +42,13 @@ impl World {
                     self.report_successor(from, node, epoch);
                     return Ok(());
                 }
+                if let Directive::Prune { below, copies } = &order {
+                    return self.prune_by_permit(node, *below, copies);
+                }
+                if order == Directive::KeepHistory {
+                    self.keep_history(node);
+                    return Ok(());
+                }
                 let (directive, reply) = (Box::new(order), from.ticket());
                 self.notice(node, Notice::Directive { directive, reply })
             }

@@ -2,6 +2,7 @@
 
 mod agents;
 mod attendance;
+pub(crate) mod budgets;
 mod callers;
 mod chaos;
 mod cluster;

@@ -47,6 +47,7 @@ impl World {
             memory_bytes: 0,
             disk_free_bytes: DISK,
             disk_total_bytes: DISK,
+            disk_id: 0,
             data_bytes: 0,
             reads: (share > 0).then_some(ReadLoad {
                 per_second: share,

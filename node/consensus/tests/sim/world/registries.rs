@@ -298,6 +298,7 @@ impl World {
                 ) {
                     self.check_entitled(which.slot)?;
                 }
+                self.check_permit(which, node, &order.directive)?;
                 self.give(which, node, order.directive);
             }
         }

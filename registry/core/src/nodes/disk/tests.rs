@@ -2,38 +2,178 @@ use super::*;
 
 const GB: u64 = 1_000_000_000;
 
-/// The trend after readings every five minutes, of which each has this much less.
-fn trend(first: u64, less: u64, readings: u32) -> DiskTrend {
-    let mut trend = DiskTrend::default();
-    for reading in 0..readings {
-        let left = first - less * u64::from(reading);
-        trend.add(INTERVAL * reading, left);
+const HOUR: Duration = Duration::from_secs(3_600);
+const BEAT: Duration = Duration::from_secs(60);
+/// What a node writes between two heartbeats: 1.44 GB a day.
+const STEP: u64 = 1_000_000;
+
+/// A node on a disk of 100 GB, of which 28 GB are used.
+struct Disk {
+    trend: DiskTrend,
+    now: Now,
+    incarnation: u64,
+    resources: Resources,
+    context: DiskContext,
+}
+
+impl Disk {
+    fn new() -> Self {
+        Self {
+            trend: DiskTrend::default(),
+            now: Now::ZERO,
+            incarnation: 1,
+            resources: Resources {
+                cpu_percent: 0,
+                memory_bytes: 0,
+                disk_free_bytes: 72 * GB,
+                disk_total_bytes: 100 * GB,
+                disk_id: 1,
+                data_bytes: 20 * GB,
+                reads: None,
+                finality: None,
+            },
+            context: DiskContext {
+                window: 6 * HOUR,
+                limit: None,
+                is_fetching: false,
+            },
+        }
     }
-    trend
+
+    fn write(&mut self, bytes: u64) {
+        self.resources.data_bytes += bytes;
+        self.resources.disk_free_bytes -= bytes;
+    }
+
+    fn delete(&mut self, bytes: u64) {
+        self.resources.data_bytes -= bytes;
+        self.resources.disk_free_bytes += bytes;
+    }
+
+    /// Sends heartbeats for a time, with a change before each.
+    fn run(&mut self, time: Duration, mut change: impl FnMut(&mut Self)) {
+        for _ in 0..time.as_secs() / BEAT.as_secs() {
+            self.now += BEAT;
+            change(self);
+            self.trend
+                .add(self.now, self.incarnation, self.resources, self.context);
+        }
+    }
+
+    fn grow(&mut self, time: Duration) {
+        self.run(time, |disk| disk.write(STEP));
+    }
+
+    /// Returns the forecast, rounded to days.
+    fn days(&self) -> Option<u64> {
+        let time = self.trend.full_in()?;
+        Some((time + DAY / 2).as_secs() / DAY.as_secs())
+    }
 }
 
 #[test]
-fn the_end_follows_from_the_last_two_hours() {
-    let hours = |trend: DiskTrend| trend.full_in().map(|left| left.as_secs() / 3_600);
-    assert_eq!(hours(trend(10 * GB, GB / 12, 6)), None, "too early");
-    // A gigabyte an hour.
-    assert_eq!(hours(trend(10 * GB, GB / 12, 13)), Some(9));
-    assert_eq!(hours(trend(10 * GB, 0, 13)), None, "nothing is written");
-    let mut long = trend(10 * GB, GB / 12, 13);
-    for reading in 13..100 {
-        long.add(INTERVAL * reading, 9 * GB);
-    }
-    assert_eq!(long.full_in(), None, "it has stopped");
-    assert_eq!(long.0.len(), MAX_READINGS);
+fn steady_growth_gives_a_forecast_and_its_end_takes_it_back() {
+    let mut disk = Disk::new();
+    disk.grow(HOUR / 3);
+    assert_eq!(disk.days(), None, "too early");
+    disk.grow(HOUR / 3);
+    assert_eq!(disk.days(), Some(50));
+    disk.run(7 * HOUR, |_| {});
+    assert_eq!(disk.days(), None, "nothing is written");
+    assert_eq!(disk.trend.samples.len(), MAX_SAMPLES as usize);
 }
 
 #[test]
-fn readings_that_follow_each_other_soon_are_one() {
-    let mut trend = DiskTrend::default();
-    for second in 0..300 {
-        trend.add(Duration::from_secs(second), GB);
+fn what_is_no_growth_changes_only_the_space_that_is_left() {
+    type Event = fn(&mut Disk);
+    let restart: Event = |disk| {
+        disk.incarnation += 1;
+        disk.write(7_200_000_000);
+    };
+    let sync: Event = |disk| {
+        disk.context.is_fetching = true;
+        disk.run(HOUR, |disk| disk.write(120 * STEP));
+        disk.context.is_fetching = false;
+    };
+    let resize: Event = |disk| {
+        // The file system reserves a part of the new space.
+        disk.resources.disk_total_bytes += 40 * GB;
+        disk.resources.disk_free_bytes += 36 * GB;
+    };
+    let table: [(&str, Event, usize, u64); 5] = [
+        ("restarts", restart, 2, 40),
+        ("state syncs", sync, 2, 40),
+        ("resizes", resize, 2, 100),
+        ("a prune", |disk| disk.delete(14_400_000_000), 1, 60),
+        ("a copied file", |disk| disk.write(14_400_000_000), 1, 40),
+    ];
+    for (case, event, times, days) in table {
+        let mut disk = Disk::new();
+        for _ in 0..times {
+            disk.grow(HOUR);
+            event(&mut disk);
+        }
+        for _ in 0..6 {
+            disk.grow(HOUR / 12);
+            assert_eq!(disk.days(), Some(days), "{case}");
+        }
     }
-    assert_eq!(trend.0.len(), 1);
+}
+
+#[test]
+fn a_node_that_prunes_what_it_writes_does_not_fill_its_disk() {
+    let mut disk = Disk::new();
+    for hours in 0..12 {
+        disk.grow(HOUR);
+        let is_far = disk.days().is_none_or(|days| days > 1_000);
+        assert!(hours < 6 || is_far, "{:?} days", disk.days());
+        disk.delete(60 * STEP);
+    }
+}
+
+#[test]
+fn a_file_that_grows_in_steps_is_growth() {
+    let mut disk = Disk::new();
+    for _ in 0..12 {
+        disk.write(60 * STEP);
+        disk.run(HOUR, |_| {});
+    }
+    assert!(matches!(disk.days(), Some(45..=55)), "{:?}", disk.days());
+}
+
+#[test]
+fn a_shared_disk_may_fill_before_the_nearer_limit_is_reached() {
+    for (neighbours, days) in [(0, 25), (4, 10)] {
+        let mut disk = Disk::new();
+        disk.context.limit = Some(56 * GB);
+        disk.run(HOUR, |disk| {
+            disk.write(STEP);
+            disk.resources.disk_free_bytes -= neighbours * STEP;
+        });
+        assert_eq!(disk.days(), Some(days), "{neighbours} neighbours");
+    }
+}
+
+#[test]
+fn a_restarted_registry_has_a_forecast_at_once() {
+    let mut disk = Disk::new();
+    disk.grow(HOUR);
+    disk.trend = DiskTrend::restored(disk.trend.growth());
+    disk.grow(BEAT);
+    assert_eq!(disk.days(), Some(50));
+}
+
+#[test]
+fn the_warning_does_not_flap() {
+    let mut disk = Disk::new();
+    disk.grow(HOUR);
+    disk.context.is_fetching = true;
+    for (days, is_filling) in [(8, false), (6, true), (8, true), (10, false)] {
+        disk.run(BEAT, |disk| {
+            disk.resources.disk_free_bytes = days * 1_440 * STEP;
+        });
+        assert_eq!(disk.trend.is_filling(), is_filling, "{days} days");
+    }
 }
 
 #[test]
@@ -43,6 +183,7 @@ fn a_limit_counts_where_the_disk_is_larger() {
         memory_bytes: 0,
         disk_free_bytes: 50 * GB,
         disk_total_bytes: 100 * GB,
+        disk_id: 1,
         data_bytes: 7 * GB,
         reads: None,
         finality: None,

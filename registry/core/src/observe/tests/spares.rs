@@ -111,6 +111,7 @@ fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
                     memory_bytes: 0,
                     disk_free_bytes: free,
                     disk_total_bytes: 2_000,
+                    disk_id: 0,
                     data_bytes,
                     reads: None,
                     finality: None,

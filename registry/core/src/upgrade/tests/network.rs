@@ -364,6 +364,7 @@ impl Network {
             tx_pool_queued: 0,
             data_lost: false,
             archive: false,
+            history: None,
             peers: 3,
             reachable: Vec::new(),
             syncing: false,

@@ -4,11 +4,11 @@ use crate::{Rules, stored::Stored};
 #[test]
 fn a_large_back_up_is_reported_before_the_cluster_refuses_it() {
     let state = State::restored(Stored::default(), &Rules::for_validators(4), 0).unwrap();
-    assert_eq!(disk_warnings(&state, 0), []);
+    assert_eq!(disk_warnings(&state, Now::ZERO, 0, &[]), []);
 
     let warning = DiskWarning::BackupFillsUp {
         kb: 800,
         most_kb: 1_024,
     };
-    assert_eq!(disk_warnings(&state, 800 << 10), [warning]);
+    assert_eq!(disk_warnings(&state, Now::ZERO, 800 << 10, &[]), [warning]);
 }

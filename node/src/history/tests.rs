@@ -1,0 +1,42 @@
+use std::{fs, path::Path};
+
+use super::*;
+
+const HEAD: Height = Height(50_000);
+
+fn open(dir: &Path, retention: Retention) -> History {
+    History::open(retention, Arc::new(DataDir::open(dir).unwrap())).0
+}
+
+#[test]
+fn a_promise_outlives_restarts_other_settings_and_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let limited = open(dir.path(), Retention::Blocks(2_000));
+    assert_eq!(limited.floor(HEAD), Height(48_000));
+    assert_eq!(limited.report(false), None, "it cannot be a full copy");
+    drop(limited);
+
+    open(dir.path(), Retention::Bytes(1)).promise().unwrap();
+    for retention in [Retention::Bytes(1), Retention::Blocks(2_000)] {
+        let history = open(dir.path(), retention);
+        assert_eq!(history.retention(), Retention::All);
+        assert_eq!(history.floor(HEAD), Height(1));
+        assert!(history.report(false).unwrap().full_copy);
+    }
+
+    let record = dir.path().join("records").join(FULL_COPY_RECORD);
+    assert!(record.exists());
+    fs::write(record, "damaged").unwrap();
+    assert!(open(dir.path(), Retention::Bytes(1)).is_full_copy());
+}
+
+#[test]
+fn a_node_backfills_while_its_budget_has_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let history = open(dir.path(), Retention::Bytes(1 << 20));
+    assert_eq!(history.floor(HEAD), Height(1));
+    fs::write(dir.path().join("filler"), vec![0; 800 << 10]).unwrap();
+    history.measure();
+    assert_eq!(history.floor(HEAD), Height(49_000));
+    assert_eq!(history.budget().unwrap().excess(), 0);
+}

@@ -1,0 +1,71 @@
+//! What follows from a heartbeat for disks: what is stored about them, who keeps every block, and who may prune.
+
+use axolotl_common::{NodeId, PublicKey, registry_api::Directive};
+
+use crate::{
+    observe::{fences, full_copies},
+    recovery::Recovery,
+    state::State,
+    types::{disks::DiskEvent, effect::Output, node::NodeRecord, occurrence::Occurrence},
+};
+
+/// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
+const HEARTBEATS_PER_DIRECTIVE: u32 = 2;
+
+/// Acts on the heartbeat that a node has just sent.
+pub(crate) fn review(state: &mut State, recovery: &Recovery, key: &PublicKey, out: &mut Output) {
+    let Some(label) = state.nodes.labels().get(key).cloned() else {
+        return;
+    };
+    remember(state, &label, out);
+    let now = out.at.now;
+    if !full_copies::are_needed(state)
+        || state.recovering.is_some()
+        || state.provenance.is_unconfirmed()
+        || state.fleet.is_shut_down()
+        || fences::fence(state, recovery, now).is_some()
+    {
+        return;
+    }
+    let verdicts = state.verdicts(now);
+    while let Some(node) = full_copies::next_designee(state, &verdicts, out.at) {
+        let record = NodeRecord {
+            full_copy: true,
+            ..state.nodes.all()[&node].record.clone()
+        };
+        state.nodes.put(record, out);
+        out.event(&Occurrence::Disk(DiskEvent::FullCopyDesignated { node }));
+    }
+    let node = &state.nodes.all()[&label];
+    let Some(history) = node.history().filter(|history| !history.full_copy) else {
+        return;
+    };
+    let order = match history.budget {
+        _ if node.record.full_copy => Some(Directive::KeepHistory),
+        Some(budget) if budget.excess() > 0 => full_copies::permit(state, &verdicts, now),
+        _ => None,
+    };
+    if let Some(order) = order {
+        let interval = state.rules.timings.heartbeat_interval * HEARTBEATS_PER_DIRECTIVE;
+        state.nodes.order_history(&label, order, interval, out);
+    }
+}
+
+/// Stores what the next start of the registry should know of a trusted node: its promise, and the growth of its disk.
+fn remember(state: &mut State, label: &NodeId, out: &mut Output) {
+    let node = &state.nodes.all()[label];
+    let stored = &node.record;
+    let is_new_promise =
+        !stored.full_copy && node.history().is_some_and(|history| history.full_copy);
+    let growth = node.live.disk.growth();
+    let new_growth =
+        growth.filter(|growth| stored.growth.is_none_or(|old| growth.differs_from(old)));
+    if (is_new_promise || new_growth.is_some()) && state.is_trusted(stored) {
+        let record = NodeRecord {
+            full_copy: stored.full_copy || is_new_promise,
+            growth,
+            ..stored.clone()
+        };
+        state.nodes.put(record, out);
+    }
+}

@@ -1,0 +1,211 @@
+//! Expansion of the nodes' volumes, up to `KUBERNETES_STORAGE_LIMIT`.
+//!
+//! The registry raises the request of a claim; the storage's resizer and the kubelet do the rest, and then raise its capacity.
+//! Whether the storage class allows that shows in the API server's answer: an account of one namespace cannot read classes.
+
+use axolotl_common::NodeId;
+use axolotl_registry_core::types::disks::ShortVolume;
+use axolotl_registry_runtime::RuntimeFault;
+use k8s_openapi::{
+    api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimCondition},
+    jiff::{SignedDuration, Timestamp},
+};
+use serde_json::{Value, json};
+use strum::IntoStaticStr;
+
+use super::{
+    KubernetesOptions,
+    cluster::{CLAIMS, Cluster, ClusterError, Listed, Verb},
+};
+
+const GIB: u64 = 1 << 30;
+/// Annotation of a claim: when the registry last raised its request.
+const EXPANDED_AT: &str = "expanded-at";
+/// An expansion that takes longer is reported.
+const EXPANSION_TIMEOUT: SignedDuration = SignedDuration::from_mins(15);
+/// Suffixes of sizes, with their factors.
+const UNITS: [(&str, u64); 9] = [
+    ("Ti", 1 << 40),
+    ("Gi", GIB),
+    ("Mi", 1 << 20),
+    ("T", 1_000_000_000_000),
+    ("G", 1_000_000_000),
+    ("M", 1_000_000),
+    ("Ki", 1 << 10),
+    ("k", 1_000),
+    ("", 1),
+];
+
+/// Why a volume is not expanded.
+#[derive(Debug, PartialEq, Eq, thiserror::Error, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", prefix = "kubernetes_")]
+enum ExpansionFault {
+    #[error("it has reached KUBERNETES_STORAGE_LIMIT={}; raise the limit", quantity(*limit))]
+    VolumeAtLimit { limit: u64 },
+    #[error("the registry's Role lacks patch on persistentvolumeclaims; grant it")]
+    ExpansionUnauthorized,
+    /// By the storage class, a quota or a policy; only the message says which.
+    #[error(
+        "{message}; set allowVolumeExpansion in the storage class, or raise the quota that refuses it; otherwise raise \
+         KUBERNETES_STORAGE_SIZE and drain the nodes one at a time"
+    )]
+    ExpansionRefused { message: String },
+    #[error(
+        "the storage failed to resize claim {claim}: {message}; see `kubectl describe pvc {claim}`"
+    )]
+    ExpansionFailed { claim: String, message: String },
+    #[error(
+        "claim {claim} is still being resized after {} minutes; see `kubectl describe pvc {claim}`, and delete the node's pod \
+         if it shows FileSystemResizePending",
+        EXPANSION_TIMEOUT.as_mins()
+    )]
+    ExpansionStalled { claim: String },
+}
+
+impl From<ExpansionFault> for RuntimeFault {
+    fn from(fault: ExpansionFault) -> Self {
+        Self::Engine {
+            code: (&fault).into(),
+            detail: fault.to_string(),
+        }
+    }
+}
+
+/// Reads a whole size as Kubernetes writes it, such as `10Gi`; returns bytes.
+pub fn parse_quantity(text: &str) -> Option<u64> {
+    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    let number: u64 = text.strip_suffix(suffix)?.parse().ok()?;
+    let (_, factor) = UNITS.iter().find(|(unit, _)| *unit == suffix)?;
+    number.checked_mul(*factor)
+}
+
+/// Writes a size in the first unit that divides it.
+fn quantity(bytes: u64) -> String {
+    let mut units = UNITS.into_iter();
+    let (unit, factor) = units
+        .find(|(_, factor)| bytes.is_multiple_of(*factor))
+        .unwrap_or(("", 1));
+    format!("{}{unit}", bytes / factor)
+}
+
+/// Returns the request and the capacity of a claim that is bound.
+fn sizes(claim: &PersistentVolumeClaim) -> Option<(u64, u64)> {
+    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    let capacity = claim.status.as_ref()?.capacity.as_ref()?;
+    let (request, capacity) = (requests.get("storage")?, capacity.get("storage")?);
+    parse_quantity(&request.0).zip(parse_quantity(&capacity.0))
+}
+
+/// Returns the size to request for a claim whose node reports a short file system of `seen` bytes; `None` if there is nothing to do.
+fn next_size(
+    claim: &PersistentVolumeClaim,
+    seen: u64,
+    limit: u64,
+    now: Timestamp,
+) -> Result<Option<u64>, ExpansionFault> {
+    let Some((request, capacity)) = sizes(claim) else {
+        return Ok(None);
+    };
+    if request > capacity {
+        return check_progress(claim, now).map(|()| None);
+    }
+    // A smaller file system was measured before the last expansion. A larger one is shared, as with NFS or host paths, and
+    // does not grow with the claim.
+    if seen.abs_diff(capacity) > capacity / 5 {
+        return Ok(None);
+    }
+    if capacity >= limit {
+        return Err(ExpansionFault::VolumeAtLimit { limit });
+    }
+    let larger = capacity.saturating_add(capacity / 2);
+    Ok(Some(larger.div_ceil(GIB).saturating_mul(GIB).min(limit)))
+}
+
+/// Checks an expansion that is under way.
+fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), ExpansionFault> {
+    let name = claim.metadata.name.clone().unwrap_or_default();
+    let has_failed = |condition: &&PersistentVolumeClaimCondition| {
+        condition.status == "True"
+            && ["ControllerResizeError", "NodeResizeError"].contains(&&*condition.type_)
+    };
+    let mut conditions = claim
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    if let Some(failure) = conditions.find(has_failed) {
+        let message = failure.message.as_ref().unwrap_or(&failure.type_).clone();
+        return Err(ExpansionFault::ExpansionFailed {
+            claim: name,
+            message,
+        });
+    }
+    let annotations = claim.metadata.annotations.as_ref();
+    let since = annotations.and_then(|all| all.get(EXPANDED_AT)?.parse::<Timestamp>().ok());
+    match since.is_some_and(|since| now.duration_since(since) > EXPANSION_TIMEOUT) {
+        true => Err(ExpansionFault::ExpansionStalled { claim: name }),
+        false => Ok(()),
+    }
+}
+
+/// Requests a larger volume, if that is configured and due. Returns the requested size.
+pub(super) async fn expand(
+    cluster: &Cluster,
+    options: &KubernetesOptions,
+    volume: &ShortVolume,
+) -> Result<Option<u64>, RuntimeFault> {
+    let Some(limit) = options.storage_limit else {
+        return Ok(None);
+    };
+    let (name, now) = (options.claim_name(&volume.node), Timestamp::now());
+    let Some(claim) = cluster.claim(&name).await? else {
+        return Ok(None);
+    };
+    let Some(size) = next_size(&claim, volume.size, limit, now)? else {
+        return Ok(None);
+    };
+    // With the version, a late request cannot lower what somebody else has requested since.
+    let change = json!({
+        "metadata": {
+            "resourceVersion": claim.metadata.resource_version,
+            "annotations": { EXPANDED_AT: now.to_string() },
+        },
+        "spec": { "resources": { "requests": { "storage": quantity(size) } } },
+    });
+    match cluster.patch(CLAIMS, &name, &change).await {
+        Ok(_) => Ok(Some(size)),
+        Err(ClusterError::Conflict { .. }) => Ok(None),
+        Err(ClusterError::Forbidden { message, .. }) => {
+            Err(match cluster.may(Verb::Patch, CLAIMS).await? {
+                true => ExpansionFault::ExpansionRefused { message }.into(),
+                false => ExpansionFault::ExpansionUnauthorized.into(),
+            })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the claim for a new node. It will hold what the others hold, so it starts at the size that they have grown to.
+pub(super) async fn new_claim(
+    cluster: &Cluster,
+    options: &KubernetesOptions,
+    node: &NodeId,
+) -> Result<Value, ClusterError> {
+    let mut claim = options.claim(node);
+    if let Some(limit) = options.storage_limit {
+        let others: Listed<PersistentVolumeClaim> =
+            cluster.list(CLAIMS, &options.selector()).await?;
+        let granted = others.items.iter().filter_map(sizes);
+        let largest = granted
+            .map(|(request, capacity)| request.min(capacity).min(limit))
+            .max();
+        if let Some(size) =
+            largest.filter(|size| Some(*size) > parse_quantity(&options.storage_size))
+        {
+            claim["spec"]["resources"]["requests"]["storage"] = json!(quantity(size));
+        }
+    }
+    Ok(claim)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,173 @@
+//! A chain that outgrows its `DATA_BUDGET`: the forecast warns, one node prunes, and clients still get every block.
+
+use std::time::Duration;
+
+use alloy_primitives::{Address, B256};
+use anyhow::{Context, ensure};
+use axolotl_common::{
+    Height, NodeId,
+    registry_api::{NodeState, StatusResponse},
+};
+use axolotl_tests::{
+    cluster::{CALL, START},
+    monitoring::Monitoring,
+    processes, wait,
+};
+use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
+use serde_json::{Value, json};
+
+use crate::own_chain::Machine;
+
+/// Transactions and their calldata: together more than the budget.
+const TRANSACTIONS: usize = 150;
+const CALLDATA_BYTES: usize = 120_000;
+/// Timeout for the 1,000 blocks that are never pruned, and for a backfill.
+const LONG: Duration = Duration::from_secs(200);
+const POLL: Duration = Duration::from_millis(250);
+
+/// Sends the large transactions; returns the hash of the first.
+async fn fill(gateway: &JsonRpc) -> anyhow::Result<B256> {
+    let transaction = json!([{
+        "from": Account::dev(0).address(),
+        "to": Address::repeat_byte(0x77),
+        "gas": "0x200000",
+        "data": format!("0x{}", "00".repeat(CALLDATA_BYTES)),
+    }]);
+    let first = gateway
+        .call("eth_sendTransaction", transaction.clone())
+        .await?;
+    for _ in 1..TRANSACTIONS {
+        gateway
+            .call("eth_sendTransaction", transaction.clone())
+            .await?;
+    }
+    Ok(serde_json::from_value(first)?)
+}
+
+/// Returns what a node answers about a transaction and its block, singly and in a batch.
+async fn history(node: &JsonRpc, hash: B256, height: u64) -> anyhow::Result<Vec<Value>> {
+    let block = json!([format!("{height:#x}"), false]);
+    let mut answers = vec![
+        node.call("eth_getTransactionReceipt", json!([hash]))
+            .await?,
+        node.call("eth_getBlockByNumber", block.clone()).await?,
+    ];
+    for answer in node
+        .batch("eth_getBlockByNumber", &[block.clone(), block])
+        .await?
+    {
+        answers.push(answer?);
+    }
+    Ok(answers)
+}
+
+/// Waits for a status, and returns it.
+async fn status_until(
+    machine: &Machine,
+    what: &str,
+    holds: impl Fn(&StatusResponse) -> bool,
+) -> anyhow::Result<StatusResponse> {
+    wait::until_polling(what, LONG, POLL, async || {
+        let status: StatusResponse = machine.cluster.get("/status").await?;
+        ensure!(holds(&status), "{status:?}");
+        Ok(status)
+    })
+    .await
+}
+
+/// Returns the numbers of the healthy full copies that hold every block.
+fn complete(status: &StatusResponse) -> Vec<u64> {
+    let copies = status
+        .nodes
+        .values()
+        .filter(|node| node.full_copy && node.is_healthy);
+    let complete = copies.filter(|node| node.oldest_block == Height(1));
+    complete.filter_map(|node| node.id.number()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_size_budget_prunes_only_what_the_full_copies_hold() -> anyhow::Result<()> {
+    let mut machine = Machine::prepare()?;
+    let settings = [
+        ("DATA_BUDGET", "16m"),
+        ("FULL_COPIES", "2"),
+        ("NODE_DISK", "1g"),
+        ("DISK_FORECAST_WINDOW", "2m"),
+        ("EMPTY_BLOCK_INTERVAL", "10ms"),
+        ("HEALTH_CHECK_INTERVAL", "1s"),
+    ];
+    machine.variables = settings
+        .map(|(name, value)| (name.into(), value.into()))
+        .into();
+    let (_, gateway) = machine.up(&["--nodes", "3"]).await?;
+    let monitoring = Monitoring::of_registry(&machine.cluster.registry_url(), 3).await?;
+    let hash = fill(&gateway).await?;
+    let height = wait::until("a receipt", START, async || {
+        Ok(gateway
+            .receipt(hash)
+            .await?
+            .context("no receipt yet")?
+            .block_number)
+    })
+    .await?;
+    let expected = history(&gateway, hash, height).await?;
+
+    monitoring.fired(&["AxolotlDiskFullWithinAWeek"]).await?;
+    drop(monitoring);
+    let text = machine.type_in("status --wide").await?;
+    ensure!(text.contains("First disk full in") && text.contains("Full copies: node"));
+
+    let status = status_until(&machine, "a node to prune", |status| {
+        status
+            .nodes
+            .values()
+            .any(|node| node.oldest_block.0 > height)
+    })
+    .await?;
+    let copies = complete(&status);
+    ensure!(copies.len() == 2, "{status:?}");
+    let pruned = status
+        .nodes
+        .values()
+        .find(|node| !node.full_copy)
+        .context("no other node")?;
+    let direct = JsonRpc::new(&pruned.rpc_url, CALL)?;
+    ensure!(
+        history(&direct, hash, height).await.is_err(),
+        "it has the block"
+    );
+    // The gateway takes turns among the nodes.
+    for _ in 0..6 {
+        ensure!(history(&gateway, hash, height).await? == expected);
+    }
+
+    // The supervisor starts the registry again.
+    processes::kill(machine.pid("axolotl-registry")?).await?;
+    let status = status_until(&machine, "the registry to return", |status| {
+        status.consensus_possible && status.healthy_nodes == 3
+    })
+    .await?;
+    ensure!(complete(&status) == copies, "{status:?}");
+
+    let drained = NodeId::numbered(copies[0]);
+    let port = machine.cluster.ports().registry;
+    let drain = format!("registry nodes drain {drained} --data-dir chain/registry --port {port}");
+    machine.type_in(&drain).await?;
+    let status = status_until(&machine, "the drained full copy to stop", |status| {
+        status
+            .nodes
+            .get(&drained)
+            .is_none_or(|node| node.state == NodeState::Stopped)
+    })
+    .await?;
+    ensure!(
+        complete(&status).len() == 2,
+        "it stopped too early: {status:?}"
+    );
+    ensure!(
+        history(&direct, hash, height).await? == expected,
+        "the successor lacks the block"
+    );
+    machine.type_in("down --wipe").await?;
+    machine.cluster.finish().await
+}
