@@ -60,6 +60,7 @@
 //! A thief of the authority's key has worlds of his own: see [`theft`] and [`lockout`]. So have keys that are asked to
 //! sign two decisions of one number ([`signers`]), and a store that learns the epochs that it lacks ([`rebuild`]).
 //! The length of the veto is modelled in [`veto`].
+//! [`pruning`] has the nodes that prune to a size budget.
 //!
 //! # Properties
 //!
@@ -119,6 +120,7 @@ mod drafts;
 mod effects;
 pub mod lockout;
 pub mod properties;
+pub mod pruning;
 pub mod rebuild;
 pub mod restart;
 pub mod rules;

@@ -121,6 +121,18 @@ pub enum Mutant {
     SignerStateless,
     /// A signature leaves its signer before the decision is on disk.
     SignedBeforeStored,
+    /// A node counts for a permit to prune once it is designated as a full copy, before it has promised.
+    PromiseNotAwaited,
+    /// A full copy counts for a permit to prune while it lacks the block.
+    PartialCopyCounts,
+    /// A full copy accepts a permit to prune.
+    FullCopyPrunes,
+    /// A node promises to be a full copy while it is pruning.
+    PromisedWhilePruning,
+    /// The promise of a full copy is lost in a crash.
+    HistoryPromiseForgotten,
+    /// The data of a node is removed although the other holders of its blocks may prune them.
+    PruningCopyCounts,
     /// A valid record that contradicts a chain is only refused, and the node goes on voting.
     ConflictIgnored,
     /// A node promises to obey no lower ballot, and refuses to seal only then.
@@ -388,6 +400,32 @@ pub fn signer_accepts(mutant: Mutant, holds_another: bool) -> bool {
 /// Returns whether a signature may leave its signer, given whether the decision is on the signer's disk.
 pub fn signature_may_leave(mutant: Mutant, is_stored: bool) -> bool {
     is_stored || mutant == Mutant::SignedBeforeStored
+}
+
+/// Returns whether a node counts for a permit to prune a block, given its designation and what it has reported.
+pub fn counts_for_permit(
+    mutant: Mutant,
+    is_designated: bool,
+    has_promised: bool,
+    holds: bool,
+) -> bool {
+    let is_bound = has_promised || (is_designated && mutant == Mutant::PromiseNotAwaited);
+    is_bound && (holds || mutant == Mutant::PartialCopyCounts)
+}
+
+/// Returns whether a node at its size budget counts as a copy of a block whose holder is to be removed.
+pub fn counts_for_removal(mutant: Mutant, has_promised: bool, holds: bool) -> bool {
+    holds && (has_promised || mutant == Mutant::PruningCopyCounts)
+}
+
+/// Returns whether a node prunes by a permit, given whether it has promised to be a full copy.
+pub fn accepts_permit(mutant: Mutant, has_promised: bool) -> bool {
+    !has_promised || mutant == Mutant::FullCopyPrunes
+}
+
+/// Returns whether a node may promise to be a full copy, given whether it is pruning.
+pub fn may_promise_history(mutant: Mutant, is_pruning: bool) -> bool {
+    !is_pruning || mutant == Mutant::PromisedWhilePruning
 }
 
 /// Returns whether a node promises the ballot of a seal, given whether it vetoes the seal.

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod lockout;
+mod pruning;
 mod rebuild;
 mod recovery;
 mod restart;

@@ -9,6 +9,7 @@
 )]
 
 mod authority;
+mod budgets;
 mod executors;
 mod failover;
 mod fleets;

@@ -21,8 +21,8 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    byzantine::ActorKind, fleets, losses::random_loss, lost_votes, outages, random_setup, run,
-    schedules, thefts, vetoes, world::Setup,
+    budgets, byzantine::ActorKind, fleets, losses::random_loss, lost_votes, outages, random_setup,
+    run, schedules, thefts, vetoes, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -579,6 +579,44 @@ fn enough_nodes_hold_the_history() {
 fn who_lacks_the_older_blocks_holds_no_history() {
     let setup = lost_votes::replaced_before_the_backfill;
     finds(OfRegistry::LastCopyErased, "history", 8, setup);
+}
+
+#[test]
+fn permits_to_prune_rest_on_complete_full_copies() {
+    finds(
+        OfRegistry::PromiseNotAwaited,
+        "permits",
+        8,
+        budgets::full_copy_deleted,
+    );
+    finds(
+        OfRegistry::PartialCopyCounts,
+        "permits",
+        8,
+        budgets::full_copy_deleted,
+    );
+    finds(
+        OfRegistry::LaggingCopyCounts,
+        "permits",
+        8,
+        budgets::full_copy_frozen,
+    );
+}
+
+#[test]
+fn a_late_permit_to_prune_does_no_harm() {
+    finds(
+        Mutant::FullCopyPrunes,
+        "promise",
+        20,
+        budgets::full_copy_deleted,
+    );
+    finds(
+        Mutant::PermitUnchecked,
+        "last_copies",
+        20,
+        budgets::full_copy_stopped,
+    );
 }
 
 #[test]
