@@ -73,6 +73,11 @@ impl App {
                 appointment.key
             );
         }
+        // A single registry leaves its store alone, so that replacing the file replaces the appointment.
+        let appointment = match config.replica.is_some() || appointment.is_none() {
+            true => store.share_appointment(appointment)?,
+            false => appointment,
+        };
         let admin_token = read_or_make_bearer_token(&config.admin_token_file)?;
         let read_token = config.read_token_file.as_deref();
         let read_token = read_token.map(read_or_make_bearer_token).transpose()?;
@@ -129,6 +134,10 @@ impl App {
         if config.replica.is_some() && !config.rules.takes_lease {
             registry.renew_stored_lease().await?;
             tasks.spawn(registry.clone().keep_stored_lease());
+            if runtime.keeps_lease() {
+                let (registry, runtime) = (registry.clone(), Arc::clone(&runtime));
+                tasks.spawn(crate::local_lease::void(registry, runtime));
+            }
         } else if runtime.keeps_lease() {
             registry.read_local_lease(None).await?;
             tasks.spawn(crate::local_lease::keep(

@@ -33,6 +33,18 @@ pub(crate) async fn keep(registry: Registry, runtime: Arc<dyn Runtime>) {
     registry.ending().run_until_cancelled(work).await;
 }
 
+/// Blanks the lease, which would vouch for a copy of the store from before its move to etcd. Runs until the registry ends.
+pub(crate) async fn void(registry: Registry, runtime: Arc<dyn Runtime>) {
+    let work = async {
+        while let Err(error) = runtime.store_lease("").await {
+            tracing::debug!(%error, "cannot blank the lease on this machine; retrying");
+            sleep(RETRY_INTERVAL).await;
+        }
+        std::future::pending::<()>().await;
+    };
+    registry.ending().run_until_cancelled(work).await;
+}
+
 /// Waits until the lease should name another ballot, and writes that.
 async fn renew(registry: &Registry, runtime: &dyn Runtime) -> anyhow::Result<()> {
     let named = load(runtime).await?;

@@ -22,7 +22,7 @@ use std::{
 };
 
 use axolotl_common::{
-    PublicKey, SignedRecord,
+    Appointment, PublicKey, SignedRecord,
     recovery::{Ballot, SignedStatement},
     registry_api::{Event, EventKind},
     tokens::{Token, TokenId},
@@ -320,6 +320,21 @@ impl Store {
         batch.put_meta("join_token", &token.id().to_string());
         batch.put_meta(IMPORTED_TOKEN, &*token.reveal());
         self.commit(batch)
+    }
+
+    /// Returns the newer of an appointment from a file and the stored one, which it stores. Replicas without the file get it this way.
+    pub(crate) fn share_appointment(
+        &mut self,
+        own: Option<Box<Appointment>>,
+    ) -> Result<Option<Box<Appointment>>, StoreError> {
+        let stored: Option<Box<Appointment>> = self.get_meta("appointment")?;
+        if Appointment::generation_of(own.as_deref())
+            <= Appointment::generation_of(stored.as_deref())
+        {
+            return Ok(stored.or(own));
+        }
+        self.put_meta("appointment", &own)?;
+        Ok(own)
     }
 
     /// Returns the ballot that the lease in the store names.

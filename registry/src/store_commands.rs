@@ -4,7 +4,7 @@ use std::{fs, io::ErrorKind, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_common::PublicKey;
-use axolotl_registry_core::stored::Write;
+use axolotl_registry_core::{failover::Witness, stored::Write};
 use axolotl_service::password;
 use tokio::{
     runtime::Handle,
@@ -14,6 +14,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    adopt::{appointment_path, read_appointment},
     app::create_data_dir,
     authority::{load_or_make_key, read_or_make_bearer_token},
     config::{OperatorArgs, StoreCommand, StoreHome},
@@ -30,7 +31,7 @@ use crate::{
 };
 
 /// How long a command waits for the leases of killed replicas to expire.
-const VACATE_TIMEOUT: Duration = LEASE_TTL.saturating_add(Duration::from_secs(2));
+const VACATE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(3);
 
 /// Runs a command; returns what it prints.
 pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
@@ -99,11 +100,15 @@ async fn move_store(etcd: &Etcd, args: &OperatorArgs, to: StoreHome) -> anyhow::
     let data_dir = &args.token.data_dir;
     let directory = store::directory(data_dir);
     match to {
-        StoreHome::Etcd => ensure!(
-            directory.is_dir(),
-            "{}: no registry found; specify its directory with --data-dir",
-            data_dir.display()
-        ),
+        StoreHome::Etcd => {
+            ensure!(
+                directory.is_dir(),
+                "{}: no registry found; specify its directory with --data-dir",
+                data_dir.display()
+            );
+            // A restored or adopted registry has none yet, and replicas create none.
+            read_or_make_bearer_token(&args.token.path())?;
+        }
         // Without the key, no registry could start here.
         StoreHome::Local => {
             let found = Store::shared(SharedTables::load(etcd).await?).authority()?;
@@ -118,6 +123,9 @@ async fn move_store(etcd: &Etcd, args: &OperatorArgs, to: StoreHome) -> anyhow::
     }
     let _lock = WitnessFile::open(data_dir)?;
     let mut local = Store::open_any(&directory)?;
+    if to == StoreHome::Etcd && local.check_usable().is_ok() {
+        local.share_appointment(read_appointment(&appointment_path(data_dir))?)?;
+    }
     exclusively(etcd, move |mut shared| match to {
         StoreHome::Etcd => Ok(transfer(&mut local, &mut shared)?),
         StoreHome::Local => Ok(transfer(&mut shared, &mut local)?),
@@ -143,6 +151,8 @@ async fn move_store(etcd: &Etcd, args: &OperatorArgs, to: StoreHome) -> anyhow::
 async fn recover(etcd: &Etcd) -> anyhow::Result<String> {
     exclusively(etcd, |mut store| {
         store.check_usable()?;
+        // One transaction, so that the store is harmless if the larger batch is interrupted.
+        store.drop_unwitnessed(&Witness::default())?;
         Ok(store.fill(&store.copy()?)?)
     })
     .await?;

@@ -100,6 +100,7 @@ def test_only_an_install_creates_a_store():
     both = [("Secret", "store-setup"), ("Job", "store-setup")]
     for setup, hook, arguments, volume in [
         ("init", "pre-install", "store init", {"emptyDir": {}}),
+        ("recover", "pre-install,pre-upgrade", "store recover", {"emptyDir": {}}),
         ("move", "pre-install,pre-upgrade", "store move --to etcd", {"persistentVolumeClaim": {"claimName": "registry-data"}}),
     ]:
         objects = by_name(render(values(setup=setup)))

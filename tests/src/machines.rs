@@ -32,6 +32,8 @@ use crate::{
 const COMMANDS: Duration = Duration::from_secs(90);
 /// Most time for an orderly end.
 const END: Duration = Duration::from_secs(15);
+/// Pause between two attempts of a script, each of which starts several processes.
+const POLL: Duration = Duration::from_millis(150);
 /// Stands in for `scp`: the host's last number is the machine's.
 const SCP: &str = r#"#!/bin/sh
 set -eu
@@ -444,7 +446,10 @@ iptables -w -A OUTPUT -d 10.0.0.{other} -j DROP"
         deadline: Duration,
     ) -> anyhow::Result<String> {
         let what = format!("machine {number}: {script}");
-        wait::until(&what, deadline, async || self.run(number, script).await).await
+        wait::until_polling(&what, deadline, POLL, async || {
+            self.run(number, script).await
+        })
+        .await
     }
 
     /// Ends a test that went well: ends everything in order.

@@ -52,7 +52,8 @@ registry:
     # An existing Secret with ca.crt, tls.crt and tls.key. Empty: no TLS.
     tlsSecret: ""
     # A Job that runs before the replicas start. `init` creates the store of a new chain, on install only. `move` moves the store
-    # from the volume of a stopped registry. Use `none` to reinstall, and with tools that treat every sync as an install.
+    # from the volume of a stopped registry. `recover` accepts a restored etcd. Use `none` to reinstall, and with tools that treat
+    # every sync as an install.
     setup: init
   # With etcd: an existing Secret with authority_key and admin_token, which all replicas share.
   keysSecret: ""

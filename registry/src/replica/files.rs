@@ -1,7 +1,6 @@
 //! Gives a standby the files that the active registry keeps beside its store: the join token, and a genesis too large for it.
 
 use std::{
-    env,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -13,8 +12,14 @@ use axolotl_storage::{
     files::write_atomic,
     genesis_file::{GenesisSummary, read_genesis},
 };
-use reqwest::Url;
-use tokio::{fs, io::AsyncWriteExt, sync::watch, task::spawn_blocking, time::sleep};
+use reqwest::{Response, Url};
+use tokio::{
+    fs,
+    io::AsyncWriteExt,
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 
 use super::{Leadership, Replica};
 use crate::{
@@ -25,6 +30,8 @@ use crate::{
 
 /// Shortest pause between two refreshes: each loads the whole store.
 const REFRESH_PAUSE: Duration = Duration::from_secs(2);
+/// Pause after a failure: the active replica may not have the genesis either.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// A download that receives nothing for this long fails.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -43,6 +50,7 @@ pub(super) async fn follow(
                     tracing::warn!("cannot copy the active registry's files; retrying: {error:#}");
                 }
                 changes.mark_changed();
+                sleep(RETRY_PAUSE).await;
             }
         }
         sleep(REFRESH_PAUSE).await;
@@ -63,6 +71,17 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     let leadership = replica.leadership.borrow().clone();
     match (large, leadership) {
         (Some(hash), Leadership::Other(active, _)) if !data_dir.join(GENESIS_FILE).exists() => {
+            // Nodes can join with the summary alone, and a chain may have been adopted from it.
+            if !data_dir.join(SUMMARY_FILE).exists()
+                && let Ok(response) = get(replica, http, active.join("genesis/summary")?).await
+            {
+                let text = timeout(READ_TIMEOUT, response.bytes()).await??;
+                let found = serde_json::from_slice::<GenesisSummary>(&text)?
+                    .check()?
+                    .hash();
+                ensure!(found == hash, "its genesis has hash {found}, not {hash}");
+                write_atomic(&data_dir.join(SUMMARY_FILE), &text)?;
+            }
             let part = download(replica, http, &active).await?;
             let data_dir = data_dir.clone();
             spawn_blocking(move || install(&part, &data_dir, hash)).await?
@@ -71,20 +90,23 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     }
 }
 
+async fn get(replica: &Replica, http: &reqwest::Client, url: Url) -> anyhow::Result<Response> {
+    let request = http.get(url).bearer_auth(replica.admin_token.reveal());
+    Ok(timeout(READ_TIMEOUT, request.send())
+        .await??
+        .error_for_status()?)
+}
+
 async fn download(
     replica: &Replica,
     http: &reqwest::Client,
     from: &Url,
 ) -> anyhow::Result<PathBuf> {
-    let request = http.get(from.join("genesis")?);
-    let request = request.bearer_auth(replica.admin_token.reveal()).send();
-    let mut response = tokio::time::timeout(READ_TIMEOUT, request)
-        .await??
-        .error_for_status()?;
+    let mut response = get(replica, http, from.join("genesis")?).await?;
     let part = replica.config.data_dir.join("genesis.part");
     let file = fs::File::create(&part).await;
     let mut file = file.with_context(|| part.display().to_string())?;
-    while let Some(chunk) = tokio::time::timeout(READ_TIMEOUT, response.chunk()).await?? {
+    while let Some(chunk) = timeout(READ_TIMEOUT, response.chunk()).await?? {
         file.write_all(&chunk).await?;
     }
     file.sync_all().await?;
@@ -93,11 +115,8 @@ async fn download(
 
 /// Gives a downloaded genesis its name, if it has the hash in the store.
 fn install(part: &Path, data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
-    let head = read_genesis(part, &env::temp_dir())?;
+    let head = read_genesis(part, data_dir)?;
     let found = head.document.hash();
     ensure!(found == hash, "its genesis has hash {found}, not {hash}");
-    if let Some(summary) = GenesisSummary::of(&head) {
-        write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(&summary)?)?;
-    }
     Ok(std::fs::rename(part, data_dir.join(GENESIS_FILE))?)
 }

@@ -29,6 +29,9 @@ use crate::{
 /// Timeout for connecting to the active replica.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A leader key with this replica's URL that lasts longer is not a leftover.
+const NAMESAKE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(5);
+
 /// Stands by until this replica wins the election. Returns its lease and the start of its term; `None` after `stop`.
 pub(super) async fn run(
     replica: &Arc<Replica>,
@@ -60,6 +63,7 @@ pub(super) async fn run(
         replica,
         candidacy: None,
         vacant_since: None,
+        namesake_since: None,
         handicap,
         is_checked: false,
         changes,
@@ -79,6 +83,8 @@ struct Standby<'a> {
     candidacy: Option<Candidacy>,
     /// Since when this replica has seen no leader.
     vacant_since: Option<Instant>,
+    /// Since when the leader has had this replica's URL, in every poll.
+    namesake_since: Option<Instant>,
     /// How long the leader key must be vacant before this replica campaigns, at least.
     handicap: Duration,
     /// Whether the store is known to belong to this replica's key.
@@ -95,6 +101,7 @@ impl Standby<'_> {
                 Ok(None) => {}
                 // A replica that has never reached the store more likely has a wrong address or certificate.
                 Err(error) if is_of_etcd(&error) && self.has_seen_store() => {
+                    self.namesake_since = None;
                     self.replica.publish(Leadership::Unknown(error.to_string()));
                 }
                 Err(error) => return Err(error),
@@ -121,6 +128,12 @@ impl Standby<'_> {
         replica.witness.observe(roster.position, asked_ms)?;
         let own = self.candidacy.as_ref().map(Candidacy::lease);
         let other = roster.leader.filter(|leader| Some(leader.lease) != own);
+        if other
+            .as_ref()
+            .is_none_or(|leader| leader.announcement.url != replica.own.url)
+        {
+            self.namesake_since = None;
+        }
         if let Some(leader) = &other {
             self.follow(leader)?;
             let seen = roster.head.changes;
@@ -147,10 +160,16 @@ impl Standby<'_> {
     }
 
     /// Checks that this replica could take the active one's place, and forwards calls to it.
-    fn follow(&self, leader: &Member) -> anyhow::Result<()> {
+    fn follow(&mut self, leader: &Member) -> anyhow::Result<()> {
         let (own, other) = (&self.replica.own, &leader.announcement);
-        // A command of the operator, or this replica before it lost its term or restarted.
-        if other.url.is_empty() || (other.url == own.url && other.machine == own.machine) {
+        // A command of the operator; or this replica before a restart or a reboot, until that lease expires.
+        if other.url.is_empty() || other.url == own.url {
+            let since = self.namesake_since.get_or_insert_with(Instant::now);
+            ensure!(
+                other.url.is_empty() || since.elapsed() < NAMESAKE_TIMEOUT,
+                "the active replica announces {} too; give each one its own REPLICA_URL",
+                own.url
+            );
             self.replica.publish(Leadership::Vacant);
             return Ok(());
         }

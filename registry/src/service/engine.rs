@@ -42,8 +42,9 @@ impl Registry {
             .await
     }
 
-    /// Whether this start holds the lease, or needs none.
+    /// Whether this start holds the lease, or needs none. A replica's successor takes the lease early, so the store is asked too.
     pub async fn holds_lease(&self) -> Result<bool, ServiceError> {
+        self.confirm_writer().await?;
         self.run(|owned, outside| Ok(owned.core.state().holds_lease(outside.at().now)))
             .await
     }

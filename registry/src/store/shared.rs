@@ -80,6 +80,8 @@ pub(crate) struct SharedTables {
     /// Committed changes that are only in the journal.
     unapplied: Changes,
     writer: Option<Writer>,
+    /// Whether each batch starts a new history.
+    supersedes: bool,
     /// Transactions left before a test interrupts the writer.
     #[cfg(test)]
     budget: Option<u64>,
@@ -102,6 +104,7 @@ impl SharedTables {
             mirror: layout::assemble(tables, &unapplied)?,
             unapplied,
             writer: None,
+            supersedes: false,
             #[cfg(test)]
             budget: None,
         })
@@ -121,11 +124,14 @@ impl SharedTables {
         }
     }
 
-    /// Makes the next write start a new history, which supersedes what replicas have witnessed. The caller drops the lease.
+    /// Makes each batch, once it is committed, start a new history that supersedes what replicas have witnessed. The first one must
+    /// drop the lease.
     #[must_use]
-    pub(crate) fn superseding(mut self) -> Self {
-        self.head.created_ms = wall_ms().max(self.head.created_ms + 1);
-        self
+    pub(crate) fn superseding(self) -> Self {
+        Self {
+            supersedes: true,
+            ..self
+        }
     }
 
     /// Makes every transaction after this many fail.
@@ -163,6 +169,9 @@ impl SharedTables {
         let change = |name: &str| batch.0.get(&(Table::Meta, name.as_bytes().to_vec()));
         let mut head = self.head;
         head.changes += u64::from(!batch.0.is_empty());
+        if self.supersedes {
+            head.created_ms = wall_ms().max(head.created_ms + 1);
+        }
         if let Some(format) = change("format") {
             head.format = format.as_ref().map(|v| decode("meta", v)).transpose()?;
         }

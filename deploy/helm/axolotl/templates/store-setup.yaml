@@ -5,7 +5,7 @@ second chain.
 {{- $replicas := include "axolotl.replicas" . | fromJson -}}
 {{- if and $replicas (ne $replicas.setup "none") }}
 {{- $moves := eq $replicas.setup "move" }}
-{{- $hook := ternary "pre-install,pre-upgrade" "pre-install" $moves }}
+{{- $hook := ternary "pre-install" "pre-install,pre-upgrade" (eq $replicas.setup "init") }}
 {{- /* A hook runs before the release's own settings exist. */}}
 apiVersion: v1
 kind: Secret
@@ -38,7 +38,7 @@ spec:
         - name: store-setup
           image: {{ include "axolotl.image" (list $ .Values.images.registry) | quote }}
           imagePullPolicy: IfNotPresent
-          args: {{ ternary "[store, move, --to, etcd]" "[store, init]" $moves }}
+          args: {{ ternary "[store, move, --to, etcd]" (printf "[store, %s]" $replicas.setup) $moves }}
           env:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
             {{- include "axolotl.storeVariables" . | nindent 12 }}

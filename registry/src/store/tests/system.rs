@@ -110,7 +110,9 @@ fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
         store.touch().unwrap();
         let before: Vec<u64> = values(&store);
         let writer = fixture.elect();
-        let mut store = Store::shared(fixture.load().written_by(writer).failing_after(round));
+        let tables = fixture.load().superseding().failing_after(round);
+        let created_ms = tables.position().created_ms;
+        let mut store = Store::shared(tables.written_by(writer));
         assert!(store.commit(batch).is_err());
         let after = values(&Store::shared(fixture.load()));
         assert!(
@@ -118,6 +120,8 @@ fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
             "{round}: {after:?}"
         );
         outcomes.push(after != before);
+        let is_superseded = fixture.load().position().created_ms > created_ms;
+        assert_eq!(is_superseded, after != before, "{round}");
         let mut next = fixture.open();
         next.touch().unwrap();
         assert_eq!(values(&Store::shared(fixture.load())), after);

@@ -82,7 +82,12 @@ async fn a_machine_is_lost_with_the_active_replica_and_two_validators() -> anyho
     let mut times = Vec::new();
     for _ in 0..rounds(1, 3) {
         let site = Site::start(&[1, 1, 2, 3, 2, 3]).await?;
-        ensure!(site.await_replicas().await? == 1, "machine 1 started first");
+        // Machine 1 started first, but a stall may have cost it the term.
+        while let other @ 2.. = site.await_replicas().await? {
+            site.kill(other, "registry").await?;
+            site.await_successor_of(other).await?;
+            site.launch(other, "registry")?;
+        }
         site.await_receipt(3).await?;
         let began = Instant::now();
         // No connection is closed: the others only notice silence.

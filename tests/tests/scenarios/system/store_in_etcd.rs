@@ -1,12 +1,15 @@
 //! A running chain's registry moves to etcd and back, and refuses stores that are not its own.
 
-use std::{fs, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::StatusResponse;
-use axolotl_tests::{
-    Cluster, Timers, binaries, cluster::START, etcd::EtcdCluster, ports::free_port, wait,
+use axolotl_common::{
+    KeyPair, Member, NodeId, VolumeId, genesis::dev_genesis, key_file, registry_api::StatusResponse,
 };
+use axolotl_tests::{
+    Cluster, Options, Timers, binaries, cluster::START, etcd::EtcdCluster, ports::free_port, wait,
+};
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 type Variables = Vec<(String, String)>;
@@ -141,4 +144,63 @@ async fn a_registry_moves_to_etcd_and_back_and_never_starts_a_second_chain() -> 
     heals(&mut cluster).await?;
     ensure!(cluster.status().await?.genesis_hash == genesis);
     cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_fetches_a_large_genesis_and_serves_it_after_a_failover() -> anyhow::Result<()> {
+    let etcd = EtcdCluster::start()?;
+    let replica = || {
+        let mut registry_env = store_at(&etcd.url("large"));
+        registry_env.push(("RUNTIME".to_owned(), "none".to_owned()));
+        Cluster::prepare(Options {
+            nodes: 4,
+            registry_env,
+        })
+    };
+    let (mut first, mut second, none) = (replica()?, replica()?, Variables::new());
+    let authority = KeyPair::from_seed(&[99; 32]);
+    let member = |number: u8| Member {
+        node_id: NodeId::numbered(number.into()),
+        public_key: KeyPair::from_seed(&[number; 32]).public(),
+        volume_id: VolumeId([number; 16]),
+    };
+    let chain =
+        json!({ "validators": ([1, 2, 3, 4].map(member)), "authorityKey": authority.public() });
+    let mut document = dev_genesis(&serde_json::from_value(chain)?, 1_000);
+    for number in 0..40_000 {
+        document["alloc"][format!("0x{number:040x}")] = json!({ "balance": "0x1" });
+    }
+    let (genesis, key) = (first.home().join("genesis"), first.home().join("key"));
+    fs::write(&genesis, document.to_string())?;
+    fs::write(&key, key_file::write(&authority, None).as_bytes())?;
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o600))?;
+    let adopt = format!(
+        "adopt --genesis {} --authority-key {}",
+        genesis.display(),
+        key.display()
+    );
+    registry(&first, &adopt, &none).await?;
+    registry(&first, "store move --to etcd", &none).await?;
+    first.restart_registry().await?;
+
+    refused(&second, "serve", &none, "every replica needs a copy").await?;
+    for name in ["authority_key", "admin_token"] {
+        fs::copy(
+            first.registry_data().join(name),
+            second.registry_data().join(name),
+        )?;
+    }
+    second.restart_registry().await?;
+    wait::until("the standby's copy of the genesis", START, async || {
+        Ok(fs::metadata(second.registry_data().join("genesis.json")).map(drop)?)
+    })
+    .await?;
+    first.kill_registry().await?;
+    let served = wait::until("the genesis", START, async || {
+        second.get::<Value>("/genesis").await
+    });
+    ensure!(served.await? == document, "another document");
+    second.get::<Value>("/genesis/summary").await?;
+    first.finish().await?;
+    second.finish().await
 }
