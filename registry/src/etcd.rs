@@ -46,7 +46,7 @@ pub struct EtcdSettings {
 }
 
 /// Why a call failed.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EtcdError {
     /// No endpoint could process the call.
     #[error("etcd is unreachable or has no quorum ({}); check STORE_URL and `etcdctl endpoint health`", .causes.join("; "))]
@@ -82,12 +82,20 @@ pub(crate) enum Op {
         value: Vec<u8>,
         lease: LeaseId,
     },
-    Delete(String),
+    Delete {
+        key: String,
+    },
     /// Deletes the keys in a directory, which ends with `/`.
-    DeleteAll(String),
-    Get(String),
+    DeleteAll {
+        directory: String,
+    },
+    Get {
+        key: String,
+    },
     /// Reads the keys in a directory, which ends with `/`.
-    List(String),
+    List {
+        directory: String,
+    },
 }
 
 impl Op {
@@ -97,11 +105,21 @@ impl Op {
     }
 
     pub(crate) fn get(key: &str) -> Self {
-        Self::Get(key.to_owned())
+        Self::Get {
+            key: key.to_owned(),
+        }
     }
 
     pub(crate) fn list(directory: &str) -> Self {
-        Self::List(directory.to_owned())
+        Self::List {
+            directory: directory.to_owned(),
+        }
+    }
+
+    pub(crate) fn delete_all(directory: &str) -> Self {
+        Self::DeleteAll {
+            directory: directory.to_owned(),
+        }
     }
 
     pub(crate) fn value_len(&self) -> usize {

@@ -32,7 +32,7 @@ use crate::{
     authority::read_bearer_token,
     ca::Derived,
     config::{Config, ReplicaConfig, RuntimeKind},
-    etcd::Etcd,
+    etcd::{Etcd, EtcdError},
     store::{self, Store},
 };
 
@@ -51,7 +51,7 @@ pub(crate) enum Leadership {
     /// An election is under way.
     Vacant,
     /// etcd cannot be used, for this reason.
-    Unknown(String),
+    Unknown(EtcdError),
 }
 
 /// What a replica keeps from one role to the next.

@@ -147,6 +147,9 @@ pub struct MakeArgs {
     /// a transaction from another chain. Always on with --dev.
     #[arg(long)]
     unprotected_transactions: bool,
+    /// Keep the full seal veto after validators exit. Recovery is slower, and release c010081 can run the chain.
+    #[arg(long)]
+    no_exit_veto: bool,
     /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
     #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
     gas_limit: u64,
@@ -409,9 +412,11 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         "quorum": args.quorum.rule(),
         "maxLogBytes": DEFAULT_MAX_LOG_BYTES,
         "minTermBlocks": DEFAULT_MIN_TERM_BLOCKS,
-        "timing": { "exitVetoMs": DEFAULT_EXIT_VETO_MS },
         "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
     });
+    if !args.no_exit_veto {
+        axolotl["timing"] = json!({ "exitVetoMs": DEFAULT_EXIT_VETO_MS });
+    }
     if let Some(key) = args.authority_key {
         axolotl["authorityKey"] = json!(key);
     }

@@ -42,10 +42,10 @@ pub(super) fn request(prefix: &str, transaction: &Transaction) -> Value {
             let (value, lease) = (STANDARD.encode(value), lease.to_string());
             json!({ "request_put": { "key": key(name), "value": value, "lease": lease } })
         }
-        Op::Delete(name) => json!({ "request_delete_range": { "key": key(name) } }),
-        Op::DeleteAll(directory) => json!({ "request_delete_range": all(directory) }),
-        Op::Get(name) => json!({ "request_range": { "key": key(name) } }),
-        Op::List(directory) => json!({ "request_range": all(directory) }),
+        Op::Delete { key: name } => json!({ "request_delete_range": { "key": key(name) } }),
+        Op::DeleteAll { directory } => json!({ "request_delete_range": all(directory) }),
+        Op::Get { key: name } => json!({ "request_range": { "key": key(name) } }),
+        Op::List { directory } => json!({ "request_range": all(directory) }),
     };
     json!({
         "compare": transaction.compare.iter().map(compare).collect::<Value>(),
@@ -104,7 +104,7 @@ impl TxnResponse {
             false => &sent.failure,
         };
         let found = ops.iter().zip(self.responses).map(|(op, response)| {
-            let (Op::Get(name) | Op::List(name)) = op else {
+            let (Op::Get { key: name } | Op::List { directory: name }) = op else {
                 return Vec::new();
             };
             let pairs = response.response_range.kvs.into_iter();

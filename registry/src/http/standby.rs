@@ -69,7 +69,7 @@ fn active(leadership: &Leadership) -> Result<Url, RequestFault> {
     let cause = match leadership {
         Leadership::Other(url, _) => return Ok(url.clone()),
         Leadership::Own | Leadership::Vacant => "a failover is in progress".to_owned(),
-        Leadership::Unknown(cause) => cause.clone(),
+        Leadership::Unknown(cause) => cause.to_string(),
     };
     Err(RequestFault::NoActiveRegistry { cause })
 }

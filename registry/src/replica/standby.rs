@@ -99,12 +99,14 @@ impl Standby<'_> {
             match self.poll().await {
                 Ok(Some(elected)) => return Ok(elected),
                 Ok(None) => {}
-                // A replica that has never reached the store more likely has a wrong address or certificate.
-                Err(error) if is_of_etcd(&error) && self.has_seen_store() => {
-                    self.namesake_since = None;
-                    self.replica.publish(Leadership::Unknown(error.to_string()));
-                }
-                Err(error) => return Err(error),
+                Err(error) => match etcd_error(&error) {
+                    // A replica that has never reached the store more likely has a wrong address or certificate.
+                    Some(cause) if self.has_seen_store() => {
+                        self.namesake_since = None;
+                        self.replica.publish(Leadership::Unknown(cause.clone()));
+                    }
+                    _ => return Err(error),
+                },
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -206,6 +208,9 @@ fn is_loopback(url: &Url) -> bool {
     })
 }
 
-fn is_of_etcd(error: &anyhow::Error) -> bool {
-    error.is::<EtcdError>() || matches!(error.downcast_ref(), Some(StoreError::Etcd(_)))
+fn etcd_error(error: &anyhow::Error) -> Option<&EtcdError> {
+    match error.downcast_ref() {
+        Some(StoreError::Etcd(cause)) => Some(cause),
+        _ => error.downcast_ref(),
+    }
 }

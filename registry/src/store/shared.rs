@@ -161,7 +161,7 @@ impl SharedTables {
         }
         self.head.journal = false;
         self.unapplied.clear();
-        self.commit(vec![Op::DeleteAll(JOURNAL.to_owned())])
+        self.commit(vec![Op::delete_all(JOURNAL)])
     }
 
     /// Returns the head after a batch.
@@ -216,7 +216,7 @@ impl Backend for SharedTables {
             self.commit(direct.pop().unwrap_or_default())?;
         } else {
             // An earlier term may have left a part of a batch.
-            self.commit(vec![Op::DeleteAll(JOURNAL.to_owned())])?;
+            self.commit(vec![Op::delete_all(JOURNAL)])?;
             for ops in layout::transactions(layout::staging(&changes)) {
                 self.commit(ops)?;
             }

@@ -21,7 +21,7 @@ const CALLS: [&str; 10] = [
 ];
 
 /// Files that need no entry in the list, each with the reason.
-const EXCEPT: [(&str, &str); 34] = [
+const EXCEPT: &[(&str, &str)] = &[
     (
         "tools/src/backup/archive.rs",
         "read only after its password authenticated it",
@@ -33,6 +33,26 @@ const EXCEPT: [(&str, &str); 34] = [
     (
         "node/engine/src/engine/previews.rs",
         "splits blocks that were read before, which `block` covers",
+    ),
+    (
+        "registry/src/etcd.rs",
+        "responses of the registry's own database",
+    ),
+    (
+        "registry/src/etcd/wire.rs",
+        "responses of the registry's own database",
+    ),
+    (
+        "registry/src/replica/election.rs",
+        "what other replicas wrote to that database; an unreadable value counts as empty",
+    ),
+    (
+        "registry/src/replica/files.rs",
+        "a summary from the active replica, which `genesis-summary` covers",
+    ),
+    (
+        "registry/src/replica/witness.rs",
+        "the replica's own file of a few numbers",
     ),
     (
         "registry/src/traces.rs",

@@ -32,7 +32,7 @@ const LOOKS: [Exception; 6] = [
         "shortens what is printed, decides nothing",
     ),
     (
-        "registry/src/store.rs",
+        "registry/src/store/error.rs",
         "could not acquire lock",
         "sled keeps the kind of the error to itself",
     ),

@@ -9,24 +9,24 @@ use axolotl_common::{Height, NodeId};
 
 use crate::Now;
 
-/// How far a node has synced: its height, and the accounts of a state that it copies.
-pub(crate) type SyncPosition = (Height, u64);
-
 /// A candidate at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct SpareReport {
     pub(crate) label: NodeId,
     /// Whether the node could replace a validator now, or is restarted for an upgrade.
     pub(crate) is_sound: bool,
+    /// Whether a lack of progress proves nothing now: the node copies a state, whose contract storage is not reported, or the runtime
+    /// cannot start it, and could not start a successor either.
+    pub(crate) is_excused: bool,
     /// Whether the node was a validator once.
     pub(crate) has_voted: bool,
     /// `None` without a heartbeat, and in a crash loop.
-    pub(crate) position: Option<SyncPosition>,
+    pub(crate) position: Option<Height>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Watch {
-    position: Option<SyncPosition>,
+    position: Option<Height>,
     /// Since when the node is neither sound nor advancing.
     stuck_since: Option<Now>,
     /// Decided by a review, not by the clock: a pause between two reviews says nothing about the node.
@@ -66,7 +66,7 @@ impl Spares {
             let has_worked = report.is_sound || report.has_voted || before.is_none();
             let last = known.copied().or(has_worked.then(Watch::default))?;
             let position = report.position.or(last.position);
-            let is_stuck = !report.is_sound && position == last.position;
+            let is_stuck = !report.is_sound && !report.is_excused && position == last.position;
             let stuck_since = is_stuck.then(|| last.stuck_since.unwrap_or(now));
             let watch = Watch {
                 position,

@@ -5,7 +5,11 @@
 
 use axolotl_common::{Member, recovery::fewest_survivors};
 
-use crate::{Now, mutant, state::State};
+use crate::{
+    Now, mutant,
+    planner::observed::{Condition, Seat},
+    state::State,
+};
 
 /// Returns whether so many validators were stopped on purpose that the others are no quorum, on a chain with `exitVetoMs`.
 pub(super) fn are_proven(state: &State, now: Now) -> bool {
@@ -28,7 +32,30 @@ pub(super) fn are_proven(state: &State, now: Now) -> bool {
         .fleet
         .hands_off_until()
         .is_none_or(|until| until <= now);
+    // One of several engines may be unreachable, after a shutdown that stopped its validators cleanly.
+    let has_one_engine = state.rules.zones.is_empty();
     chain.document.axolotl().timing.exit_veto_ms.is_some()
         && is_operator_done
+        && has_one_engine
         && set.members().iter().filter(has_exited).count() >= fewest_survivors(set)
+}
+
+/// Returns whether validators that are being restarted would complete a quorum. Their peers have seen them exit, so on a chain with
+/// `exitVetoMs` the veto no longer gives them the time; each has `unhealthy_after`.
+pub(super) fn awaits_restarts(state: &State, seats: &[Seat], now: Now) -> bool {
+    let Some(chain) = state.membership.chain() else {
+        return false;
+    };
+    let is_restarting = |seat: &&Seat| {
+        let is_awaited =
+            matches!(seat.condition, Condition::Waiting { until: Some(until), .. } if now < until);
+        is_awaited && seat.running.is_some()
+    };
+    let restarting = seats.iter().filter(is_restarting).count();
+    let live = seats
+        .iter()
+        .filter(|seat| seat.condition == Condition::Live);
+    chain.document.axolotl().timing.exit_veto_ms.is_some()
+        && restarting > 0
+        && restarting + live.count() >= chain.validators.quorum()
 }

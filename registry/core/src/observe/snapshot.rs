@@ -170,6 +170,7 @@ pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen
         nodes,
         trust: state.rules.trust,
         exits_proven: exits::are_proven(state, now),
+        awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),
         fence,
     })
 }

@@ -66,15 +66,16 @@ pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<
         let node = state.nodes.all().get(&candidate.label)?;
         let loops = candidate.stage == Stage::Coming(Reason::CrashLoop);
         let beat = node.live.beat.as_ref().filter(|_| !loops);
+        let copies =
+            beat.is_some_and(|(_, beat)| matches!(beat.catching_up, Some(CatchUp::State { .. })));
+        let managed = state.fleet.managed_of(&node.record);
         Some(SpareReport {
             label: candidate.label.clone(),
             is_sound: candidate.stage == Stage::Ready
                 || rollout::is_excused(state, &node.record, now),
             has_voted: state.membership.has_named(&node.record.public_key),
-            position: beat.map(|(_, beat)| match beat.catching_up {
-                Some(CatchUp::State { accounts, .. }) => (beat.height, accounts),
-                _ => (beat.height, 0),
-            }),
+            is_excused: copies || managed.is_some_and(|managed| managed.refusal().is_some()),
+            position: beat.map(|(_, beat)| beat.height),
         })
     };
     candidates.iter().filter_map(report).collect()

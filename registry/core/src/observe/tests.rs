@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     Epoch, Height, KeyPair, Member, NodeId, ProcessId, Versions, VolumeId,
-    genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
+    genesis::{AxolotlGenesis, GenesisDocument, Timing, dev_genesis},
     membership::MAX_MEMBERS,
     registry_api::{
         Heartbeat, NodeState, ProposalFaultReport, RegisterRequest, Role, RuntimeInfo, VoteReport,
@@ -77,9 +77,13 @@ fn member(i: u8) -> Member {
 
 /// `n` validators and a learner with the number after theirs.
 fn state(n: u8) -> State {
+    state_timed(n, &Timing::default())
+}
+
+fn state_timed(n: u8, timing: &Timing) -> State {
     let validators: Vec<Member> = (1..=n).map(member).collect();
     let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
-        "validators": validators, "authorityKey": key(99).public(),
+        "validators": validators, "authorityKey": key(99).public(), "timing": timing,
     }))
     .unwrap();
     let document = GenesisDocument::from_value(dev_genesis(&axolotl, 1)).unwrap();
@@ -468,6 +472,33 @@ fn a_validator_that_has_not_registered_with_this_store_is_no_surplus() {
         .map(|place| (place.member, place.useless));
     assert_eq!(place, Some((true, None)));
     assert!(observed.candidates.iter().all(|one| one.label != label));
+}
+
+#[test]
+fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
+    for (exit_veto_ms, second, expected) in [
+        (Some(3_000), 14, true),
+        (Some(3_000), 15, false),
+        (None, 14, false),
+    ] {
+        let timing = Timing {
+            exit_veto_ms,
+            ..Timing::default()
+        };
+        // All four were started at 0, and two have not reported since.
+        let mut state = state_timed(4, &timing);
+        for number in 1..=4 {
+            manage(&mut state, number);
+        }
+        let now = Duration::from_secs(second);
+        beat(&mut state, now, 1, 9);
+        beat(&mut state, now, 2, 9);
+        let seen = snapshot::seen(&state, now, None).unwrap();
+        assert_eq!(
+            seen.awaits_restarts, expected,
+            "{exit_veto_ms:?} at {second} s"
+        );
+    }
 }
 
 /// Otherwise another one would be added beside it.

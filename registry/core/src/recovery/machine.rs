@@ -471,7 +471,7 @@ impl Recovery {
         }
         let since = *self.lost_since.get_or_insert(now);
         let due = since + self.timings.probe_for;
-        if now < due && !seen.exits_proven {
+        if (now < due || seen.awaits_restarts) && !seen.exits_proven {
             self.show(seen, RecoveryPhase::Probing, &Summary::QuorumMissing);
             return Step::Rest;
         }

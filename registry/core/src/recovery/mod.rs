@@ -151,6 +151,8 @@ pub struct Seen<'a> {
     pub trust: Trust,
     /// Whether the runtime proves that too many validators have exited for a quorum: then there is no probe.
     pub exits_proven: bool,
+    /// Whether validators that are being restarted would complete a quorum: then the probe goes on.
+    pub awaits_restarts: bool,
     /// Why the registry must not act at all: cut off, an older store, a shutdown.
     pub fence: Option<Fence>,
 }

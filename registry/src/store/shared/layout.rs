@@ -62,7 +62,9 @@ pub(super) fn changes(batch: &Batch, stored: impl Fn(Table, &[u8]) -> Option<usi
 pub(super) fn applying(changes: &Changes) -> impl Iterator<Item = Op> {
     changes.iter().map(|(path, chunk)| match chunk {
         Some(chunk) => Op::put(format!("{TABLES}{path}"), chunk.clone()),
-        None => Op::Delete(format!("{TABLES}{path}")),
+        None => Op::Delete {
+            key: format!("{TABLES}{path}"),
+        },
     })
 }
 

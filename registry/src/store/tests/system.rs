@@ -55,7 +55,9 @@ impl Fixture {
     fn elect(&self) -> Writer {
         let lease = self.etcd.grant(Duration::from_secs(3_600));
         let lease = self.runtime.block_on(lease).unwrap();
-        self.apply(vec![Op::Delete(LEADER.to_owned())]);
+        self.apply(vec![Op::Delete {
+            key: LEADER.to_owned(),
+        }]);
         let (key, value) = (LEADER.to_owned(), Vec::new());
         Writer {
             since: self.apply(vec![Op::Put { key, value, lease }]),

@@ -556,11 +556,14 @@ async fn wiped_validators_come_back_as_strangers() -> anyhow::Result<()> {
         let survivors = keys_of(&before, &kept);
         let epoch = before.epoch.context("no epoch")?;
         let loss = Loss::begin(&cluster).await?;
-        cluster.stop(&refs(&wiped)).await?;
-        cluster.wipe(&wiped[0], &[]).await?;
-        cluster.wipe(&wiped[1], &IDENTITY).await?;
-        cluster.start_again(&refs(&wiped)).await?;
-        let recovery = recovered(&loss, &cluster, "2 of 4 wiped", &wiped, &kept[0], RECOVERED);
+        // The recovery may be over before the two are back.
+        let recovery = async {
+            cluster.stop(&refs(&wiped)).await?;
+            cluster.wipe(&wiped[0], &[]).await?;
+            cluster.wipe(&wiped[1], &IDENTITY).await?;
+            cluster.start_again(&refs(&wiped)).await?;
+            recovered(&loss, &cluster, "2 of 4 wiped", &wiped, &kept[0], RECOVERED).await
+        };
         let (most, found) = most_counted(&cluster, epoch, recovery).await?;
         ensure!(most == 2, "{most} were counted as survivors");
         let handover = found.record.handover.context("nothing is handed over")?;

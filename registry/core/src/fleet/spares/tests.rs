@@ -12,8 +12,9 @@ fn stalls(mut spares: Spares, has_voted: bool, reviews: &[Review]) -> bool {
         let report = SpareReport {
             label: label.clone(),
             is_sound: *is_sound,
+            is_excused: false,
             has_voted,
-            position: height.map(|height| (Height(height), 0)),
+            position: height.map(Height),
         };
         spares.review(vec![report], TIMEOUT, Now::from_secs(*second));
     }

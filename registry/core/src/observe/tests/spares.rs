@@ -1,6 +1,6 @@
 //! Spares, from their heartbeats to the plan and the status.
 
-use axolotl_common::registry_api::{Resources, SpareStatus};
+use axolotl_common::registry_api::{CatchUp, Resources, SpareStatus};
 
 use super::*;
 use crate::{
@@ -90,6 +90,27 @@ fn a_stalled_spare_is_replaced() {
     let why = Need::Spares { have: 0, wanted: 1 };
     let actions = planning::plan(&mut state, now, None).actions;
     assert_eq!(actions.first(), Some(&Action::Spawn { why }));
+}
+
+#[test]
+fn a_spare_that_copies_contract_storage_has_not_stalled() {
+    let mut state = with_spare(true);
+    for second in [1, 20, 40, 60] {
+        let now = AT + second * SECOND;
+        beat_of(&mut state, now, 5, &[], |beat| {
+            beat.height = Height(100);
+            beat.catching_up = Some(CatchUp::State {
+                accounts: 7,
+                percent: 50,
+                left_s: None,
+            });
+        });
+        assert_eq!(
+            pass(&mut state, now, 200, None).actions,
+            [],
+            "after {second} s"
+        );
+    }
 }
 
 #[test]

@@ -214,6 +214,7 @@ impl World {
             nodes: nodes.collect(),
             trust: self.trust,
             exits_proven: false,
+            awaits_restarts: false,
             fence: None,
         }
     }
