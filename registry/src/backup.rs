@@ -71,7 +71,7 @@ fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
 /// When there is no registry, its store or key cannot be read, or the file cannot be written.
 pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
     let password = read_password(args)?;
-    let data_dir = &args.operator.token.data_dir;
+    let data_dir = &args.operator.secrets.token.data_dir;
     let directory = store::directory(data_dir);
     let is_replica = witness::path(data_dir).exists();
     ensure!(
@@ -84,11 +84,11 @@ pub async fn back_up(args: &BackUpArgs) -> anyhow::Result<String> {
         Some(Err(error)) if !error.is_in_use() => return Err(error.into()),
         _ => copied_store(&args.operator).await?,
     };
-    let authority = args.operator.authority()?;
+    let authority = args.operator.secrets.authority()?;
     ensure!(
         store.authority == Some(authority.public()),
         "{} does not contain the registry's key; specify the right one with --authority-key-file",
-        args.operator.key_path().display()
+        args.operator.secrets.key_path().display()
     );
     let key = match &authority {
         AuthorityKey::Here(key) => Some(key),
@@ -121,11 +121,11 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
     let public = public.with_context(|| format!("{}: it names no authority", name()))?;
     refuse_living(&args.operator.at, &public).await?;
 
-    let data_dir = &args.operator.token.data_dir;
+    let data_dir = &args.operator.secrets.token.data_dir;
     let owner = create(data_dir)?;
     set_aside_unused(data_dir, public)?;
-    let key_file = args.operator.key_path();
-    let password = password::of_keys(args.operator.key_password_file.as_deref())?;
+    let key_file = args.operator.secrets.key_path();
+    let password = password::of_keys(args.operator.secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     if let Some(authority) = &authority {
         write_key(&key_file, authority, password)?;

@@ -51,7 +51,8 @@ pub use kubernetes::{CheckArgs, KubernetesArgs, KubernetesCommand, KubernetesCon
 pub use limits::{LimitArgs, NodeLimits};
 pub use observers::ObserverArgs;
 pub use operator::{
-    BackUpArgs, ForksArgs, NodesCommand, OperatorArgs, ScaleArgs, TokensCommand, UpgradeCommand,
+    BackUpArgs, ForksArgs, NodesCommand, OperatorArgs, ScaleArgs, SecretArgs, TokensCommand,
+    UpgradeCommand,
 };
 pub use signing::SigningArgs;
 pub use store::{ReplicaArgs, ReplicaConfig, StoreArgs, StoreCommand, StoreCommandArgs, StoreHome};

@@ -48,7 +48,7 @@ impl Client {
         let builder = |trust| http_client::trusting(trust).timeout(TIMEOUT).no_proxy();
         // A standby has no socket, a container publishes none, and another user may not use it.
         if args.remote.registry.is_none()
-            && let Ok(socket) = control_socket::find(&args.token.data_dir)
+            && let Ok(socket) = control_socket::find(&args.secrets.token.data_dir)
         {
             return Ok(Self {
                 http: builder(Trust::System).unix_socket(socket).build()?,
@@ -56,7 +56,7 @@ impl Client {
                 token: None,
             });
         }
-        let path = args.token.path();
+        let path = args.secrets.token.path();
         let token = read_bearer_token(&path)?.with_context(|| {
             format!(
                 "{}: there is no admin token; run this on the registry's machine, and specify its directory with \
@@ -138,7 +138,7 @@ impl Client {
 
 /// Returns the CAs to trust at these URLs.
 fn trust(args: &OperatorArgs, urls: &[String]) -> anyhow::Result<Trust> {
-    let own = Some(args.token.data_dir.join("ca.pem")).filter(|file| file.is_file());
+    let own = Some(args.secrets.token.data_dir.join("ca.pem")).filter(|file| file.is_file());
     match args.remote.ca.clone().or(own) {
         Some(file) if urls.iter().any(|url| url.starts_with("https:")) => {
             Trust::from_file(&file, ca_hash_in).context("--ca")
@@ -299,7 +299,7 @@ pub(crate) async fn tokens(command: &TokensCommand) -> anyhow::Result<String> {
             key,
             valid_for,
         } => {
-            let authority = operator.authority()?;
+            let authority = operator.secrets.authority()?;
             let request = TokenRequest {
                 key: *key,
                 valid_for_s: valid_for.as_secs(),

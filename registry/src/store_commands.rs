@@ -17,7 +17,7 @@ use crate::{
     adopt::{appointment_path, read_appointment},
     app::create_data_dir,
     authority::{load_or_make_key, read_or_make_bearer_token},
-    config::{OperatorArgs, StoreCommand, StoreHome},
+    config::{SecretArgs, StoreCommand, StoreHome},
     etcd::Etcd,
     replica::{
         election::{Announcement, Candidacy, LEASE_TTL, POLL_INTERVAL, Roster},
@@ -39,13 +39,13 @@ pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
         command;
     let etcd = Etcd::new(&args.store.read_required()?)?;
     match command {
-        StoreCommand::Init(_) => init(&etcd, &args.operator).await,
-        StoreCommand::Move { to, .. } => move_store(&etcd, &args.operator, *to).await,
+        StoreCommand::Init(_) => init(&etcd, &args.secrets).await,
+        StoreCommand::Move { to, .. } => move_store(&etcd, &args.secrets, *to).await,
         StoreCommand::Recover(_) => recover(&etcd).await,
     }
 }
 
-async fn init(etcd: &Etcd, args: &OperatorArgs) -> anyhow::Result<String> {
+async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
     let data_dir = &args.token.data_dir;
     let found = Store::shared(SharedTables::load(etcd).await?);
     match found.check_usable() {
@@ -83,7 +83,7 @@ async fn init(etcd: &Etcd, args: &OperatorArgs) -> anyhow::Result<String> {
 }
 
 /// Creates the authority key and the admin token where they are missing.
-fn provide_secrets(args: &OperatorArgs) -> anyhow::Result<PublicKey> {
+fn provide_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
     if !args.token.path().exists() {
         create_data_dir(&args.token.data_dir)?;
     }
@@ -96,7 +96,7 @@ fn provide_secrets(args: &OperatorArgs) -> anyhow::Result<PublicKey> {
     Ok(load_or_make_key(&args.key_path(), password, None)?.public())
 }
 
-async fn move_store(etcd: &Etcd, args: &OperatorArgs, to: StoreHome) -> anyhow::Result<String> {
+async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Result<String> {
     let data_dir = &args.token.data_dir;
     let directory = store::directory(data_dir);
     match to {

@@ -224,6 +224,14 @@ pub struct OperatorArgs {
     /// A registry on another machine, or its replicas.
     #[command(flatten)]
     pub remote: RemoteArgs,
+    /// Its data directory and its secrets.
+    #[command(flatten)]
+    pub secrets: SecretArgs,
+}
+
+/// The data directory of a registry, and its secrets.
+#[derive(Debug, Args)]
+pub struct SecretArgs {
     /// The admin token.
     #[command(flatten)]
     pub token: TokenArgs,
@@ -282,7 +290,9 @@ impl OperatorArgs {
             None => Ok(format!("http://{local}").parse()?),
         }
     }
+}
 
+impl SecretArgs {
     /// Returns the file of the authority key.
     pub fn key_path(&self) -> PathBuf {
         let file = self.authority_key_file.clone();

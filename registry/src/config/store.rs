@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use reqwest::Url;
 use rustix::system::uname;
 
-use super::{Faults, OperatorArgs};
+use super::{Faults, SecretArgs};
 use crate::etcd::{EtcdAddress, EtcdSettings};
 
 /// Commands about a store in etcd.
@@ -52,7 +52,7 @@ pub struct StoreCommandArgs {
     pub store: StoreArgs,
     /// The data directory and the secrets.
     #[command(flatten)]
-    pub operator: OperatorArgs,
+    pub secrets: SecretArgs,
 }
 
 /// Arguments about a store in etcd, as they were written.
