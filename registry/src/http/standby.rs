@@ -127,7 +127,7 @@ async fn forward(
         .headers(headers)
         .body(Bytes::from_owner(body))
         .send();
-    let _busy = connection.map(Connection::busy);
+    let busy = connection.map(Connection::busy);
     let sent = tokio::select! {
         sent = timeout(FORWARD_TIMEOUT, sending) => sent.ok(),
         _ = leadership.changed() => None,
@@ -147,6 +147,8 @@ async fn forward(
     let (status, headers) = (response.status(), end_to_end(response.headers().clone()));
     // A stream from a paused replica would stay silent. An error, unlike an end, does not pass for a complete body.
     let failover = stream::once(async move {
+        // The active replica bounds the streams, so the connection is not evicted as idle.
+        let _busy = busy;
         let _ = leadership.changed().await;
         Some(Err(axum::Error::new(RequestFault::ActiveRegistryLost)))
     });
