@@ -39,7 +39,7 @@ use crate::{
         disks::{DiskEvent, ShortVolume},
         effect::{Effect, Moment, Outcome, Output},
         instance::{Capabilities, Change, Command, Crash, Exit, Found, Instance},
-        node::{Leaving, NodeRecord},
+        node::Leaving,
         occurrence::Occurrence,
         plan::{Action, Plan, SeatChange, Waiting},
         reason::Fence,
@@ -908,9 +908,9 @@ impl Core {
         backup_sources::sources(&self.state, now)
     }
 
-    /// Returns the node with this label, if it may be asked for a snapshot.
-    pub fn backup_source(&self, label: &NodeId) -> Option<&NodeRecord> {
-        backup_sources::callable(&self.state, label)
+    /// Returns the key and the JSON-RPC addresses of the node with this label, if it may be asked for a snapshot.
+    pub fn backup_source(&self, label: &NodeId) -> Option<(PublicKey, Vec<String>)> {
+        backup_sources::endpoint(&self.state, label)
     }
 
     /// `POST /backup/success`.

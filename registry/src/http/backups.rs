@@ -27,7 +27,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures::StreamExt;
-use reqwest::redirect::Policy;
+use reqwest::{ClientBuilder, redirect::Policy};
 use serde::Deserialize;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use utoipa::IntoParams;
@@ -43,6 +43,9 @@ use crate::{backup, config::BackupConfig};
 /// Time within which a node must accept or refuse a ticket.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(NODE_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
+/// Time to connect to an address of a node that has another one. Looking up a container's name outside its network may hang.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const _: () = assert!(CONNECT_TIMEOUT.as_secs() < NODE_TIMEOUT.as_secs());
 /// Most bytes that are read of a node's refusal.
 const MAX_REFUSAL_BYTES: usize = 4 << 10;
 /// Content type of the files of a backup.
@@ -177,11 +180,17 @@ pub(super) async fn snapshot(
     let issued = api
         .registry
         .snapshot_ticket(id, !query.state_only, cpu_percent);
-    let (url, ticket) = issued.await?;
+    let (urls, ticket) = issued.await?;
     let failed = |detail| RequestFault::NoSnapshot { detail };
     let ticket = ticket.map_err(|fault| failed(fault.to_string()))?;
-    let asked = timeout(NODE_TIMEOUT, ask(&url, api.backups.trust(&url)?, &ticket)).await;
-    let response = asked.map_err(|_| failed(format!("{url} does not answer the registry")))??;
+    let asked = timeout(NODE_TIMEOUT, ask(&api.backups, &urls, &ticket)).await;
+    let silent = |_| {
+        failed(format!(
+            "{} does not answer the registry",
+            urls.join(" or ")
+        ))
+    };
+    let response = asked.map_err(silent)??;
 
     let busy = call.streaming();
     let chunks = response.bytes_stream().map(move |chunk| {
@@ -192,31 +201,61 @@ pub(super) async fn snapshot(
     Ok((BINARY, Body::from_stream(chunks)).into_response())
 }
 
-/// Shows a node its ticket; returns the response with the snapshot.
+/// Shows a node its ticket at the first of its addresses that answers; returns the response with the snapshot.
 async fn ask(
-    url: &str,
-    trust: Trust,
+    access: &BackupAccess,
+    urls: &[String],
     ticket: &SnapshotTicket,
 ) -> Result<reqwest::Response, RequestFault> {
-    let failed = |error: reqwest::Error| {
-        let detail = match ServerFault::behind(&error) {
-            Some(ServerFault::OtherCa) => {
-                format!("the registry does not trust the certificate of {url}; set CA_FILE for it")
-            }
-            Some(fault) => format!("{url}: {fault}"),
-            None => {
-                let cause = error_chain(&error.without_url());
-                format!("the registry cannot reach {url}: {cause}")
-            }
-        };
-        RequestFault::NoSnapshot { detail }
-    };
-    let client = trusting(trust).no_proxy().redirect(Policy::none());
+    let mut causes = Vec::new();
+    for (index, url) in urls.iter().enumerate() {
+        let mut client = trusting(access.trust(url)?);
+        if index + 1 < urls.len() {
+            client = client.connect_timeout(CONNECT_TIMEOUT);
+        }
+        match send_ticket(client, url, ticket).await {
+            Ok(response) => return accepted(url, response).await,
+            Err(error) => causes.push(describe(url, error)),
+        }
+    }
+    let detail = causes.join("; ");
+    Err(RequestFault::NoSnapshot { detail })
+}
+
+async fn send_ticket(
+    client: ClientBuilder,
+    url: &str,
+    ticket: &SnapshotTicket,
+) -> reqwest::Result<reqwest::Response> {
+    let client = client.no_proxy().redirect(Policy::none()).build()?;
     let ticket = serde_json::to_string(ticket).expect("plain data of ours is always JSON");
     let path = format!("{}{SNAPSHOT_PATH}", url.trim_end_matches('/'));
-    let request = client.build().map_err(failed)?.get(path);
-    let request = request.header(SNAPSHOT_TICKET_HEADER, ticket);
-    let response = request.send().await.map_err(failed)?;
+    let request = client.get(path).header(SNAPSHOT_TICKET_HEADER, ticket);
+    request.send().await
+}
+
+/// Returns why a call to a node failed, for people.
+fn describe(url: &str, error: reqwest::Error) -> String {
+    match ServerFault::behind(&error) {
+        Some(ServerFault::OtherCa) => {
+            format!("the registry does not trust the certificate of {url}; set CA_FILE for it")
+        }
+        Some(fault) => format!("{url}: {fault}"),
+        None => {
+            let cause = error_chain(&error.without_url());
+            format!("the registry cannot reach {url}: {cause}")
+        }
+    }
+}
+
+/// Returns a node's response unless it is a refusal.
+async fn accepted(
+    url: &str,
+    response: reqwest::Response,
+) -> Result<reqwest::Response, RequestFault> {
+    let failed = |error: reqwest::Error| RequestFault::NoSnapshot {
+        detail: describe(url, error),
+    };
     let detail = match response.status() {
         StatusCode::OK => return Ok(response),
         StatusCode::NOT_FOUND => "its release has no online backups; upgrade it".to_owned(),
@@ -269,3 +308,6 @@ pub(super) async fn failure(
     api.registry.backup_failed(report.cause).await;
     Ok(StatusCode::NO_CONTENT)
 }
+
+#[cfg(test)]
+mod tests;

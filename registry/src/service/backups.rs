@@ -32,23 +32,23 @@ impl Registry {
             .await
     }
 
-    /// Returns the JSON-RPC address of a node, and a ticket for one snapshot from there, or why nobody signs it.
+    /// Returns the JSON-RPC addresses of a node, and a ticket for one snapshot from there, or why nobody signs it.
     pub(crate) async fn snapshot_ticket(
         &self,
         label: NodeId,
         blocks: bool,
         cpu_percent: u8,
-    ) -> Result<(String, Result<SnapshotTicket, SigningFault>), ServiceError> {
+    ) -> Result<(Vec<String>, Result<SnapshotTicket, SigningFault>), ServiceError> {
         let issued = self.run(move |owned, outside| {
             let (core, settings) = (&owned.core, owned.core.settings());
             let chain = core.state().membership.chain();
             let chain = chain.ok_or(CallError::from(Refusal::StillForming))?;
-            let Some(node) = core.backup_source(&label) else {
+            let Some((node, urls)) = core.backup_source(&label) else {
                 return Err(CallError::from(Refusal::NoSuchNode { node: label }).into());
             };
             let mut ticket = SnapshotTicket {
                 genesis: chain.document.hash(),
-                node: node.public_key,
+                node,
                 issued_ms: outside.at().wall_ms,
                 blocks,
                 cpu_percent,
@@ -56,18 +56,18 @@ impl Registry {
                 signature: Signature::MISSING,
             };
             ticket.signature = settings.authority.sign(&ticket.sign_bytes());
-            Ok((node.rpc_url.clone(), ticket))
+            Ok((urls, ticket))
         });
-        let (url, ticket) = issued.await?;
+        let (urls, ticket) = issued.await?;
         let Some(command) = &self.0.outside.signing else {
-            return Ok((url, Ok(ticket)));
+            return Ok((urls, Ok(ticket)));
         };
         let signature = command.sign(&ticket.sign_bytes()).await;
         let ticket = signature.map(|signature| SnapshotTicket {
             signature,
             ..ticket
         });
-        Ok((url, ticket))
+        Ok((urls, ticket))
     }
 
     /// `POST /backup/success`.

@@ -1,3 +1,4 @@
+mod backups;
 mod disks;
 mod living;
 mod spares;

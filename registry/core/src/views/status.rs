@@ -344,7 +344,7 @@ fn instance_info(managed: &Managed) -> Option<axolotl_common::registry_api::Runt
 
 /// Returns the address at which the host reaches a node's JSON-RPC. The runtime knows the place; whether the node has a
 /// certificate shows in the address that it registered.
-fn public_rpc_url(managed: &Managed, registered: &str) -> Option<String> {
+pub(super) fn public_rpc_url(managed: &Managed, registered: &str) -> Option<String> {
     let instance = managed.record.instance.as_ref()?;
     let url = instance.public_rpc_url.as_deref()?;
     let place = url.strip_prefix("http://");

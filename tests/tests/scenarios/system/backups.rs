@@ -179,7 +179,9 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
     shell
         .refuses("backup backups", "BACKUP_PASSWORD_FILE")
         .await?;
-    let backup = shell.json("backup backups --password-file pass").await?;
+    let backup = shell
+        .json("backup backups --password-file pass --source node5")
+        .await?;
     let height = backup["height"].as_u64().context("no height")?;
     ensure!(
         backup["source"] == "node5" && backup["oldest_block"] == 1,
