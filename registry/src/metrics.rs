@@ -15,6 +15,7 @@ use axolotl_common::{
     registry_api::{Event, NodeState, NodeStatus, StatusResponse, UpgradePhase},
 };
 use axolotl_metrics::{Catalog, Declaration, HEALING_BUCKETS, declarations};
+use axolotl_registry_core::types::backup::StoredBackup;
 use axolotl_service::tls::Expiry;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
@@ -338,9 +339,23 @@ impl Series {
         catalog.gauge(
             "axolotl_registry_backup_age_seconds",
             &["contents"],
-            "Time since the start of the newest verified backup, which is full or state_only; absent before the first",
+            "Time since the start of the newest verified backup of each kind, full or state_only; absent before the first",
             self.backup_age.clone(),
         );
+    }
+
+    fn set_backup_ages(&self, backups: &[StoredBackup], now: SystemTime) {
+        for backup in backups {
+            let contents = match backup.summary.state_only {
+                true => "state_only",
+                false => "full",
+            };
+            let started = SystemTime::UNIX_EPOCH + Duration::from_millis(backup.started_ms);
+            let age = now.duration_since(started).unwrap_or_default().as_secs();
+            self.backup_age
+                .get_or_create(&ContentsLabel { contents })
+                .set(age);
+        }
     }
 
     fn set(&self, status: &StatusResponse, now: SystemTime) {
@@ -390,19 +405,6 @@ impl Series {
             .filter(|node| !matches!(node.state, NodeState::Failed | NodeState::Stopped));
         let oldest = awaited.filter_map(age).max().unwrap_or_default();
         self.heartbeat_age.set(oldest.as_secs_f64());
-        self.backup_age.clear();
-        if let Some(backup) = &status.backup
-            && let Ok(started) = humantime::parse_rfc3339(&backup.time)
-        {
-            let contents = match backup.summary.state_only {
-                true => "state_only",
-                false => "full",
-            };
-            let age = now.duration_since(started).unwrap_or_default().as_secs();
-            self.backup_age
-                .get_or_create(&ContentsLabel { contents })
-                .set(age);
-        }
         let upgrade = status.upgrade.as_ref();
         self.upgraded.set(upgrade.map_or(0, |u| u.upgraded as u64));
         for phase in UpgradePhase::ALL {
@@ -515,10 +517,12 @@ impl Metrics {
         alerts.get_or_create(&ResultLabel { result }).inc();
     }
 
-    /// Returns the metrics in Prometheus' text format; `status` provides what is not counted.
-    pub fn text(&self, status: &StatusResponse) -> String {
+    /// Returns the metrics in Prometheus' text format; `status` and `backups` provide what is not counted.
+    pub fn text(&self, status: &StatusResponse, backups: &[StoredBackup]) -> String {
         let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
-        self.series.set(status, SystemTime::now());
+        let now = SystemTime::now();
+        self.series.set(status, now);
+        self.series.set_backup_ages(backups, now);
         let mut out = String::new();
         text::encode(&mut out, &registry).expect("writing to a String does not fail");
         out

@@ -1,6 +1,6 @@
 //! The outcome of the last backups, as `axolotl backup` reports it. It is shown, and affects no decision.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use axolotl_common::registry_api::{BackupStatus, BackupSuccess};
 use serde::Serialize;
@@ -9,7 +9,7 @@ use strum::{IntoStaticStr, VariantNames};
 use crate::{
     MAX_TEXT_LEN,
     types::{
-        backup::{BackupRules, StoredBackup},
+        backup::{BackupRules, NewestBackups, StoredBackup},
         effect::Output,
         stored::Write,
         text::rfc3339,
@@ -21,73 +21,105 @@ use crate::{
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum BackupWarning {
-    /// The newest backup is too old, or there is none.
+    /// The newest backup is too old, or there is none. Once there is a full one, only full ones count.
     BackupOverdue {
         /// When the newest one was started, RFC 3339.
         newest: Option<String>,
+        /// Whether that one leaves out the older blocks.
+        state_only: bool,
     },
-    /// The last attempt failed.
+    /// The last attempt of one kind failed.
     BackupFailed {
+        /// Whether it was to leave out the older blocks.
+        state_only: bool,
         /// The command's error.
         cause: String,
     },
 }
 
+const fn kind(state_only: bool) -> &'static str {
+    match state_only {
+        true => "state-only",
+        false => "full",
+    }
+}
+
 impl fmt::Display for BackupWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::BackupOverdue { newest: None } => {
+            Self::BackupOverdue { newest: None, .. } => {
                 f.write_str("the chain has no backup; run `axolotl backup`")
             }
-            Self::BackupOverdue { newest: Some(time) } => write!(
+            Self::BackupOverdue {
+                newest: Some(time),
+                state_only,
+            } => write!(
                 f,
-                "the newest backup, from {time}, is older than BACKUP_MAX_AGE; run `axolotl backup`, and check its schedule"
+                "the newest {} backup, from {time}, is older than BACKUP_MAX_AGE; run `axolotl backup`, and check its schedule",
+                kind(*state_only)
             ),
-            Self::BackupFailed { cause } => write!(f, "the last backup failed: {cause}"),
+            Self::BackupFailed { state_only, cause } => {
+                write!(f, "the last {} backup failed: {cause}", kind(*state_only))
+            }
         }
     }
 }
 
-/// The newest backup, which is durable, and the failure since, which is not.
+/// For each kind the newest backup, which is durable, and the failure since, which is not. A full backup stands in for a
+/// state-only one, but not the reverse: frequent state-only backups must not hide that full ones fail.
 #[derive(Clone, Debug)]
 pub(crate) struct Backups {
-    newest: Option<StoredBackup>,
-    failure: Option<String>,
+    newest: NewestBackups,
+    /// Causes, by whether the attempt was state-only.
+    failures: BTreeMap<bool, String>,
 }
 
 impl Backups {
-    pub(crate) fn restored(newest: Option<StoredBackup>) -> Self {
-        let failure = None;
-        Self { newest, failure }
+    pub(crate) fn restored(newest: Option<NewestBackups>) -> Self {
+        Self {
+            newest: newest.unwrap_or_default(),
+            failures: BTreeMap::new(),
+        }
     }
 
     /// Records a verified backup. Its age counts from its start, since it holds the chain as of then.
     pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut Output) {
-        self.failure = None;
+        let summary = report.backup;
+        let slot = if summary.state_only {
+            self.failures.remove(&true);
+            &mut self.newest.state_only
+        } else {
+            self.failures.clear();
+            &mut self.newest.full
+        };
         let now_ms = out.at.wall_ms;
         let started_ms = now_ms.saturating_sub(report.took_ms);
         // A slow backup may end after a later one. A time in the future comes from a clock that was set back since.
         let is_newer = |known: &StoredBackup| (started_ms + 1..=now_ms).contains(&known.started_ms);
-        if !self.newest.as_ref().is_some_and(is_newer) {
-            let summary = report.backup;
-            let newest = StoredBackup {
+        if !slot.as_ref().is_some_and(is_newer) {
+            *slot = Some(StoredBackup {
                 started_ms,
                 summary,
-            };
-            out.persist(Write::Backup(newest.clone()));
-            self.newest = Some(newest);
+            });
+            out.persist(Write::Backup(self.newest.clone()));
         }
     }
 
     /// Records a failed attempt.
-    pub(crate) fn failed(&mut self, mut cause: String) {
+    pub(crate) fn failed(&mut self, state_only: bool, mut cause: String) {
         cause.truncate(cause.floor_char_boundary(MAX_TEXT_LEN));
-        self.failure = Some(cause);
+        self.failures.insert(state_only, cause);
     }
 
-    /// Returns the newest backup as `/status` shows it.
+    /// Returns the newest backup of each kind.
+    pub(crate) fn newest(&self) -> impl Iterator<Item = &StoredBackup> {
+        self.newest.full.iter().chain(&self.newest.state_only)
+    }
+
+    /// Returns the newest backup of any kind as `/status` shows it.
     pub(crate) fn shown(&self) -> Option<BackupStatus> {
-        self.newest.as_ref().map(|newest| BackupStatus {
+        let newest = self.newest().max_by_key(|backup| backup.started_ms)?;
+        Some(BackupStatus {
             time: rfc3339(newest.started_ms),
             summary: newest.summary.clone(),
         })
@@ -95,14 +127,21 @@ impl Backups {
 
     /// Returns the warnings at this wall-clock time.
     pub(crate) fn warnings(&self, rules: BackupRules, now_ms: u64) -> Vec<BackupWarning> {
-        let is_overdue = self.newest.as_ref().map_or(rules.is_required, |newest| {
-            u128::from(now_ms.saturating_sub(newest.started_ms)) > rules.max_age.as_millis()
+        let counted = self
+            .newest
+            .full
+            .as_ref()
+            .or(self.newest.state_only.as_ref());
+        let is_overdue = counted.map_or(rules.is_required, |backup| {
+            u128::from(now_ms.saturating_sub(backup.started_ms)) > rules.max_age.as_millis()
         });
         let overdue = is_overdue.then(|| BackupWarning::BackupOverdue {
-            newest: self.shown().map(|newest| newest.time),
+            newest: counted.map(|backup| rfc3339(backup.started_ms)),
+            state_only: counted.is_some_and(|backup| backup.summary.state_only),
         });
-        let failed = self.failure.clone();
-        let failed = failed.map(|cause| BackupWarning::BackupFailed { cause });
+        let failures = self.failures.clone().into_iter();
+        let failed =
+            failures.map(|(state_only, cause)| BackupWarning::BackupFailed { state_only, cause });
         overdue.into_iter().chain(failed).collect()
     }
 }

@@ -35,6 +35,7 @@ use crate::{
     recovery::Recovery,
     state::State,
     types::{
+        backup::StoredBackup,
         call::{CallError, Signed},
         disks::{DiskEvent, ShortVolume},
         effect::{Effect, Moment, Outcome, Output},
@@ -919,8 +920,13 @@ impl Core {
     }
 
     /// `POST /backup/failure`.
-    pub fn backup_failed(&mut self, cause: String) {
-        self.state.backups.failed(cause);
+    pub fn backup_failed(&mut self, state_only: bool, cause: String) {
+        self.state.backups.failed(state_only, cause);
+    }
+
+    /// Returns the newest backup of each kind.
+    pub fn newest_backups(&self) -> Vec<StoredBackup> {
+        self.state.backups.newest().cloned().collect()
     }
 }
 

@@ -289,23 +289,39 @@ pub(super) async fn success(
     Ok(StatusCode::NO_CONTENT)
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct FailureQuery {
+    /// Whether the backup was to leave out the older blocks.
+    #[serde(default)]
+    state_only: bool,
+}
+
 /// Report a failed backup
 ///
-/// `GET /status` warns until the next success, or a restart of the registry.
+/// `GET /status` warns until a full backup or one of the same kind succeeds, or the registry restarts.
 #[utoipa::path(
     post, path = "/backup/failure", operation_id = "backup_failure", tag = "operator", security(("admin" = [])),
+    params(FailureQuery),
     request_body = BackupFailure,
     responses(
         (status = 204, description = "it is recorded"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 422, body = Problem, description = "a parameter or the body is invalid"),
     )
 )]
 pub(super) async fn failure(
     State(api): State<Api>,
+    query: Result<Query<FailureQuery>, QueryRejection>,
     call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
+    let query = query.map_err(|e| RequestFault::BadQuery {
+        detail: e.body_text(),
+    })?;
     let report: BackupFailure = call.json()?;
-    api.registry.backup_failed(report.cause).await;
+    api.registry
+        .backup_failed(query.state_only, report.cause)
+        .await;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -54,6 +54,7 @@ pub(super) async fn metrics(
     _reader: Reader,
 ) -> Result<impl IntoResponse, ApiError> {
     let status = api.registry.status().await?;
-    let text = api.registry.metrics().text(&status);
+    let backups = api.registry.newest_backups().await?;
+    let text = api.registry.metrics().text(&status, &backups);
     Ok(([(header::CONTENT_TYPE, OPEN_METRICS)], text))
 }

@@ -4,7 +4,10 @@ use axolotl_common::{
     Appointment, KeyPair, NodeId, Signature,
     registry_api::{BackupSource, BackupSuccess, SnapshotTicket},
 };
-use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::Refusal};
+use axolotl_registry_core::{
+    AuthoritySigner, CallError,
+    types::{backup::StoredBackup, refusal::Refusal},
+};
 
 use super::{Registry, ServiceError};
 use crate::{signing::SigningFault, store::StoreCopy};
@@ -77,8 +80,14 @@ impl Registry {
     }
 
     /// `POST /backup/failure`.
-    pub(crate) async fn backup_failed(&self, cause: String) {
-        tracing::warn!(cause, "a backup failed");
-        self.note(move |core| core.backup_failed(cause)).await;
+    pub(crate) async fn backup_failed(&self, state_only: bool, cause: String) {
+        tracing::warn!(state_only, cause, "a backup failed");
+        self.note(move |core| core.backup_failed(state_only, cause))
+            .await;
+    }
+
+    /// Returns the newest backup of each kind.
+    pub(crate) async fn newest_backups(&self) -> Result<Vec<StoredBackup>, ServiceError> {
+        self.run(|owned, _| Ok(owned.core.newest_backups())).await
     }
 }

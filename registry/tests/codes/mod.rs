@@ -146,8 +146,10 @@ fn tables() -> Vec<Table> {
             notices([
                 BackupWarning::BackupOverdue {
                     newest: Some("2026-01-01T03:00:00Z".to_owned()),
+                    state_only: false,
                 },
                 BackupWarning::BackupFailed {
+                    state_only: false,
                     cause: "no node provided the chain".to_owned(),
                 },
             ]),

@@ -58,9 +58,8 @@ pub(super) async fn take(
         Err(error) => {
             let cause = error_chain(error.as_ref());
             // The registry may be what failed. It then warns once the backup is overdue.
-            let _ = registry
-                .post("/backup/failure", &BackupFailure { cause })
-                .await;
+            let path = format!("/backup/failure?state_only={}", options.state_only);
+            let _ = registry.post(&path, &BackupFailure { cause }).await;
             return Err(error);
         }
     };

@@ -10,8 +10,18 @@ use crate::{Effect, Moment, Now, stored::Stored};
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Reports a backup of this height that ends at one hour and took some; returns the backups after a restart.
+/// Reports a full backup of this height that ends at one hour and took some; returns the backups after a restart.
 fn succeed(backups: &mut Backups, height: u64, hour: u64, took: u64) -> Backups {
+    succeed_as(backups, false, height, hour, took)
+}
+
+fn succeed_as(
+    backups: &mut Backups,
+    state_only: bool,
+    height: u64,
+    hour: u64,
+    took: u64,
+) -> Backups {
     let at = Moment {
         now: Now::ZERO,
         wall_ms: hour * HOUR_MS,
@@ -19,7 +29,7 @@ fn succeed(backups: &mut Backups, height: u64, hour: u64, took: u64) -> Backups 
     let backup = BackupSummary {
         height: Height(height),
         state_root: Hash([7; 32]),
-        state_only: false,
+        state_only,
         source: NodeId::numbered(1),
         bytes: 1,
     };
@@ -64,9 +74,9 @@ fn a_backup_is_overdue_by_the_time_of_its_start() {
 #[test]
 fn a_failure_is_shown_until_the_next_success() {
     let mut backups = Backups::restored(None);
-    backups.failed("ệ".repeat(MAX_TEXT_LEN));
+    backups.failed(false, "ệ".repeat(MAX_TEXT_LEN));
     assert_eq!(codes(&backups, BackupRules::DEFAULT, 1), ["backup_failed"]);
-    assert!(backups.failure.as_ref().unwrap().len() <= MAX_TEXT_LEN);
+    assert!(backups.failures[&false].len() <= MAX_TEXT_LEN);
     succeed(&mut backups, 7, 2, 0);
     assert_eq!(codes(&backups, BackupRules::DEFAULT, 2), [""; 0]);
 }
@@ -79,4 +89,33 @@ fn the_backup_that_started_last_is_the_newest_unless_the_clock_was_set_back() {
         succeed(&mut backups, height, hour, took);
         assert_eq!(backups.shown().unwrap().summary.height, Height(newest));
     }
+}
+
+#[test]
+fn state_only_backups_do_not_hide_a_full_one_that_fails_or_is_overdue() {
+    let (mut backups, rules) = (Backups::restored(None), BackupRules::DEFAULT);
+    succeed(&mut backups, 7, 1, 0);
+    backups.failed(false, "no space".to_owned());
+    let restarted = succeed_as(&mut backups, true, 9, 40, 0);
+    assert_eq!(
+        codes(&backups, rules, 40),
+        ["backup_overdue", "backup_failed"]
+    );
+    assert_eq!(codes(&restarted, rules, 40), ["backup_overdue"]);
+    assert_eq!(restarted.newest().count(), 2);
+    assert_eq!(restarted.shown().unwrap().summary.height, Height(9));
+}
+
+#[test]
+fn state_only_backups_count_until_a_full_one_stands_in_for_them() {
+    let (mut backups, rules) = (Backups::restored(None), BackupRules::DEFAULT);
+    succeed_as(&mut backups, true, 7, 1, 0);
+    assert_eq!(codes(&backups, rules, 37), [""; 0]);
+    backups.failed(true, "no space".to_owned());
+    assert_eq!(
+        codes(&backups, rules, 38),
+        ["backup_overdue", "backup_failed"]
+    );
+    succeed(&mut backups, 9, 38, 0);
+    assert_eq!(codes(&backups, rules, 38), [""; 0]);
 }

@@ -5,7 +5,16 @@ use std::time::Duration;
 use axolotl_common::registry_api::BackupSummary;
 use serde::{Deserialize, Serialize};
 
-/// The newest verified backup.
+/// The newest verified backup of each kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewestBackups {
+    /// With the older blocks.
+    pub full: Option<StoredBackup>,
+    /// Without them.
+    pub state_only: Option<StoredBackup>,
+}
+
+/// A verified backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredBackup {
     /// When it was started, by the registry's wall clock, milliseconds since 1970.

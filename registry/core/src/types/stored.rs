@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    backup::StoredBackup,
+    backup::NewestBackups,
     instance::ManagedRecord,
     kept::KeptData,
     ledger::{Ledger, Memory},
@@ -135,8 +135,8 @@ pub enum Write {
     Target(StoredTarget),
     /// The number of observers that an operator requested.
     Observers(usize),
-    /// The newest verified backup.
-    Backup(StoredBackup),
+    /// The newest verified backups.
+    Backup(NewestBackups),
     /// The last upgrade.
     Upgrade(Box<Upgrade>),
     /// The epoch in force, and the record that waits for a block.
@@ -233,8 +233,8 @@ pub struct Stored {
     pub swap: Option<Swap>,
     /// The number of observers that an operator requested.
     pub observers: usize,
-    /// The newest verified backup.
-    pub backup: Option<StoredBackup>,
+    /// The newest verified backups.
+    pub backup: Option<NewestBackups>,
     /// The last upgrade, under way or over.
     pub upgrade: Option<Upgrade>,
 }
