@@ -11,7 +11,8 @@ use std::{
     time::SystemTime,
 };
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
+use axolotl_common::Height;
 use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 use indicatif::DecimalBytes;
 use rustix::fs::{Advice, fadvise, statvfs};
@@ -144,20 +145,33 @@ impl Target {
     }
 
     /// Removes backups of the same chain and kind as a new one until `keep` are left, and returns them. The new one stays,
-    /// whatever the clock says. A failure is a warning, since the backup is done.
+    /// whatever the clock says, and so do those that it cannot replace. A failure is a warning, since the backup is done.
     pub(super) fn retain(&self, new: &Manifest, keep: NonZeroUsize) -> Vec<PathBuf> {
         let mut others = backups_in(&self.path, new.summary.state_only);
         others.retain(|other| other.genesis_hash == new.genesis_hash && other.name != new.name);
         others.sort_by(|a, b| b.time.cmp(&a.time));
-        let surplus = others.iter().skip(keep.get() - 1);
-        let mut paths: Vec<PathBuf> = surplus.map(|old| self.path.join(&old.name)).collect();
-        paths.retain(|path| {
-            let warn = |error: &anyhow::Error| {
-                output::note(&format!("warning: {} is kept: {error}", path.display()));
+        // Of several with the same height, the newest: `max_by_key` returns the last.
+        let whole = others.iter().rev().filter(|other| is_whole(other));
+        let last_whole = whole.max_by_key(|other| other.summary.height);
+        let last_whole = last_whole.filter(|_| !is_whole(new));
+        let mut removed = Vec::new();
+        for old in others.iter().skip(keep.get() - 1) {
+            let path = self.path.join(&old.name);
+            let outcome = if old.summary.height > new.summary.height {
+                Err(anyhow!("it has later blocks than the new backup"))
+            } else if last_whole == Some(old) {
+                Err(anyhow!("it is the last backup that starts at block 1"))
+            } else {
+                self.remove(&path)
             };
-            self.remove(path).inspect_err(warn).is_ok()
-        });
-        paths
+            match outcome {
+                Ok(()) => removed.push(path),
+                Err(error) => {
+                    output::note(&format!("warning: {} is kept: {error}", path.display()));
+                }
+            }
+        }
+        removed
     }
 
     fn remove(&self, path: &Path) -> anyhow::Result<()> {
@@ -180,6 +194,11 @@ impl Drop for Target {
             output::note(&format!("warning: {error}; the next backup removes it"));
         }
     }
+}
+
+/// Whether a backup is a full one that starts at block 1.
+fn is_whole(backup: &Manifest) -> bool {
+    !backup.summary.state_only && backup.oldest_block <= Height(1)
 }
 
 /// Returns the backups of one kind in a directory that still have the names that they were given. Links are not followed.

@@ -255,6 +255,30 @@ async fn retention_removes_only_older_backups_of_the_same_chain_and_kind() {
 }
 
 #[tokio::test]
+async fn retention_spares_backups_with_blocks_that_the_new_one_lacks() {
+    let site = Site::new().await;
+    let first = site.take(0, None).await.unwrap();
+    let height = first.manifest.summary.height;
+    let older = site.copy(&first, "axolotl-older", |_| {});
+    let higher = site.copy(&first, "axolotl-higher", |m| {
+        (m.oldest_block, m.summary.height) = (Height(3), height.next());
+    });
+    let mut new = Manifest {
+        name: "axolotl-new".to_owned(),
+        oldest_block: Height(3),
+        ..first.manifest.clone()
+    };
+    let target = Target::open(&site.directory()).unwrap();
+    // Removing needs the name of the unfinished backup, which publishing frees.
+    target.publish(&new).unwrap();
+    assert_eq!(target.retain(&new, NonZeroUsize::MIN), [older]);
+
+    new.oldest_block = Height(1);
+    assert_eq!(target.retain(&new, NonZeroUsize::MIN), [first.path]);
+    assert!(higher.is_dir());
+}
+
+#[tokio::test]
 async fn verifying_again_finds_damage_in_each_file() {
     let site = Site::new().await;
     let taken = site.take(0, None).await.unwrap();
