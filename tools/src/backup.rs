@@ -189,6 +189,10 @@ impl Outcome {
             ),
             ("Registry", registry.to_owned()),
         ];
+        if manifest.has_authority_key == Some(false) {
+            let advice = "not included, since AUTHORITY_COMMAND signs; a restore needs the key file as --authority-key";
+            facts.push(("Authority key", advice.to_owned()));
+        }
         let removed = self.removed.iter();
         facts.extend(removed.map(|path| ("Removed", path.display().to_string())));
         table::facts(&facts)
@@ -288,9 +292,10 @@ async fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let password = read_password(args.password_file.as_deref())?;
     let archive = Archive::at(&args.backup);
-    let manifest = archive.manifest()?;
+    let mut manifest = archive.manifest()?;
     let spec = archive.read_genesis(env::temp_dir()).await?;
-    archive.verify_registry(&spec, password.as_ref())?;
+    let has_key = archive.verify_registry(&spec, password.as_ref())?;
+    manifest.has_authority_key = has_key.or(manifest.has_authority_key);
     let contents = archive.verify_chain(&spec, 100).await?;
     if !manifest.describes(&spec, &contents) {
         bail!(

@@ -51,6 +51,8 @@ const MAX_REFUSAL_BYTES: usize = 4 << 10;
 /// Content type of the files of a backup.
 const BINARY: [(header::HeaderName, &str); 1] =
     [(header::CONTENT_TYPE, "application/octet-stream")];
+/// Header that says whether the registry's backup holds the authority key. A caller without the password cannot look.
+const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 
 /// What the calls share.
 #[derive(Debug)]
@@ -89,7 +91,8 @@ fn unusable(setting: &'static str, fault: &dyn Error) -> RequestFault {
 
 /// Export the store and the authority key, encrypted with BACKUP_PASSWORD_FILE
 ///
-/// The file is that of `axolotl registry backup`.
+/// The file is that of `axolotl registry backup`. With AUTHORITY_COMMAND it lacks the key, and the header
+/// `axolotl-has-authority-key` is `false`.
 #[utoipa::path(
     post, path = "/backup/registry", operation_id = "backup_registry", tag = "operator", security(("admin" = [])),
     request_body = RegistryBackupRequest,
@@ -112,12 +115,13 @@ pub(super) async fn registry(
     }?;
     let place = Arc::clone(&api.backups.encrypting).acquire_owned().await;
     let (key, appointment, store) = api.registry.backup_contents().await?;
+    let has_key = [(HAS_KEY_HEADER, key.is_some().to_string())];
     let encrypted = spawn_blocking(move || {
         let _place = place;
         backup::encrypted(&password, key.as_ref(), appointment, store)
     });
     let bytes = encrypted.await.map_err(|_| RequestFault::Ending)?;
-    Ok((BINARY, bytes).into_response())
+    Ok((BINARY, has_key, bytes).into_response())
 }
 
 /// Nodes that can provide the chain for a backup

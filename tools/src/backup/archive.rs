@@ -56,6 +56,8 @@ pub(super) struct Manifest {
     pub(super) oldest_block: Height,
     pub(super) accounts: u64,
     pub(super) slots: u64,
+    /// False where AUTHORITY_COMMAND signs; absent if neither the registry nor the password showed it.
+    pub(super) has_authority_key: Option<bool>,
 }
 
 /// Returns the lowest block in a snapshot.
@@ -136,23 +138,23 @@ impl Archive {
     }
 
     /// Checks that the registry's part is intact; with the password also that its key is the chain's authority.
+    /// Returns whether it has a key, which only the password shows.
     pub(super) fn verify_registry(
         &self,
         spec: &ChainSpec,
         password: Option<&Password>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Option<bool>> {
         let path = self.file(REGISTRY);
         let name = || path.display().to_string();
         let Some(password) = password else {
             let bytes = fs::read(&path).at("read", &path)?;
-            return encrypted::check(&bytes).map(drop).with_context(name);
+            return encrypted::check(&bytes).map(|_| None).with_context(name);
         };
-        match self.authority(password)? {
-            (Some(key), appointment) => {
-                check_authority(spec, &key, appointment.as_ref()).with_context(name)
-            }
-            (None, _) => Ok(()),
+        let (key, appointment) = self.authority(password)?;
+        if let Some(key) = &key {
+            check_authority(spec, key, appointment.as_ref()).with_context(name)?;
         }
+        Ok(Some(key.is_some()))
     }
 
     /// Verifies the snapshot against the validators' signatures, on this share of a core.

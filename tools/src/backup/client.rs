@@ -110,7 +110,8 @@ impl RegistryClient {
             Way::Socket(directory) => {
                 Self::on_socket(control_socket::find(directory).with_context(|| {
                     format!(
-                        "{}: no registry runs there that this user may call; run this as its user, or use --registry",
+                        "{}: no registry runs there that this user may call; run this as its user, or use --registry, for which the \
+                         registry needs BACKUP_PASSWORD_FILE",
                         directory.display()
                     )
                 })?)
@@ -196,7 +197,13 @@ impl RegistryClient {
             .err()
             .and_then(|e| e.downcast_ref::<Refused>());
         let lacks_password = refused.is_some_and(|refused| refused.0.code == "no_backup_password");
-        match password.filter(|_| lacks_password && self.token.is_none()) {
+        match password.filter(|_| lacks_password) {
+            // The registry's own error would advise --password-file.
+            Some(_) if self.token.is_some() => bail!(
+                "the registry needs BACKUP_PASSWORD_FILE to encrypt its authority key; restart it with that setting. It accepts \
+                 --password-file only on its control socket, which is unavailable with --registry or --docker, and where the \
+                 socket's path exceeds 107 bytes"
+            ),
             Some(password) => {
                 let password = Some(password.to_string());
                 self.post(PATH, &RegistryBackupRequest { password }).await

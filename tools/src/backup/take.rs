@@ -36,6 +36,8 @@ const _: () = assert!(30 + MAX_PAUSE.as_secs() < STALL_TIMEOUT.as_secs());
 const BURST: Duration = Duration::from_millis(50);
 /// Most nodes that one backup tries: each attempt may take hours.
 const MAX_SOURCES: usize = 4;
+/// Header in which the registry says whether its backup holds the authority key.
+pub(super) const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 
 /// Takes a backup, and notifies the registry of the outcome.
 pub(super) async fn take(
@@ -101,12 +103,14 @@ impl Attempt<'_> {
         let (registry, partial) = (self.registry, self.target.partial());
         // The small parts first, so that a wrong password is found at once.
         let own = registry.own_backup(password).await?;
+        let header = own.headers().get(HAS_KEY_HEADER);
+        let announced = header.map(|value| value.as_bytes() == b"true");
         let mut bytes = self.download(own, REGISTRY).await?;
         bytes += self
             .download(registry.get("/genesis").await?, GENESIS)
             .await?;
         let spec = partial.read_genesis(partial.path().to_owned()).await?;
-        partial.verify_registry(&spec, password).map_err(|error| match error.downcast_ref() {
+        let has_key = partial.verify_registry(&spec, password).map_err(|error| match error.downcast_ref() {
             Some(DecryptError::Password) => anyhow!(
                 "the password is not the one in the registry's BACKUP_PASSWORD_FILE, and would not restore this backup"
             ),
@@ -129,6 +133,7 @@ impl Attempt<'_> {
             oldest_block: oldest_block(&contents),
             accounts: contents.accounts,
             slots: contents.slots,
+            has_authority_key: has_key.or(announced),
         };
         if !self.options.state_only && manifest.oldest_block > Height(1) {
             output::note(&format!(

@@ -3,10 +3,17 @@
 use std::{
     collections::BTreeMap,
     fs,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use axolotl_common::{Hash, Height, registry_api::BackupSource, registry_backup};
+use axolotl_common::{
+    Hash, Height,
+    registry_api::{BackupSource, Problem},
+    registry_backup,
+};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpListener,
@@ -33,9 +40,11 @@ fn whole(body: Vec<u8>) -> Reply {
 struct Site {
     place: Place,
     registry: RegistryClient,
-    /// By path; any other gets an empty body.
+    /// By path; any other gets an empty body. A problem document is sent with its status.
     replies: Arc<Mutex<BTreeMap<String, Reply>>>,
     asked: Arc<Mutex<Vec<String>>>,
+    /// What the registry says of its own backup.
+    has_key: Arc<AtomicBool>,
     snapshot: Vec<u8>,
 }
 
@@ -54,6 +63,7 @@ impl Site {
             ),
             replies: Arc::default(),
             asked: Arc::default(),
+            has_key: Arc::new(AtomicBool::new(true)),
             snapshot: fs::read(place.path("exported")).unwrap(),
             place,
         };
@@ -70,6 +80,7 @@ impl Site {
         );
         site.reply("/nodes/node1/snapshot", whole(site.snapshot.clone()));
         let (replies, asked) = (Arc::clone(&site.replies), Arc::clone(&site.asked));
+        let has_key = Arc::clone(&site.has_key);
         tokio::spawn(async move {
             loop {
                 let mut stream = BufReader::new(listener.accept().await.unwrap().0);
@@ -90,8 +101,12 @@ impl Site {
                     .cloned()
                     .unwrap_or_default();
                 asked.lock().unwrap().push(path);
+                let status =
+                    serde_json::from_slice::<Problem>(&body).map_or(200, |problem| problem.status);
                 let head = format!(
-                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
+                    "HTTP/1.1 {status} Reply\r\nconnection: close\r\ncontent-length: {length}\r\n{}: {}\r\n\r\n",
+                    take::HAS_KEY_HEADER,
+                    has_key.load(Ordering::SeqCst)
                 );
                 stream
                     .write_all(&[head.as_bytes(), &body].concat())
@@ -223,6 +238,35 @@ async fn a_wrong_password_or_a_second_run_writes_nothing() {
     let text = failure(site.take(0, None).await);
     assert!(text.contains("another backup is being written"), "{text}");
     assert!(running.partial().path().is_dir());
+}
+
+#[tokio::test]
+async fn a_registry_without_a_password_or_a_socket_is_said_to_need_the_setting() {
+    let site = Site::new().await;
+    let problem = r#"{"type":"about:blank","title":"Conflict","status":409,"code":"no_backup_password","detail":"use --password-file"}"#;
+    site.reply("/backup/registry", whole(problem.as_bytes().to_vec()));
+    let text = failure(site.take(0, Some(PASSWORD)).await);
+    assert!(text.contains("needs BACKUP_PASSWORD_FILE"), "{text}");
+    let asked = site.asked.lock().unwrap();
+    assert_eq!(
+        *asked,
+        ["/backup/registry", "/backup/failure"],
+        "the password is not sent"
+    );
+}
+
+#[tokio::test]
+async fn a_backup_without_the_authority_key_says_so() {
+    let site = Site::new().await;
+    let warns = |outcome: &Outcome| outcome.text("is valid").contains("--authority-key");
+    assert!(!warns(&site.take(0, None).await.unwrap()));
+
+    let keyless = registry_backup::encrypt(PASSWORD, None, b"{}");
+    site.reply("/backup/registry", whole(keyless));
+    let opened = site.take(0, Some(PASSWORD)).await.unwrap();
+    assert!(warns(&opened), "the contents outrank the header");
+    site.has_key.store(false, Ordering::SeqCst);
+    assert!(warns(&site.take(0, None).await.unwrap()));
 }
 
 #[tokio::test]

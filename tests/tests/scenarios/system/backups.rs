@@ -317,6 +317,7 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
         taken[2]["removed"] == json!([taken[0]["path"]]),
         "{taken:?}"
     );
+    ensure!(taken[0]["has_authority_key"] == true, "{taken:?}");
     processes::signal(schedule.id().context("the schedule ended")?, Signal::TERM)?;
     ensure!(timeout(COMMAND, schedule.wait()).await??.success());
     let kept = listed(&disk.0)?;

@@ -44,8 +44,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Starts the chain unless it runs, and prints how to reach it.
 pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Result<()> {
     let started = Instant::now();
-    let unsupported =
-        "--from-snapshot starts processes only; docs/disasters.md has the steps for containers";
+    let unsupported = "--from-snapshot starts processes only, not containers; run it without --docker (see docs/backup.md)";
     ensure!(
         args.restart.from_snapshot.is_none(),
         Usage(unsupported.to_owned())
