@@ -27,7 +27,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures::StreamExt;
-use reqwest::{ClientBuilder, redirect::Policy};
+use reqwest::redirect::Policy;
 use serde::Deserialize;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use utoipa::IntoParams;
@@ -213,11 +213,12 @@ async fn ask(
 ) -> Result<reqwest::Response, RequestFault> {
     let mut causes = Vec::new();
     for (index, url) in urls.iter().enumerate() {
-        let mut client = trusting(access.trust(url)?);
-        if index + 1 < urls.len() {
-            client = client.connect_timeout(CONNECT_TIMEOUT);
-        }
-        match send_ticket(client, url, ticket).await {
+        let connect_timeout = match index + 1 < urls.len() {
+            true => CONNECT_TIMEOUT,
+            false => NODE_TIMEOUT,
+        };
+        let trust = access.trust(url)?;
+        match send_ticket(url, trust, connect_timeout, ticket).await {
             Ok(response) => return accepted(url, response).await,
             Err(error) => causes.push(describe(url, error)),
         }
@@ -227,11 +228,13 @@ async fn ask(
 }
 
 async fn send_ticket(
-    client: ClientBuilder,
     url: &str,
+    trust: Trust,
+    connect_timeout: Duration,
     ticket: &SnapshotTicket,
 ) -> reqwest::Result<reqwest::Response> {
-    let client = client.no_proxy().redirect(Policy::none()).build()?;
+    let builder = trusting(trust).no_proxy().redirect(Policy::none());
+    let client = builder.connect_timeout(connect_timeout).build()?;
     let ticket = serde_json::to_string(ticket).expect("plain data of ours is always JSON");
     let path = format!("{}{SNAPSHOT_PATH}", url.trim_end_matches('/'));
     let request = client.get(path).header(SNAPSHOT_TICKET_HEADER, ticket);
