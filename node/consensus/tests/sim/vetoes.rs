@@ -199,11 +199,11 @@ pub(crate) fn voiceless_while_idle(seed: u64) -> Setup {
     idle(managed(seed, events, 120 * SECOND))
 }
 
-/// One validator of an idle chain misses two blocks, and is back well before the next one.
+/// One validator of an idle chain misses three blocks, and is back well before the next one.
 pub(crate) fn away_while_idle(seed: u64) -> Setup {
     let events = vec![
         (QUIET, Fault::CutOne(3)),
-        (QUIET + 8 * SECOND, Fault::HealNetwork),
+        (QUIET + 13 * SECOND, Fault::HealNetwork),
     ];
     idle(managed(seed, events, QUIET + 35 * SECOND))
 }
