@@ -44,6 +44,15 @@ impl Node {
         self.live.beat.as_ref()?.1.history
     }
 
+    /// Returns the size of a full copy's data, as last reported; 0 if it is unknown, or the node is no full copy.
+    pub(crate) fn full_copy_bytes(&self) -> u64 {
+        let resources = self.live.beat.as_ref().and_then(|(_, beat)| beat.resources);
+        match resources {
+            Some(resources) if self.record.full_copy => resources.data_bytes,
+            _ => self.record.full_copy_bytes,
+        }
+    }
+
     /// Returns the size budget that applies to the node, by its last heartbeat.
     pub(crate) fn budget(&self) -> Option<DataBudget> {
         self.history()?.applied_budget()

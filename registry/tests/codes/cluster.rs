@@ -305,7 +305,11 @@ pub(crate) fn disk_warnings() -> Vec<Notice> {
                 "it has reached KUBERNETES_STORAGE_LIMIT=500Gi; raise the limit",
             ),
         },
-        DiskWarning::FullCopiesMissing { have: 2, wanted: 3 },
+        DiskWarning::FullCopiesMissing {
+            have: 2,
+            wanted: 3,
+            first_block_held: true,
+        },
         DiskWarning::OverBudget {
             node: node(4),
             used_mib: 1_400,

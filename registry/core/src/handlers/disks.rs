@@ -11,6 +11,8 @@ use crate::{
 
 /// Heartbeat intervals between two directives about a node's blocks: each costs a signature and an fsync.
 const HEARTBEATS_PER_DIRECTIVE: u32 = 2;
+/// The size of a full copy is stored again when it has changed by this part, which is less than a successor's margin.
+const SIZE_STEP_PART: u64 = 16;
 
 /// Acts on the heartbeat that a node has just sent.
 pub(crate) fn review(state: &mut State, recovery: &Recovery, key: &PublicKey, out: &mut Output) {
@@ -51,7 +53,8 @@ pub(crate) fn review(state: &mut State, recovery: &Recovery, key: &PublicKey, ou
     }
 }
 
-/// Stores what the next start of the registry should know of a trusted node: its promise, and the growth of its disk.
+/// Stores what the next start of the registry should know of a trusted node: its promise, its size as a full copy, and the growth
+/// of its disk.
 fn remember(state: &mut State, label: &NodeId, out: &mut Output) {
     let node = &state.nodes.all()[label];
     let stored = &node.record;
@@ -60,9 +63,13 @@ fn remember(state: &mut State, label: &NodeId, out: &mut Output) {
     let growth = node.live.disk.growth();
     let new_growth =
         growth.filter(|growth| stored.growth.is_none_or(|old| growth.differs_from(old)));
-    if (is_new_promise || new_growth.is_some()) && state.is_trusted(stored) {
+    let full_copy_bytes = node.full_copy_bytes();
+    let is_new_size =
+        full_copy_bytes.abs_diff(stored.full_copy_bytes) > stored.full_copy_bytes / SIZE_STEP_PART;
+    if (is_new_promise || is_new_size || new_growth.is_some()) && state.is_trusted(stored) {
         let record = NodeRecord {
             full_copy: stored.full_copy || is_new_promise,
+            full_copy_bytes,
             growth,
             ..stored.clone()
         };

@@ -108,6 +108,7 @@ pub(crate) fn register(
         leaving: None,
         archive: known.is_some_and(|node| node.record.archive),
         full_copy: known.is_some_and(|node| node.record.full_copy),
+        full_copy_bytes: known.map_or(0, |node| node.record.full_copy_bytes),
         growth: known.and_then(|node| node.record.growth),
     };
     let registered = match known {

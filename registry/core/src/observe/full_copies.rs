@@ -25,6 +25,8 @@ use crate::{
 
 /// A full copy that is silent for this long gets a successor. A designation is permanent, so a restart must not cause one.
 const ABSENCE_TIMEOUT: Duration = Duration::from_secs(600);
+/// A new full copy needs room for the data of the largest one, and this part more.
+const MARGIN_PART: u64 = 4;
 
 /// Returns how many full copies there must be. By default a quorum: every loss that the chain recovers from leaves one.
 pub(crate) fn wanted(state: &State) -> usize {
@@ -76,6 +78,39 @@ fn is_in(verdicts: &Verdicts, node: &Node, state: NodeState) -> bool {
     verdict.is_some_and(|verdict| verdict.state == state)
 }
 
+/// Whether a trusted node reports that it holds block 1. Otherwise no full copy could ever become complete.
+pub(crate) fn is_first_block_held(state: &State) -> bool {
+    state.nodes.all().values().any(|node| {
+        let beat = node.live.beat.as_ref();
+        let holds = beat.is_some_and(|(_, beat)| (beat.oldest..=beat.height).contains(&Height(1)));
+        holds && state.is_trusted(&node.record)
+    })
+}
+
+/// Whether a node's disk can take every block, judging by the largest full copy. Unknown sizes exclude nobody.
+fn has_room(state: &State, node: &Node, beat: &Heartbeat, now: Now) -> bool {
+    // An archive's size includes old states, so it is a bound only for a node that has to backfill.
+    let is_comparable = |copy: &&Node| {
+        (!copy.record.archive || beat.oldest > Height(1)) && state.is_trusted(&copy.record)
+    };
+    let copies = state.nodes.all().values().filter(is_comparable);
+    let largest = copies.map(Node::full_copy_bytes).max().unwrap_or(0);
+    let needed = largest.saturating_add(largest / MARGIN_PART);
+    match beat.resources {
+        _ if needed == 0 => true,
+        // Some file systems report no size at all.
+        Some(found) => {
+            found.disk_total_bytes == 0
+                || found.disk_free_bytes.saturating_add(found.data_bytes) > needed
+        }
+        // The first heartbeats of a process have no sizes yet.
+        None => {
+            let since = node.live.caught_up_since;
+            since.is_some_and(|since| now >= since + state.rules.timings.unhealthy_after)
+        }
+    }
+}
+
 /// Returns the node to designate next, if there are too few full copies.
 pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> Option<NodeId> {
     let staying = || state.nodes.all().values().filter(|node| stays(state, node));
@@ -96,7 +131,7 @@ pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> O
         .filter(|node| is_designated(node))
         .filter(is_present);
     let zones: Vec<_> = designated.map(|node| state.zone_of(&node.record)).collect();
-    if zones.len() >= wanted(state) {
+    if zones.len() >= wanted(state) || !is_first_block_held(state) {
         return None;
     }
     let rank = |node: &Node| {
@@ -105,7 +140,8 @@ pub(crate) fn next_designee(state: &State, verdicts: &Verdicts, at: Moment) -> O
         let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
         let is_eligible = !is_designated(node)
             && is_in(verdicts, node, NodeState::Healthy)
-            && (has_seat || !has_budget);
+            && (has_seat || !has_budget)
+            && has_room(state, node, beat, at.now);
         let zone = state.zone_of(&node.record);
         let in_zone = zones.iter().filter(|other| **other == zone).count();
         let gib = beat.resources.map(|found| found.disk_total_bytes >> 30);

@@ -71,6 +71,7 @@ impl NodeRecord {
             leaving: None,
             archive: false,
             full_copy: false,
+            full_copy_bytes: 0,
             growth: None,
         }
     }
@@ -163,6 +164,9 @@ pub struct NodeRecord {
     /// Whether the node is designated to keep every block. Only its own report shows that it has promised to.
     #[serde(default)]
     pub full_copy: bool,
+    /// Approximate size of a full copy's data, for choosing a successor while it is down; 0 if unknown.
+    #[serde(default)]
+    pub full_copy_bytes: u64,
     /// The recent growth of the node's disk, for a registry that has just started.
     #[serde(default)]
     pub growth: Option<Growth>,

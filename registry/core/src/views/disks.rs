@@ -60,6 +60,8 @@ pub enum DiskWarning {
         have: usize,
         /// Those that there must be.
         wanted: usize,
+        /// Whether a trusted node holds block 1, so that full copies can be made.
+        first_block_held: bool,
     },
     /// A node stays above its size budget although it may prune.
     OverBudget {
@@ -100,7 +102,16 @@ impl fmt::Display for DiskWarning {
                     names(nodes, ", ")
                 );
             }
-            Self::FullCopiesMissing { have, wanted } => {
+            Self::FullCopiesMissing {
+                first_block_held: false,
+                ..
+            } => {
+                return f.write_str(
+                    "no running node holds block 1, so no full copy is designated and no node prunes to its DATA_BUDGET; \
+                     start a node that holds it, or use HISTORY_BLOCKS instead",
+                );
+            }
+            Self::FullCopiesMissing { have, wanted, .. } => {
                 return write!(
                     f,
                     "{have} of {wanted} full copies hold every block, so no node prunes to its DATA_BUDGET; unless one is \
@@ -196,7 +207,11 @@ fn copies_missing(state: &State, now: Now) -> Option<DiskWarning> {
     }
     let have = full_copies::complete(state, &state.verdicts(now)).len();
     let wanted = full_copies::wanted(state);
-    (have < wanted).then_some(DiskWarning::FullCopiesMissing { have, wanted })
+    (have < wanted).then(|| DiskWarning::FullCopiesMissing {
+        have,
+        wanted,
+        first_block_held: full_copies::is_first_block_held(state),
+    })
 }
 
 fn over_budget(nodes: &[&Node]) -> Option<DiskWarning> {

@@ -132,6 +132,27 @@ impl Network {
 const ALL: [u8; 5] = [1, 2, 3, 4, 5];
 type Change = fn(&mut Network);
 
+fn missing(have: usize, first_block_held: bool) -> DiskWarning {
+    DiskWarning::FullCopiesMissing {
+        have,
+        wanted: 2,
+        first_block_held,
+    }
+}
+
+fn disk_with(data_gib: u64, free_gib: u64) -> Resources {
+    Resources {
+        cpu_percent: 0,
+        memory_bytes: 0,
+        disk_free_bytes: free_gib * GIB,
+        disk_total_bytes: (data_gib + free_gib) * GIB,
+        disk_id: 0,
+        data_bytes: data_gib * GIB,
+        reads: None,
+        finality: None,
+    }
+}
+
 #[test]
 fn nobody_is_designated_before_a_budget_is_tight() {
     let mut network = Network::new(5);
@@ -199,8 +220,7 @@ fn pruning_waits_for_the_promises() {
     let keep = [(1, Directive::KeepHistory), (2, Directive::KeepHistory)];
     assert_eq!(network.round(&ALL), keep);
     assert_eq!(network.round(&ALL), keep, "they may have been lost");
-    let missing = DiskWarning::FullCopiesMissing { have: 0, wanted: 2 };
-    assert_eq!(network.warnings(), [missing]);
+    assert_eq!(network.warnings(), [missing(0, true)]);
 
     network.history(1).full_copy = true;
     network.history(2).full_copy = true;
@@ -271,6 +291,55 @@ fn a_full_copy_gets_a_successor_after_a_long_silence_only() {
     assert_eq!(network.designated(), [1, 2]);
     assert_eq!(network.round(&[2, 3, 4, 5]), [(3, Directive::KeepHistory)]);
     assert_eq!(network.designated(), [1, 2, 3]);
+}
+
+#[test]
+fn a_successor_needs_room_for_the_largest_full_copy() {
+    let without_room = || {
+        let mut network = Network::pruning();
+        network.beats[0].resources = Some(disk_with(100, 100));
+        network.beats[2].resources = Some(disk_with(10, 2));
+        network.beats[3].resources = Some(disk_with(10, 100));
+        network.round(&ALL);
+        // Only the record of node1 still has its size.
+        network.record(1).leaving = Some(Leaving::Drain);
+        network.state.nodes.exited(&NodeId::numbered(1));
+        network.round(&ALL[1..]);
+        network
+    };
+    let mut network = without_room();
+    assert_eq!(network.designated(), [1, 2]);
+    assert_eq!(network.warnings(), [missing(1, true)]);
+    network.beats[3].resources = Some(disk_with(10, 120));
+    network.round(&ALL[1..]);
+    assert_eq!(network.designated(), [1, 2, 4]);
+
+    let mut network = without_room();
+    network.state.nodes.exited(&NodeId::numbered(3));
+    network.beats[2].resources = None;
+    network.round(&ALL[1..]);
+    assert_eq!(network.designated(), [1, 2], "node3 has just restarted");
+    for _ in 0..6 {
+        network.round(&ALL[1..]);
+    }
+    assert_eq!(network.designated(), [1, 2, 3], "it never reports sizes");
+}
+
+#[test]
+fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
+    let mut network = Network::new(10);
+    for beat in &mut network.beats[..4] {
+        beat.oldest = Height(60);
+    }
+    network.record(5).standing = Standing::Revoked;
+    assert_eq!(network.round(&ALL), [], "only a stranger holds it");
+    assert_eq!(network.warnings(), [missing(0, false)]);
+    network.record(5).standing = Standing::Approved;
+    network.beats[4].height = Height(0);
+    assert_eq!(network.round(&ALL), [], "a new node holds no block");
+    network.beats[4].height = Height(100);
+    network.round(&ALL);
+    assert_eq!(network.designated(), [1, 2]);
 }
 
 #[test]
