@@ -20,15 +20,19 @@ pub(crate) fn copies_needed(state: &State) -> usize {
 }
 
 /// Whether a running node holds blocks that others are fetching, and that too few others hold. Nobody waits for nodes that
-/// keep fewer blocks by their settings.
+/// keep fewer blocks by their settings, except a full copy: it runs until enough others are known to hold its blocks.
 pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts) -> bool {
-    let node = state.nodes.all().get(label);
-    let is_full_copy = node.is_some_and(|node| node.record.full_copy);
-    let Some((_, own)) = node.and_then(|node| node.live.beat.as_ref()) else {
+    let Some(own) = state.nodes.all().get(label) else {
         return false;
     };
+    let is_full_copy = own.record.full_copy && state.is_trusted(&own.record);
     // Block 0 is the genesis, which nobody has to fetch.
-    let oldest = own.oldest.max(Height(1));
+    let oldest = match &own.live.beat {
+        Some((_, beat)) => beat.oldest.max(Height(1)),
+        // A registry that has just started has no heartbeats.
+        None if is_full_copy => Height(1),
+        None => return false,
+    };
     let (mut copies, mut are_fetched) = (0, false);
     for (other, node) in state.nodes.all() {
         let verdict = verdicts.get(other);
@@ -44,10 +48,13 @@ pub(crate) fn serves_history(state: &State, label: &NodeId, verdicts: &Verdicts)
             let may_prune = full_copies::may_prune(state, node);
             let keeps_all = node.record.full_copy && full_copies::stays(state, node);
             copies += usize::from(holds && (keeps_all || has_seat) && !may_prune);
-            // The successor of a full copy may not have started to fetch, or not be designated yet.
-            let may_succeed = keeps_all || (is_full_copy && has_seat && may_prune);
-            are_fetched |= !holds && (beat.catching_up.is_some() || may_succeed);
+            // A new full copy may not have started to fetch yet.
+            are_fetched |= !holds && (beat.catching_up.is_some() || keeps_all);
         }
     }
-    are_fetched && copies < copies_needed(state)
+    // A single validator may be the only successor that there will ever be.
+    let chain = state.membership.chain();
+    let seats = chain.map_or(0, |chain| chain.validators.len());
+    let awaits_successor = is_full_copy && oldest == Height(1) && copies < seats;
+    (are_fetched || awaits_successor) && copies < copies_needed(state)
 }

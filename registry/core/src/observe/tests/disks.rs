@@ -376,6 +376,26 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
 }
 
 #[test]
+fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
+    let mut network = Network::pruning();
+    network.record(5).full_copy = true;
+    network.record(5).leaving = Some(Leaving::Drain);
+    let serves = |network: &Network| {
+        let Network { state, now, .. } = network;
+        history::serves_history(state, &NodeId::numbered(5), &state.verdicts(*now))
+    };
+    // As after a restart of the registry.
+    for number in 1..=5 {
+        network.state.nodes.exited(&NodeId::numbered(number));
+    }
+    assert!(serves(&network), "nobody has reported");
+    network.round(&[1, 5]);
+    assert!(serves(&network), "one copy, and nobody backfills");
+    network.round(&ALL);
+    assert!(!serves(&network));
+}
+
+#[test]
 fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
     let mut network = Network::new(1);
     network.state.rules.disk_forecast_window = Duration::from_secs(720);
