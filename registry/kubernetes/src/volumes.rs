@@ -96,10 +96,11 @@ fn sizes(claim: &PersistentVolumeClaim) -> Option<(u64, u64)> {
     parse_quantity(&request.0).zip(parse_quantity(&capacity.0))
 }
 
-/// Returns the size to request for a claim whose node reports a short file system of `seen` bytes; `None` if there is nothing to do.
+/// Returns the size to request for a claim whose node reports a short file system of `seen` bytes, or has exited on a full one;
+/// `None` if there is nothing to do.
 fn next_size(
     claim: &PersistentVolumeClaim,
-    seen: u64,
+    seen: Option<u64>,
     limit: u64,
     now: Timestamp,
 ) -> Result<Option<u64>, ExpansionFault> {
@@ -109,9 +110,14 @@ fn next_size(
     if request > capacity {
         return check_progress(claim, now).map(|()| None);
     }
-    // A smaller file system was measured before the last expansion. A larger one is shared, as with NFS or host paths, and
-    // does not grow with the claim.
-    if seen.abs_diff(capacity) > capacity / 5 {
+    let is_of_this_volume = match seen {
+        // A smaller file system was measured before the last expansion. A larger one is shared, as with NFS or host paths, and
+        // does not grow with the claim.
+        Some(seen) => seen.abs_diff(capacity) <= capacity / 5,
+        // The node may have exited before a recent expansion.
+        None => since_expansion(claim, now).is_none_or(|time| time > EXPANSION_TIMEOUT),
+    };
+    if !is_of_this_volume {
         return Ok(None);
     }
     if capacity >= limit {
@@ -119,6 +125,13 @@ fn next_size(
     }
     let larger = capacity.saturating_add(capacity / 2);
     Ok(Some(larger.div_ceil(GIB).saturating_mul(GIB).min(limit)))
+}
+
+/// Returns the time since the registry last raised the request of a claim, if it ever did.
+fn since_expansion(claim: &PersistentVolumeClaim, now: Timestamp) -> Option<SignedDuration> {
+    let annotations = claim.metadata.annotations.as_ref()?;
+    let at: Timestamp = annotations.get(EXPANDED_AT)?.parse().ok()?;
+    Some(now.duration_since(at))
 }
 
 /// Checks an expansion that is under way.
@@ -139,9 +152,7 @@ fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), E
             message,
         });
     }
-    let annotations = claim.metadata.annotations.as_ref();
-    let since = annotations.and_then(|all| all.get(EXPANDED_AT)?.parse::<Timestamp>().ok());
-    match since.is_some_and(|since| now.duration_since(since) > EXPANSION_TIMEOUT) {
+    match since_expansion(claim, now).is_some_and(|time| time > EXPANSION_TIMEOUT) {
         true => Err(ExpansionFault::ExpansionStalled { claim: name }),
         false => Ok(()),
     }

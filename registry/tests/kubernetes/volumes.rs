@@ -21,7 +21,7 @@ fn limited(address: std::net::SocketAddr) -> KubernetesOptions {
 fn short(gib: u64) -> ShortVolume {
     ShortVolume {
         node: NodeId::numbered(5),
-        size: gib * GIB / 100 * 97,
+        size: Some(gib * GIB / 100 * 97),
     }
 }
 

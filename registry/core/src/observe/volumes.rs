@@ -14,13 +14,21 @@ use crate::{
 
 /// A volume that fills within this time is expanded early, before the warning about it is due.
 const EXPAND_BELOW: Duration = DAY.saturating_mul(10);
+/// Code with which a runtime says that a node exited for lack of space.
+const DISK_FULL: &str = "disk_full";
 
-/// Returns the volumes of managed nodes that are three quarters full, or half full and filling soon. Volumes never shrink, so a
-/// burst of load alone must not expand one.
+/// Returns the volumes of managed nodes that are full, three quarters full, or half full and filling soon. Volumes never shrink,
+/// so a burst of load alone must not expand one.
 pub(crate) fn short(state: &State, now: Now) -> Vec<ShortVolume> {
     let short = |node: &Node| {
         let managed = state.fleet.managed_of(&node.record)?;
-        let (at, beat) = node.live.beat.as_ref()?;
+        let Some((at, beat)) = &node.live.beat else {
+            let fault = managed.backoff.refusal()?;
+            return (fault.code == DISK_FULL && managed.is_wanted()).then(|| ShortVolume {
+                node: managed.record.label.clone(),
+                size: None,
+            });
+        };
         let resources = beat.resources?;
         let (used, size) = (disk::used(&resources), resources.disk_total_bytes);
         let fills_soon = node
@@ -32,7 +40,7 @@ pub(crate) fn short(state: &State, now: Now) -> Vec<ShortVolume> {
         let is_current = now.saturating_sub(*at) < state.rules.timings.unhealthy_after;
         (is_short && is_current && managed.is_wanted()).then(|| ShortVolume {
             node: managed.record.label.clone(),
-            size,
+            size: Some(size),
         })
     };
     state.nodes.all().values().filter_map(short).collect()

@@ -28,8 +28,8 @@ impl Growth {
 pub struct ShortVolume {
     /// Label under which the runtime runs the node.
     pub node: NodeId,
-    /// Size of the file system as the node sees it, bytes.
-    pub size: u64,
+    /// Size of the file system as the node sees it, bytes; `None` if the node has exited because it is full.
+    pub size: Option<u64>,
 }
 
 /// A decision about the space for a node's data.

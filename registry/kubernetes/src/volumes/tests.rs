@@ -48,11 +48,25 @@ fn a_claim_grows_by_half_and_one_step_at_a_time() {
     ];
     for (request, capacity, condition, seen, minutes, expected) in table {
         let now = format!("2026-01-01T00:{minutes:02}:00Z").parse().unwrap();
-        let next = next_size(&claim(request, capacity, condition), seen * GIB, LIMIT, now);
+        let next = next_size(
+            &claim(request, capacity, condition),
+            Some(seen * GIB),
+            LIMIT,
+            now,
+        );
         let next = next
             .map(|size| size.map(|size| size / GIB))
             .map_err(<&str>::from);
         assert_eq!(next, expected, "{request} of {capacity:?}, {condition}");
+    }
+}
+
+#[test]
+fn a_full_claim_grows_unless_it_has_just_been_expanded() {
+    let full = claim("10Gi", Some("10Gi"), "");
+    for (minutes, expected) in [(1, None), (16, Some(15 * GIB))] {
+        let now = format!("2026-01-01T00:{minutes:02}:00Z").parse().unwrap();
+        assert_eq!(next_size(&full, None, 20 * GIB, now), Ok(expected));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Full copies, permits to prune, and the forecast for nodes that share a disk.
 
-use axolotl_common::registry_api::{DataBudget, Directive, HistoryReport, Resources};
+use axolotl_common::registry_api::{DataBudget, Directive, HistoryReport, Notice, Resources};
 
 use super::*;
 use crate::{
@@ -9,7 +9,9 @@ use crate::{
     handlers::disks::review,
     recovery::Recovery,
     types::{
+        disks::ShortVolume,
         effect::Effect,
+        instance::Crash,
         kept::{KeptData, Release},
         ledger::Provenance,
         node::Leaving,
@@ -432,4 +434,24 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
     );
     let stored = network.stored.nodes[&first].growth.unwrap();
     assert!(stored.disk.abs_diff(8_640_000_000) < 1_000, "{stored:?}");
+}
+
+#[test]
+fn the_volume_of_a_node_that_exited_on_a_full_disk_is_short() {
+    let mut state = state(4);
+    for (number, code) in [(1, "disk_full"), (2, "no_port")] {
+        let label = manage(&mut state, number);
+        let fault = Notice::new(code, "cannot start");
+        let exit = Exit::Crash(Crash::StartFailed { fault });
+        state
+            .fleet
+            .exited(&label, exit, Urgency::Validator, &mut output());
+    }
+    let full = ShortVolume {
+        node: NodeId::numbered(1),
+        size: None,
+    };
+    assert_eq!(volumes::short(&state, AT), [full]);
+    beat(&mut state, AT, 1, 100);
+    assert_eq!(volumes::short(&state, AT), [], "it runs again");
 }
