@@ -271,9 +271,7 @@ impl Nodes {
         at: Moment,
         beat: Heartbeat,
         is_caught_up: bool,
-        disk_limit: Option<u64>,
-        disk_window: Duration,
-        is_neighbour_fetching: bool,
+        mut context: DiskContext,
     ) {
         let Some(Node { live, .. }) = self.nodes.get_mut(&beat.node_id) else {
             return;
@@ -286,11 +284,7 @@ impl Nodes {
         let was_fetching =
             std::mem::replace(&mut live.is_fetching, disk::is_fetching(before, &beat));
         if let Some(resources) = beat.resources {
-            let context = DiskContext {
-                window: disk_window,
-                limit: disk_limit,
-                is_fetching: was_fetching || live.is_fetching || is_neighbour_fetching,
-            };
+            context.is_fetching |= was_fetching || live.is_fetching;
             live.disk.add(at.now, beat.incarnation, resources, context);
         }
         live.beat = Some((at.now, beat));

@@ -5,7 +5,10 @@ use axolotl_common::{PublicKey, membership::MAX_MEMBERS, registry_api::Heartbeat
 use super::notices;
 use crate::{
     MAX_REPORTED_PEERS, Now,
-    nodes::disk,
+    nodes::{
+        Node,
+        disk::{self, DiskContext},
+    },
     planner::observed::CAUGHT_UP_BLOCKS,
     state::State,
     types::{
@@ -52,7 +55,7 @@ pub(crate) fn heartbeat(
             last,
         });
     }
-    let disk_limit = state.disk_limit(&node.record);
+    let context = disk_context(state, node, &beat, now);
     let level = !beat.syncing && beat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
     let joins = state
         .membership
@@ -67,27 +70,34 @@ pub(crate) fn heartbeat(
     if level && joins {
         state.fleet.note_join(true, now);
     }
-    let (window, is_shared) = (
-        state.rules.disk_forecast_window,
-        is_neighbour_fetching(state, &beat, now),
-    );
     let at = Moment { now, wall_ms };
-    state
-        .nodes
-        .report(at, beat, level, disk_limit, window, is_shared);
+    state.nodes.report(at, beat, level, context);
     Ok(())
 }
 
-/// Whether a trusted node is fetching data in bulk onto the disk of the node that sent a heartbeat.
-fn is_neighbour_fetching(state: &State, beat: &Heartbeat, now: Now) -> bool {
-    let nodes = state.nodes.all().values();
-    let fetching = nodes.filter(|node| node.live.is_fetching && state.is_trusted(&node.record));
-    let mut beats = fetching.filter_map(|node| node.live.beat.as_ref());
-    beats.any(|(at, other)| {
-        let both = other.resources.zip(beat.resources);
-        state.rules.is_news(*at, now)
-            && both.is_some_and(|(one, other)| disk::is_same_disk(&one, &other))
-    })
+/// Returns what the forecast needs to know of the settings, and of the trusted nodes on the disk of a heartbeat's sender.
+fn disk_context(state: &State, sender: &Node, beat: &Heartbeat, now: Now) -> DiskContext {
+    let is_on_disk = |node: &&Node| {
+        node.live.beat.as_ref().is_some_and(|(at, other)| {
+            let both = other.resources.zip(beat.resources);
+            state.rules.is_news(*at, now)
+                && both.is_some_and(|(one, other)| disk::is_same_disk(&one, &other))
+                && state.is_trusted(&node.record)
+        })
+    };
+    let on_disk: Vec<&Node> = state.nodes.all().values().filter(is_on_disk).collect();
+    let others = on_disk
+        .iter()
+        .filter(|node| node.record.label != sender.record.label);
+    let rates = others.filter_map(|node| node.live.disk.growth());
+    let of_others = rates.map(|growth| growth.data).fold(0, u64::saturating_add);
+    let is_shared = state.rules.shares_disk && state.fleet.managed_of(&sender.record).is_some();
+    DiskContext {
+        window: state.rules.disk_forecast_window,
+        limit: state.disk_limit(&sender.record),
+        is_fetching: on_disk.iter().any(|node| node.live.is_fetching),
+        neighbour_growth: is_shared.then_some(of_others),
+    }
 }
 
 /// Whether a validator that was given up as silent is the first to report again.

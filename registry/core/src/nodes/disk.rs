@@ -30,6 +30,8 @@ const ONE_OFF_FACTOR: f64 = 4.0;
 const WARN_BELOW: Duration = DAY.saturating_mul(7);
 /// The warning ends above this time, so that it does not flap.
 const CLEAR_ABOVE: Duration = DAY.saturating_mul(9);
+/// On a shared disk, growth that is not the nodes' own is reported this many times later: a day ahead.
+const SHARED_DIVISOR: u32 = 7;
 
 /// Bytes that were added to the disk and to the node's data in some time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +58,8 @@ pub(crate) struct DiskContext {
     pub limit: Option<u64>,
     /// Whether this node, or another one on its disk, is fetching data in bulk.
     pub is_fetching: bool,
+    /// Where other programs write to the disk too: the growth of the other nodes' data on it, bytes a day.
+    pub neighbour_growth: Option<u64>,
 }
 
 /// The growth of one node's disk.
@@ -110,7 +114,17 @@ impl DiskTrend {
             true => CLEAR_ABOVE,
             false => WARN_BELOW,
         };
-        self.is_filling = self.full_in.is_some_and(|time| time < threshold);
+        let by_nodes = self.growth.and_then(|growth| {
+            let of_nodes = context
+                .neighbour_growth
+                .map(|others| others.saturating_add(growth.data));
+            let disk = of_nodes.unwrap_or(growth.disk).min(growth.disk);
+            full_in(&resources, context.limit, Growth { disk, ..growth })
+        });
+        self.is_filling = by_nodes.is_some_and(|time| time < threshold)
+            || self
+                .full_in
+                .is_some_and(|time| time < threshold / SHARED_DIVISOR);
     }
 
     fn close_sample(&mut self) {

@@ -36,6 +36,7 @@ impl Disk {
                 window: 6 * HOUR,
                 limit: None,
                 is_fetching: false,
+                neighbour_growth: None,
             },
         }
     }
@@ -151,6 +152,26 @@ fn a_shared_disk_may_fill_before_the_nearer_limit_is_reached() {
             disk.resources.disk_free_bytes -= neighbours * STEP;
         });
         assert_eq!(disk.days(), Some(days), "{neighbours} neighbours");
+    }
+}
+
+#[test]
+fn other_programs_on_a_shared_disk_cause_a_warning_only_a_day_ahead() {
+    // Steps that other nodes write, if the disk is shared, and steps that all others write. 50 steps fill it in a day.
+    let table = [
+        ("a disk of its own", None, 9, true),
+        ("other programs", Some(0), 9, false),
+        ("other programs, within a day", Some(0), 99, true),
+        ("other nodes", Some(9), 9, true),
+    ];
+    for (case, nodes, others, is_filling) in table {
+        let mut disk = Disk::new();
+        disk.context.neighbour_growth = nodes.map(|steps: u64| steps * 1_440 * STEP);
+        disk.run(HOUR, |disk| {
+            disk.write(STEP);
+            disk.resources.disk_free_bytes -= others * STEP;
+        });
+        assert_eq!(disk.trend.is_filling(), is_filling, "{case}");
     }
 }
 
