@@ -323,6 +323,7 @@ pub(crate) async fn tokens(command: &TokensCommand) -> anyhow::Result<String> {
             // Only the active registry rewrites its file, and only the socket shows that this directory is that one's.
             let file = match client.token {
                 None => operator
+                    .secrets
                     .token
                     .data_dir
                     .join("join_token")
