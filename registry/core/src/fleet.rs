@@ -2,7 +2,7 @@
 //!
 //! A start is durable, with its generation, before the runtime receives it; the running instance is stored
 //! afterwards. If the registry is killed in between, its next process finds the instance by its label. A
-//! removal is durable before anything is removed, and is forgotten afterwards.
+//! removal is durable before anything is removed, and is forgotten afterwards. A stop is durable until its exit is seen.
 
 pub mod backoff;
 pub mod lifecycle;
@@ -25,7 +25,7 @@ use crate::{
     Now, mutant,
     types::{
         effect::{Count, Effect, Output},
-        instance::{Crash, End, Ended, Exit, Instance, ManagedRecord, Origin},
+        instance::{Crash, End, Ended, Exit, Found, Instance, ManagedRecord, Origin},
         node::NodeRecord,
         occurrence::Occurrence,
         reason::Stop,
@@ -65,9 +65,15 @@ pub struct Fleet {
 impl Fleet {
     pub(crate) fn restored(stored: &Stored, rules: &Rules) -> Self {
         let records = stored.managed.iter();
+        let restore = |record: &ManagedRecord| {
+            Managed::new(ManagedRecord {
+                removing: record.removing.filter(|_| !mutant!(RemovalRevoked)),
+                ..record.clone()
+            })
+        };
         Self {
             managed: records
-                .map(|(label, record)| (label.clone(), Managed::new(record.clone())))
+                .map(|(label, record)| (label.clone(), restore(record)))
                 .collect(),
             highest_number: stored.highest_number,
             is_shutdown_stored: stored.shutdown,
@@ -96,6 +102,17 @@ impl Fleet {
     pub(crate) fn current(&self, label: &NodeId, token: &str) -> Option<&Managed> {
         let managed = self.managed.get(label)?;
         (managed.record.instance.as_ref()?.token == token).then_some(managed)
+    }
+
+    /// Whether an instance is older than the one on record, as that of a paused predecessor's late start is.
+    pub(crate) fn is_stale(&self, found: &Found) -> bool {
+        let managed = self.managed.get(&found.instance.node);
+        let known = managed.and_then(|managed| managed.record.instance.as_ref());
+        found.origin == Origin::Registry
+            && !mutant!(StaleInstanceAdopted)
+            && known.is_some_and(|known| {
+                found.instance.generation < known.generation && found.instance.token != known.token
+            })
     }
 
     /// Returns the highest number of a node that is no longer on record.
@@ -315,6 +332,31 @@ impl Fleet {
         managed.running_instance().cloned()
     }
 
+    /// As [`Self::stop`], for a node that is to run again: the order is stored, so that a successor can explain the exit too.
+    pub(crate) fn order_stop(&mut self, label: &NodeId, out: &mut Output) -> Option<Instance> {
+        let instance = self.stop(label)?;
+        let managed = self.managed.get_mut(label)?;
+        if !managed.record.awaits_stop() {
+            managed.inherits_stop = false;
+            let token = Some(instance.token.clone());
+            self.update(label, out, |record| record.stop_ordered = token);
+        }
+        Some(instance)
+    }
+
+    /// Returns whether an exit is the late call of a predecessor, and drops an ordered stop whose call is no longer to come.
+    fn settle_stop(&mut self, label: &NodeId, exit: &Exit, out: &mut Output) -> bool {
+        let managed = self.managed.get(label);
+        let Some(managed) = managed.filter(|managed| managed.record.awaits_stop()) else {
+            return false;
+        };
+        let is_late = *exit == Exit::Clean && !managed.is_stopping() && !mutant!(LateStopObeyed);
+        if is_late || !managed.inherits_stop {
+            self.update(label, out, |record| record.stop_ordered = None);
+        }
+        is_late
+    }
+
     /// Records that somebody stopped a node on purpose.
     pub(crate) fn stopped(&mut self, label: &NodeId, how: Stop, out: &mut Output) {
         out.event(&Occurrence::Stopped {
@@ -332,12 +374,15 @@ impl Fleet {
         urgency: Urgency,
         out: &mut Output,
     ) {
+        let is_late_stop = self.settle_stop(label, &exit, out);
         let Some(managed) = self.managed.get_mut(label) else {
             return;
         };
         let (node, at) = (label.clone(), out.at.now);
         let how = match exit {
             _ if managed.is_stopping() => End::ByRegistry,
+            // As after a crash, the node is restarted and keeps its seat meanwhile.
+            _ if is_late_stop => End::Crash(Crash::Unseen),
             Exit::Clean => End::Stopped(Stop::ByHand),
             Exit::Crash(how) => End::Crash(how),
         };

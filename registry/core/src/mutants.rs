@@ -83,4 +83,16 @@ axolotl_common::mutants! {
     MissedWritesTrusted,
     /// A replica continues an open recovery in a store that may be a restored snapshot.
     UnwitnessedRecoveryResumed,
+    /// A start of the registry cancels the removals that its predecessor ordered.
+    RemovalRevoked,
+    /// The registry removes a node to which a record or a draft gives a seat.
+    SeatedNodeRemoved,
+    /// The registry destroys keys and data without storing that intent.
+    ErasureNotStored,
+    /// A stop that the predecessor ordered counts as a person's.
+    LateStopObeyed,
+    /// An instance of an earlier generation takes the place of the one on record.
+    StaleInstanceAdopted,
+    /// A removed node that the predecessor started again is stopped, and its data stays for ever.
+    StrayDataLeft,
 }

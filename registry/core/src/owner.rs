@@ -30,7 +30,7 @@ use crate::{
         upgrading::Upgrader,
     },
     membership::disruption::Budget,
-    observe::{budget, expiry, fences, volumes},
+    observe::{budget, fences, volumes},
     planner::observed::KeptStep,
     recovery::Recovery,
     state::State,
@@ -110,7 +110,7 @@ impl Core {
         let recovery = Recovery::new(stored.recovery(), settings.rules.timings);
         let state = State::restored(stored, &settings.rules, at.wall_ms)?;
         let mut core = Self {
-            sightings: Sightings::new(state.max_number()),
+            sightings: Sightings::new(&state),
             state,
             recovery,
             settings,
@@ -430,7 +430,12 @@ impl Core {
     pub fn begin(&mut self, at: Moment, action: Action) -> Outcome<Option<Command>> {
         self.turn(at, |core, out| match action {
             Action::Start(label) => core.instances(out).start(&label),
-            Action::Stop(label) => core.state.fleet.stop(&label).map(Command::Stop),
+            Action::Stop(label) => core.state.fleet.order_stop(&label, out).map(Command::Stop),
+            Action::Remove { label, .. }
+                if !fences::may_remove(&core.state, &core.recovery, &label) =>
+            {
+                None
+            }
             Action::Remove { label, why } => core.instances(out).remove(&label, why),
             Action::Dismiss(label) => core.instances(out).dismiss(&label),
             Action::Spawn { why } => {
@@ -444,14 +449,8 @@ impl Core {
                 }
                 None
             }
-            Action::DestroyKey(label) => {
-                expiry::is_due(&core.state, &label, KeptStep::DestroyKey, out.at.now)
-                    .then_some(Command::DestroyKey(label))
-            }
-            Action::Erase(label) => {
-                expiry::is_due(&core.state, &label, KeptStep::Erase, out.at.now)
-                    .then_some(Command::Erase(label))
-            }
+            Action::DestroyKey(label) => core.instances(out).dispose(label, KeptStep::DestroyKey),
+            Action::Erase(label) => core.instances(out).dispose(label, KeptStep::Erase),
             Action::Probe => {
                 core.state.nodes.probe(out);
                 None
@@ -602,7 +601,7 @@ impl Core {
 
     /// The runtime could do neither; it is tried again later.
     pub fn data_stays(&mut self, at: Moment, label: &NodeId) -> Outcome<()> {
-        self.turn(at, |core, _| core.state.retention.postpone(label, at.now))
+        self.turn(at, |core, out| core.state.retention.postpone(label, out))
     }
 
     /// Records whether the disk of the registry is nearly full: then data is not kept for its own sake.

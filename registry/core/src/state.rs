@@ -160,12 +160,13 @@ impl State {
 
     /// Whether the node that an instance runs votes in the epoch in force, or will by a record that is signed.
     pub(crate) fn is_member(&self, label: &NodeId) -> bool {
-        let key = self
-            .nodes
-            .node_run_by(label)
-            .map(|node| node.record.public_key);
-        key.is_some_and(|key| self.membership.has_or_gets_seat(&key))
-            || self.is_unregistered_validator(label)
+        // A duplicate on another machine has a key of its own, and may have registered later.
+        let mut records = self.nodes.all().values().map(|node| &node.record);
+        records.any(|record| {
+            record.instance.as_ref() == Some(label)
+                && record.superseded_by.is_none()
+                && self.membership.has_or_gets_seat(&record.public_key)
+        }) || self.is_unregistered_validator(label)
     }
 
     /// Whether a record gives a seat to the node of this label, which has not registered with this store: the

@@ -36,6 +36,10 @@ impl Inner {
             let instance = format!("pod {}", identity(pod).0);
             return Err(RuntimeFault::Running { instance });
         }
+        // The data was erased meanwhile: a pod would wait for its volume for ever.
+        if !self.has_claim(node).await? {
+            return Ok(());
+        }
         let owner = &self.owner().await?;
         let object = self.options.key_pod(node, owner);
         match self.cluster.create(PODS, &object).await {

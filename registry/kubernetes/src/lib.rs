@@ -254,7 +254,9 @@ impl Inner {
         let begin = Instant::now();
         loop {
             let pods = self.pods_of(&spec.node).await?;
-            match observe::start(&pods, spec.generation, spec.release.as_deref()) {
+            let release =
+                observe::release_to_start(&pods, spec.generation, spec.release.as_deref());
+            match observe::start(&pods, spec.generation, release) {
                 Start::Keep(pod) => {
                     if is_retired(pod) {
                         let follower = role(Role::Other, None);
@@ -284,6 +286,7 @@ impl Inner {
                     }
                     let spec = SpawnSpec {
                         generation,
+                        release: release.map(str::to_owned),
                         ..spec.clone()
                     };
                     return self.make(&spec).await;
@@ -415,13 +418,14 @@ impl Inner {
             }
             self.delete(&pod, GRACE_S).await?;
         }
-        match self
-            .cluster
-            .get(CLAIMS, &self.options.claim_name(node))
-            .await
-        {
+        Ok(self.has_claim(node).await?)
+    }
+
+    async fn has_claim(&self, node: &NodeId) -> Result<bool, ClusterError> {
+        let name = self.options.claim_name(node);
+        match self.cluster.get(CLAIMS, &name).await {
             Err(error) if error.is_missing() => Ok(false),
-            found => Ok(found.map(|_| true)?),
+            found => found.map(|_| true),
         }
     }
 

@@ -376,6 +376,19 @@ pub(super) enum Start<'a> {
     },
 }
 
+/// Returns the release with which a node is started. A pod of a later generation keeps its own: the request is the late call of a
+/// paused registry, or comes from an older copy of the store.
+pub(super) fn release_to_start<'a>(
+    pods: &'a [Pod],
+    generation_wanted: u64,
+    release_wanted: Option<&'a str>,
+) -> Option<&'a str> {
+    let newest = pods.iter().max_by_key(|pod| generation(pod));
+    newest
+        .filter(|pod| generation(pod) > generation_wanted)
+        .map_or(release_wanted, release)
+}
+
 /// Decides how a node is started with this release. A volume is used by one process at any time.
 pub(super) fn start<'a>(
     pods: &'a [Pod],

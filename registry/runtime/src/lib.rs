@@ -247,6 +247,9 @@ impl RuntimeError {
 }
 
 /// Starts and stops instances of nodes.
+///
+/// A replica that was paused may make one call after its successor has made the same or later ones. So every call is idempotent, and
+/// names an instance by its token or a node by its label, which is never reused.
 pub trait Runtime: Send + Sync {
     /// Returns a name for people: `process`, `docker`, …
     fn name(&self) -> &'static str;

@@ -42,7 +42,7 @@ fn a_write_is_guarded_by_leader_key_and_last_write() {
 
 #[test]
 fn the_lease_is_trusted_by_a_replica_that_watched_the_writes() {
-    let table: [(&str, &[(u64, Revision)], bool); 9] = [
+    let table: [(_, &[_], _); 9] = [
         ("first read", &[(0, 5)], false),
         ("never written", &[(0, 5), (1, 5), (2, 5)], false),
         ("written between two polls", &[(0, 5), (1, 6), (2, 6)], true),

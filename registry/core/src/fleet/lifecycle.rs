@@ -88,12 +88,16 @@ pub struct Managed {
     pub backoff: Backoff,
     /// Whether the runtime has the node's data, as far as this process knows.
     pub has_data: bool,
+    /// Whether the stop on record is a predecessor's. It stays there until an exit needs the explanation, since a container keeps its
+    /// token through restarts.
+    pub(super) inherits_stop: bool,
     phase: Phase,
 }
 
 impl Managed {
     pub(super) fn new(record: ManagedRecord) -> Self {
         Self {
+            inherits_stop: record.awaits_stop(),
             record,
             backoff: Backoff::default(),
             has_data: false,

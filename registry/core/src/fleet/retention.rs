@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use axolotl_common::NodeId;
 
 use crate::{
-    Now,
+    Now, mutant,
     types::{
         effect::{Effect, Moment, Output},
-        kept::{DataStep, KeptData},
+        kept::{DataStep, KeptData, KeptStep},
         occurrence::Occurrence,
         stored::Write,
     },
@@ -21,6 +21,8 @@ const DATA_RETRY: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub struct Retention {
     kept: BTreeMap<NodeId, Kept>,
+    /// Steps that earlier starts ordered. Nobody knows whether their calls are still to come, so they cannot be withdrawn.
+    inherited: BTreeMap<NodeId, KeptStep>,
     keep_replaced: Duration,
     is_short_of_space: bool,
 }
@@ -33,6 +35,7 @@ impl Retention {
     ) -> Self {
         let mut retention = Self {
             kept: BTreeMap::new(),
+            inherited: BTreeMap::new(),
             keep_replaced,
             is_short_of_space: false,
         };
@@ -40,7 +43,11 @@ impl Retention {
             now: Now::ZERO,
             wall_ms,
         };
-        kept.for_each(|data| retention.insert(data, at));
+        for data in kept {
+            let ordered = data.ordered.map(|step| (data.node.clone(), step));
+            retention.inherited.extend(ordered);
+            retention.insert(data, at);
+        }
         retention
     }
 
@@ -74,14 +81,27 @@ impl Retention {
         out.push(Effect::Replan);
     }
 
+    /// Stores which step the runtime may take at any time from now on.
+    pub(crate) fn order(&mut self, node: &NodeId, step: Option<KeptStep>, out: &mut Output) {
+        if let Some(kept) = self.kept.get_mut(node)
+            && kept.data.ordered != step
+            && !mutant!(ErasureNotStored)
+        {
+            kept.data.ordered = step;
+            out.persist(Write::Keep(kept.data.clone()));
+        }
+    }
+
     pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut Output) {
         let Some(kept) = self.kept.get(node) else {
             return;
         };
         let data = KeptData {
             key_destroyed: true,
+            ordered: None,
             ..kept.data.clone()
         };
+        self.inherited.remove(node);
         self.keep(data, out);
         out.event(&Occurrence::Data(DataStep::KeyDestroyed {
             node: node.clone(),
@@ -92,6 +112,7 @@ impl Retention {
         let Some(kept) = self.kept.remove(node) else {
             return;
         };
+        self.inherited.remove(node);
         out.persist(Write::Erased(node.clone()));
         if kept.data.voted {
             out.event(&Occurrence::Data(DataStep::DataRemoved {
@@ -100,11 +121,13 @@ impl Retention {
         }
     }
 
-    /// Postpones the next step, after the runtime failed at it.
-    pub(crate) fn postpone(&mut self, node: &NodeId, now: Now) {
+    /// Postpones the next step, after the runtime failed at it. This start withdraws its own order: a machine may be away for
+    /// days, and its data may be needed by then.
+    pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut Output) {
         if let Some(kept) = self.kept.get_mut(node) {
-            kept.retry_at = now + DATA_RETRY;
+            kept.retry_at = out.at.now + DATA_RETRY;
         }
+        self.order(node, self.inherited.get(node).copied(), out);
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{
     types::{
         effect::{Effect, Output},
         instance::{Change, Command, Exit, Found, Instance, ManagedRecord, Origin, SpawnSpec},
+        kept::KeptStep,
         occurrence::Occurrence,
         plan::Need,
         reason::{Removal, Stop},
@@ -51,7 +52,7 @@ impl Instances<'_> {
             Change::Started(found) => {
                 // The report may be late: it does not cancel a stop.
                 let current = fleet.current(&found.instance.node, &found.instance.token);
-                if !current.is_some_and(Managed::is_stopping) {
+                if !current.is_some_and(Managed::is_stopping) && !fleet.is_stale(&found) {
                     self.runs(found, since);
                 }
             }
@@ -83,7 +84,7 @@ impl Instances<'_> {
             return None;
         }
         let record = ManagedRecord {
-            generation: managed.record.generation + 1,
+            generation: managed.record.next_generation(),
             release: self.state.upgrades.release_for(&managed.record),
             ..managed.record.clone()
         };
@@ -154,9 +155,23 @@ impl Instances<'_> {
         })
     }
 
+    /// Stores the intent to take a step with the data of a removed node, if that step is still due.
+    pub(crate) fn dispose(&mut self, label: NodeId, step: KeptStep) -> Option<Command> {
+        if !expiry::is_due(self.state, &label, step, self.out.at.now) {
+            return None;
+        }
+        self.state.retention.order(&label, Some(step), self.out);
+        Some(match step {
+            KeptStep::DestroyKey => Command::DestroyKey(label),
+            KeptStep::Erase => Command::Erase(label),
+        })
+    }
+
     /// Forgets a node that was removed, except for the data that is left of it.
     pub(crate) fn removed(&mut self, label: &NodeId, has_data: bool) {
-        if has_data && self.state.fleet.managed().contains_key(label) {
+        // A repeated removal must not undo what was decided about the data.
+        let is_kept = self.state.retention.all().contains_key(label);
+        if has_data && !is_kept && self.state.fleet.managed().contains_key(label) {
             let at = self.out.at;
             let data = expiry::data_of(self.state, label, at.now, at.wall_ms);
             self.state.retention.keep(data, self.out);

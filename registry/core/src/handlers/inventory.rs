@@ -15,6 +15,7 @@ use crate::{
     types::{
         effect::Output,
         instance::{Crash, Exit, Found, Instance, ManagedRecord, Origin},
+        reason::Removal,
     },
 };
 
@@ -25,6 +26,8 @@ pub(crate) struct Sightings {
     pub(crate) looked: bool,
     /// Highest number of a node that the store had assigned when this process started.
     pub(crate) given: u64,
+    /// Nodes that were managed or had kept data then: a predecessor may still start them.
+    inherited: BTreeSet<NodeId>,
     /// Nodes whose instance had ended at the last listing, without a reported change so far.
     suspects: BTreeSet<NodeId>,
     /// Nodes whose data the runtime holds, with or without an instance.
@@ -35,10 +38,12 @@ pub(crate) struct Sightings {
 
 impl Sightings {
     /// Returns the state before the first listing.
-    pub(crate) fn new(given: u64) -> Self {
+    pub(crate) fn new(state: &State) -> Self {
+        let (managed, kept) = (state.fleet.managed(), state.retention.all());
         Self {
             looked: false,
-            given,
+            given: state.max_number(),
+            inherited: managed.keys().chain(kept.keys()).cloned().collect(),
             suspects: BTreeSet::new(),
             data: BTreeSet::new(),
             makes_genesis_nodes: false,
@@ -78,6 +83,7 @@ impl Inventory<'_> {
         let there: BTreeSet<NodeId> = found.iter().map(|f| f.instance.node.clone()).collect();
         let (mut running, ended): (Vec<Found>, Vec<Found>) =
             found.into_iter().partition(|found| found.ended.is_none());
+        running.iter().for_each(|found| self.remove_again(found));
         // Of two instances of a node, the one on record goes on: the other may come back with a machine that was cut off.
         running.sort_by_key(|found| {
             let Instance { node, token, .. } = &found.instance;
@@ -95,7 +101,10 @@ impl Inventory<'_> {
             // given up.
             if let Some(number) = of_newer {
                 self.of_newer_store(found, number);
-            } else if !runs.insert(label) || (!is_known && found.origin == Origin::Registry) {
+            } else if self.state.fleet.is_stale(&found)
+                || !runs.insert(label)
+                || (!is_known && found.origin == Origin::Registry)
+            {
                 doubles.push(found.instance);
             } else {
                 self.instances().runs(found, now);
@@ -151,6 +160,27 @@ impl Inventory<'_> {
             doubles.clear();
         }
         doubles
+    }
+
+    /// Repeats the removal of a node that runs although this store removed it. A predecessor's late start may have given it a new
+    /// volume and a new key, which a mere stop would leave behind.
+    fn remove_again(&mut self, found: &Found) {
+        let label = &found.instance.node;
+        let is_stray = found.origin == Origin::Registry
+            && !self.state.fleet.managed().contains_key(label)
+            && !self.state.provenance.is_unconfirmed()
+            && !mutant!(StrayDataLeft);
+        if let Some(number) = label.number().filter(|_| is_stray)
+            && self.sightings.inherited.remove(label)
+        {
+            tracing::warn!(node = %label, "{label} was removed and is running again; repeating the removal");
+            let record = ManagedRecord {
+                removing: Some(Removal::Surplus),
+                generation: found.instance.generation,
+                ..ManagedRecord::new(number, Origin::Registry)
+            };
+            self.state.fleet.put(vec![record], self.out);
+        }
     }
 
     /// Puts nodes on record whose data is here and that the chain may need, although this store does not manage them.

@@ -94,7 +94,9 @@ fn note_stops(state: &mut State, ended: &[Found], out: &mut Output) {
             .managed()
             .get(label)
             .map(|managed| &managed.record);
-        if record.is_some_and(|record| record.stopped.is_none() && record.generation > 0) {
+        if record.is_some_and(|record| {
+            record.stopped.is_none() && !record.awaits_stop() && record.generation > 0
+        }) {
             state.fleet.stopped(label, Stop::WhileAway, out);
         }
     }

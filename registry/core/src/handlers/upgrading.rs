@@ -97,7 +97,10 @@ impl Upgrader<'_> {
         // Its time begins when it is stopped, however long that had to wait.
         self.state.upgrades.reset_clock();
         follow_turn(self.state, self.out.at.now);
-        self.state.fleet.stop(&node).map(Command::Stop)
+        self.state
+            .fleet
+            .order_stop(&node, self.out)
+            .map(Command::Stop)
     }
 
     /// Ends a turn that went badly: the node goes back first, then those before it.

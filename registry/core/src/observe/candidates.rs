@@ -8,7 +8,11 @@ use crate::{
     nodes::{Node, liveness::Verdicts},
     planner::observed::{CAUGHT_UP_FOR, Candidate, Stage},
     state::State,
-    types::{instance::Origin, node::NodeRecord, reason::Reason},
+    types::{
+        instance::Origin,
+        node::NodeRecord,
+        reason::{Reason, Stop},
+    },
 };
 
 /// Returns the nodes that do not vote and could.
@@ -44,7 +48,8 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
             Some(NodeState::Starting) => {
                 node.live.heard.is_some() || managed.is_some_and(Managed::is_wanted)
             }
-            Some(_) => managed.is_none_or(|managed| managed.record.removing.is_none()),
+            // The late start of a predecessor does not end a drain.
+            Some(_) => managed.is_none_or(|managed| managed.record.stopped != Some(Stop::Drained)),
         };
         if out || unfit || !present {
             continue;
@@ -106,13 +111,13 @@ pub(crate) fn is_given_up(state: &State, managed: &Managed) -> bool {
     swapped_out(managed) && !state.is_member(&managed.record.label)
 }
 
-/// Whether a node came back with its machine after its instance was removed. It gets no seat: nothing starts it
-/// again, and its data is to be removed.
+/// Whether the removal of a node's instance was ordered or is done, although the node may still run or come back with its machine. It
+/// gets no seat: nothing starts it again, and its data is to be removed.
 fn was_removed(state: &State, record: &NodeRecord) -> bool {
     let instance = record.instance.as_ref();
-    instance.is_some_and(|instance| {
-        state.retention.all().contains_key(instance)
-            && !state.fleet.managed().contains_key(instance)
+    instance.is_some_and(|instance| match state.fleet.managed().get(instance) {
+        Some(managed) => managed.record.removing.is_some(),
+        None => state.retention.all().contains_key(instance),
     })
 }
 

@@ -8,7 +8,8 @@
 //! | its key is destroyed, so that it can neither vote nor be stolen | a quorum lives, the epoch in force has finalised a block, and neither a recovery nor a conflict is open |
 //! | its data is removed | the same, and enough other living nodes with the right to vote hold the blocks that it holds, one of them an archive if it was one; if it ever voted, also `KEEP_REPLACED` has passed, or the disk is nearly full |
 //!
-//! An operator may have the data removed before its time, and against the other conditions too.
+//! An operator may have the data removed before its time, and against the other conditions too. A step that was ordered is finished
+//! whatever has happened since: the call of a paused predecessor cannot be stopped.
 //!
 //! A node holds the blocks of another one when its head is as high, and its oldest block as low: one that took over the state
 //! of a peer fetches the older blocks later. A node that may prune them for its size budget does not count.
@@ -66,6 +67,7 @@ pub(crate) fn data_of(state: &State, managed: &NodeId, now: Now, wall_ms: u64) -
         key_destroyed: false,
         archive: node.is_some_and(|node| node.record.archive && !node.has_lost_data()),
         release: Release::None,
+        ordered: None,
     }
 }
 
@@ -158,14 +160,15 @@ pub(crate) fn kept_places(state: &State, verdicts: &Verdicts, now: Now) -> Vec<K
         let data = &kept.data;
         let is_free = open.is_none() && few_copies(state, data, verdicts).is_none();
         let is_old = now >= kept.until || state.retention.is_short_of_space();
+        let is_doomed = data.release == Release::Forced || data.ordered == Some(KeptStep::Erase);
         let step = if now < kept.retry_at {
             None
-        } else if data.release == Release::Forced || (is_free && is_old) {
+        } else if is_doomed || (is_free && is_old) {
             Some(KeptStep::Erase)
         } else if data.voted && !data.key_destroyed && open.is_none() {
             Some(KeptStep::DestroyKey)
         } else {
-            None
+            data.ordered
         };
         KeptPlace {
             label: data.node.clone(),
@@ -195,6 +198,7 @@ pub(crate) fn kept_shown(state: &State, now: Now) -> Vec<KeptDataStatus> {
         let lifetime = data.lifetime(state.rules.keep_replaced);
         let held_by = open.clone();
         let held_by = held_by.or_else(|| few_copies(state, data, &verdicts));
+        let held_by = held_by.filter(|_| data.ordered != Some(KeptStep::Erase));
         KeptDataStatus {
             node: data.node.clone(),
             until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),

@@ -1,10 +1,11 @@
 //! Reasons why this registry must not act: its store may be stale, or another registry may be active.
 
-use axolotl_common::Member;
+use axolotl_common::{Member, NodeId};
 
 use crate::{
     Now,
     membership::chain::ChainReport,
+    mutant,
     recovery::Recovery,
     state::State,
     types::{plan::Waiting, reason::Fence},
@@ -82,4 +83,16 @@ pub(crate) fn may_form(state: &State) -> bool {
     state.membership.chain().is_none()
         && state.fleet.orphans().is_some()
         && other_chain(state).is_none()
+}
+
+/// Whether the removal of a managed node may start or go on. It is irrevocable, so it never starts for a node that has a seat, or
+/// gets one by a record or by the draft of a recovery: these may be newer than the plan.
+pub(crate) fn may_remove(state: &State, recovery: &Recovery, label: &NodeId) -> bool {
+    let managed = state.fleet.managed().get(label);
+    let node = state.nodes.node_run_by(label);
+    let is_seated = state.is_member(label)
+        || node.is_some_and(|node| recovery.is_drafted(&node.record.public_key));
+    managed.is_some_and(|managed| managed.record.removing.is_some())
+        || !is_seated
+        || mutant!(SeatedNodeRemoved)
 }

@@ -1,6 +1,7 @@
 //! The core on a simulated store that is cut off at every write in turn.
 
 mod engine;
+mod late_calls;
 mod signing;
 
 use std::time::Duration;

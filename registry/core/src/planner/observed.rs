@@ -7,6 +7,7 @@ use axolotl_common::{
     Epoch, ForkChange, Member, NodeId, QuorumRule, Zone, registry_api::UpgradePhase,
 };
 
+pub use crate::types::kept::KeptStep;
 use crate::{
     Now,
     membership::votes::Silence,
@@ -160,15 +161,6 @@ pub struct KeptPlace {
     pub step: Option<KeptStep>,
     /// The data is kept at least until this time.
     pub until: Now,
-}
-
-/// Step towards the end of kept data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeptStep {
-    /// The key is destroyed.
-    DestroyKey,
-    /// The data is removed.
-    Erase,
 }
 
 /// The forming of the genesis.

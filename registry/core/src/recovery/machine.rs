@@ -514,6 +514,12 @@ impl Recovery {
         })
     }
 
+    /// Whether the current draft gives this key a seat.
+    pub(crate) fn is_drafted(&self, key: &PublicKey) -> bool {
+        let mut members = self.draft.iter().flat_map(|draft| &draft.record.members);
+        members.any(|member| member.public_key == *key)
+    }
+
     /// Returns the epoch up to which the current recovery seals.
     pub fn sealing(&self) -> Option<Epoch> {
         let intent = self.memory.ledger.intent.filter(|intent| intent.sealing)?;

@@ -80,6 +80,10 @@ pub struct ManagedRecord {
     /// The release of the last start; `None`: the one of the settings. Stored before each start.
     #[serde(default)]
     pub release: Option<String>,
+    /// Token of an instance whose stop was ordered; stored before the call. That of a paused predecessor may come at any time, and
+    /// must not pass for a person's stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_ordered: Option<String>,
 }
 
 impl ManagedRecord {
@@ -97,7 +101,20 @@ impl ManagedRecord {
             removing: None,
             instance: None,
             release: None,
+            stop_ordered: None,
         }
+    }
+
+    /// Whether a stop was ordered for the instance on record.
+    pub(crate) fn awaits_stop(&self) -> bool {
+        let instance = self.instance.as_ref();
+        instance.is_some_and(|instance| self.stop_ordered.as_ref() == Some(&instance.token))
+    }
+
+    /// Returns the generation of the next start. After a restore, the instance may be ahead of the record.
+    pub(crate) fn next_generation(&self) -> u64 {
+        let running = self.instance.as_ref().map(|instance| instance.generation);
+        self.generation.max(running.unwrap_or_default()) + 1
     }
 }
 
@@ -217,7 +234,8 @@ impl SpawnSpec {
     }
 }
 
-/// A command for the runtime. The intent behind it is durable.
+/// A command for the runtime. The intent behind it is durable, and the call may come after a successor has acted on that intent:
+/// see docs/decisions/0046-late-runtime-calls.md.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Start this instance, then report it.

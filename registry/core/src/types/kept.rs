@@ -19,6 +19,16 @@ pub enum Release {
     Forced,
 }
 
+/// Step towards the end of kept data; a later one includes the earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeptStep {
+    /// The key is destroyed.
+    DestroyKey,
+    /// The data is removed.
+    Erase,
+}
+
 /// Data of a removed node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptData {
@@ -42,6 +52,9 @@ pub struct KeptData {
     /// Whether the node was an archive.
     #[serde(default)]
     pub archive: bool,
+    /// The step that the runtime was asked to take and may still take; stored before the call. A successor finishes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ordered: Option<KeptStep>,
 }
 
 impl KeptData {

@@ -266,6 +266,18 @@ fn a_volume_has_one_process() {
 }
 
 #[test]
+fn a_late_start_keeps_the_release_of_a_later_generation() {
+    let upgraded = json!({ "annotations": { RELEASE: "new" } });
+    let runs = status("Running", 0, &running(), &json!({}));
+    let pods = [made(&upgraded, &json!({}), &runs)];
+    let late = release_to_start(&pods, 1, None);
+    assert_eq!(start(&pods, 1, late), Start::Keep(&pods[0]));
+    let rollback = release_to_start(&pods, 3, None);
+    assert_eq!(start(&pods, 3, rollback), Start::Free(vec![&pods[0]]));
+    assert_eq!(release_to_start(&[], 1, Some("old")), Some("old"));
+}
+
+#[test]
 fn a_sidecar_neither_hides_nor_fakes_an_exit() {
     let beside = |sidecar: &Value, node: &Value| {
         let mut status = status("Running", 0, node, &json!({}));

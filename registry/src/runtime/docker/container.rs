@@ -199,6 +199,14 @@ pub(super) fn one_each(mut containers: Vec<Container>) -> Vec<Container> {
     kept
 }
 
+/// Returns the image of a container that this registry made for a later generation. The late call of a paused registry, or one from
+/// an older copy of the store, must not undo an upgrade.
+pub(super) fn later_image(containers: &[Container], generation: u64) -> Option<&String> {
+    let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+    let newest = ours.max_by_key(|c| c.generation)?;
+    (newest.generation > generation).then_some(&newest.image_id)
+}
+
 /// Returns a container's own name: names with a second slash are links of others.
 fn own_name(names: &[String]) -> Option<String> {
     let mut names = names.iter().filter_map(|name| name.strip_prefix('/'));
@@ -262,6 +270,18 @@ mod tests {
         assert_eq!(ended.found(Some(&Exit::Clean)).ended, Some(Exit::Clean));
         let runs = container("node1", Life::Runs, 1);
         assert_eq!(runs.found(Some(&Exit::Clean)).ended, None);
+    }
+
+    #[test]
+    fn a_late_start_keeps_the_image_of_a_later_generation() {
+        let upgraded = [Container {
+            origin: Origin::Registry,
+            generation: 3,
+            image_id: "new".to_owned(),
+            ..container("node1", Life::Ended, 1)
+        }];
+        let image = |generation| later_image(&upgraded, generation).map(String::as_str);
+        assert_eq!([2, 3, 4].map(image), [Some("new"), None, None]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use bollard::{
 
 use super::{
     Inner, Life,
-    container::{Container, GENERATION, NETWORK, NODE, PORTS, SETTINGS, STORE},
+    container::{Container, GENERATION, NETWORK, NODE, PORTS, SETTINGS, STORE, later_image},
     engine::EngineError,
     reach::{Ports, Reach},
 };
@@ -70,7 +70,8 @@ impl Inner {
             }
             return self.started(&spec.node).await;
         }
-        let wanted_image = match &spec.release {
+        let release = later_image(&containers, spec.generation).or(spec.release.as_ref());
+        let wanted_image = match release {
             Some(release) => self.pinned.resolve(&self.engine, release).await,
             None => self.wanted_image().await,
         };
@@ -83,7 +84,7 @@ impl Inner {
                 && match &wanted_image {
                     Ok(image) => *image == c.image_id,
                     // A container starts without its image, but must not pass for another release.
-                    Err(_) => spec.release.as_ref().is_none_or(|id| *id == c.image_id),
+                    Err(_) => release.is_none_or(|id| *id == c.image_id),
                 }
         });
         let ours = containers.iter().filter(|c| c.origin == Origin::Registry);

@@ -88,6 +88,7 @@ fn writes() -> Vec<Write> {
         removed_ms: 5,
         key_destroyed: false,
         release: Release::Time,
+        ordered: None,
     };
     let vote = |block| {
         let vote = Vote {

@@ -248,6 +248,7 @@ fn kept(state: &mut State, change: impl FnOnce(&mut KeptData)) -> Option<KeptSte
         removed_ms: 0,
         key_destroyed: true,
         release: Release::None,
+        ordered: None,
     };
     change(&mut data);
     let keep = state.rules.keep_replaced;
