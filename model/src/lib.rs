@@ -61,6 +61,7 @@
 //! sign two decisions of one number ([`signers`]), and a store that learns the epochs that it lacks ([`rebuild`]).
 //! The length of the veto is modelled in [`veto`].
 //! [`pruning`] has the nodes that prune to a size budget.
+//! Registry replicas have two worlds: [`failover`] for their store, and [`late_calls`] for their runtime.
 //!
 //! # Properties
 //!
@@ -118,6 +119,8 @@
 pub mod bounds;
 mod drafts;
 mod effects;
+pub mod failover;
+pub mod late_calls;
 pub mod lockout;
 pub mod properties;
 pub mod pruning;

@@ -67,6 +67,30 @@ pub enum Mutant {
     UnmetStart,
     /// A start recovers although the lease names a ballot that its store does not know.
     NewerStoreIgnored,
+    /// A replica writes to the shared store after its term has ended.
+    DeposedLeaderWrites,
+    /// The guards of a write compare revisions only, and not the id of the leader key's lease.
+    LeaderLeaseIgnored,
+    /// A replica uses a shared store that lacks writes which it has seen.
+    RollbackIgnored,
+    /// A replica relies on the lease of a shared store that it has never seen written.
+    UnwitnessedLeaseTrusted,
+    /// A replica relies on the lease although the store was written while it was away.
+    MissedWritesTrusted,
+    /// A replica continues an open recovery in a store that may be a restored snapshot.
+    UnwitnessedRecoveryResumed,
+    /// A start of the registry cancels the removals that its predecessor ordered.
+    RemovalRevoked,
+    /// The registry starts to remove a node that has a seat.
+    SeatedNodeRemoved,
+    /// The registry erases data without storing that intent.
+    ErasureNotStored,
+    /// A stop that the predecessor ordered counts as a person's.
+    LateStopObeyed,
+    /// An instance of an earlier generation takes the place of the one on record.
+    StaleInstanceAdopted,
+    /// A removed node that the predecessor started again is stopped, and its data stays for ever.
+    StrayDataLeft,
     /// No veto: a node seals although it reaches a quorum of unsealed members.
     NoVeto,
     /// A connection that times out counts as an exit.

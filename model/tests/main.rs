@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod failover;
 mod lockout;
 mod pruning;
 mod rebuild;

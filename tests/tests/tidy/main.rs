@@ -130,7 +130,7 @@ const PACKAGES: [(&str, &[&str]); 31] = [
     ("common/settings", &["userfile"]),
     ("common/userfile", &[]),
     ("gateway", &["common", "jsonrpc", "metrics", "service"]),
-    ("model", &["common"]),
+    ("model", &["common", "registry-core"]),
     ("node/consensus", &["common"]),
     ("node/consensus/mutants", &["common"]),
     ("node/cores", &[]),
