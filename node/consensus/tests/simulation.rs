@@ -17,6 +17,7 @@ mod formats;
 mod liars;
 mod lost_votes;
 mod quorum_loss;
+mod replicas;
 mod scale;
 mod sim;
 mod vetoes;

@@ -21,8 +21,8 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    budgets, byzantine::ActorKind, fleets, losses::random_loss, lost_votes, outages, random_setup,
-    run, schedules, thefts, vetoes, world::Setup,
+    budgets, byzantine::ActorKind, failovers, failovers::Witnesses, fleets, losses::random_loss,
+    lost_votes, outages, random_setup, run, schedules, thefts, vetoes, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -512,6 +512,54 @@ fn nothing_of_others_is_removed() {
 #[test]
 fn only_who_has_the_lease_acts() {
     finds(OfRegistry::LeaseIgnored, "lease", 60, fleets::clustered);
+}
+
+// Replicas.
+
+#[test]
+fn a_deposed_replica_writes_nothing() {
+    let (off, seeds) = (OfRegistry::DeposedLeaderWrites, failovers::ALL_STEPS / 3);
+    // These are the runs with a pause.
+    finds(off, "records", seeds, |seed| {
+        failovers::at_a_step(3 * seed + 1)
+    });
+}
+
+#[test]
+fn a_restored_etcd_vouches_for_nothing() {
+    for (off, witnesses) in [
+        (OfRegistry::RollbackIgnored, Witnesses::Current),
+        (OfRegistry::MissedWritesTrusted, Witnesses::Lagging),
+        (OfRegistry::UnwitnessedLeaseTrusted, Witnesses::Missing),
+        (
+            OfRegistry::UnwitnessedRecoveryResumed,
+            Witnesses::MissingInRecovery,
+        ),
+    ] {
+        finds(off, "records", 3, |seed| {
+            failovers::restored(seed, witnesses)
+        });
+    }
+}
+
+#[test]
+fn destructive_intents_are_irrevocable() {
+    let setup = failovers::late_removal;
+    finds(OfRegistry::RemovalRevoked, "doomed", 3, setup);
+    let setup = failovers::stopped_in_the_draft;
+    finds(OfRegistry::SeatedNodeRemoved, "doomed", 3, setup);
+    let setup = failovers::late_erasure;
+    finds(OfRegistry::ErasureNotStored, "intents", 3, setup);
+}
+
+#[test]
+fn late_starts_and_stops_do_not_last() {
+    let setup = failovers::late_stop;
+    finds(OfRegistry::LateStopObeyed, "replacements", 3, setup);
+    let setup = failovers::late_restart;
+    finds(OfRegistry::StaleInstanceAdopted, "generations", 3, setup);
+    let setup = failovers::late_first_start;
+    finds(OfRegistry::StrayDataLeft, "strays", 3, setup);
 }
 
 // Upgrades.

@@ -122,6 +122,8 @@ pub(crate) struct Plan {
     pub(crate) costs: Option<super::world::costs::Costs>,
     /// Whether a registry needs the lease of a cluster to act: see `World::keep_lease`.
     pub(crate) leased: bool,
+    /// Whether the registry has three replicas on etcd, which start it by themselves: see `world/replicas.rs`.
+    pub(crate) replicated: bool,
     /// The quorum rule. Runs with a registry have the byzantine one.
     pub(crate) quorum: QuorumRule,
     /// The chain's timing, and whether it has work.
@@ -145,6 +147,7 @@ impl Plan {
             transaction_cost: 0,
             costs: None,
             leased: false,
+            replicated: false,
             quorum: QuorumRule::Byzantine,
             pacing: Pacing::default(),
         }
@@ -232,6 +235,7 @@ impl Plan {
             transaction_cost: 0,
             costs: None,
             leased: false,
+            replicated: false,
             quorum: QuorumRule::Byzantine,
             pacing: Pacing::default(),
         }

@@ -6,6 +6,7 @@ use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
+    failovers::ReplicaFault,
     faults::{Fault, Plan},
     net::{Micros, Script},
     survivors::Lie,
@@ -30,6 +31,8 @@ pub(crate) enum LossFault {
     KillRegistry(usize),
     /// A registry starts on a store.
     StartRegistry { slot: usize, store: usize },
+    /// Something happens to the registry's replicas, or to their etcd.
+    Replicas(ReplicaFault),
     /// All control streams of a registry break; directives sent on them still arrive.
     Reconnect(usize),
     /// The first store is copied over another one.

@@ -8,6 +8,7 @@ pub(crate) mod budgets;
 pub(crate) mod byzantine;
 pub(crate) mod disk;
 pub(crate) mod execution;
+pub(crate) mod failovers;
 pub(crate) mod faults;
 pub(crate) mod fleets;
 pub(crate) mod invariants;

@@ -147,7 +147,10 @@ impl World {
         })?;
         self.check_runtime(which)?;
         for double in doubles.map(Result::unwrap).unwrap_or_default() {
-            self.stop_instance(&double);
+            if self.may_call(which) {
+                self.stop_instance(&double);
+                self.check_double(&double)?;
+            }
         }
         let now = self.now;
         if let Some(process) = self.process(which) {
@@ -167,8 +170,11 @@ impl World {
                 self.check_runtime(which)?;
             }
             let command = self.input(which, false, |core, at| core.begin(at, action))?;
-            if let Some(Some(Command::DestroyKey(node) | Command::Erase(node))) = &command {
-                self.check_closed(which, node)?;
+            if let Some(Some(command)) = &command {
+                if !self.may_call(which) {
+                    break;
+                }
+                self.check_call(which, command)?;
             }
             if let Some(Some(Command::Stop(instance))) = &command {
                 self.check_restart(which, instance)?;
@@ -177,6 +183,9 @@ impl World {
                 continue;
             };
             process.is_busy = true;
+            if self.is_held_back(which, &command)? {
+                break;
+            }
             let takes = self.rng.random_range(1_000..CALL);
             let command = Box::new(command);
             self.after(takes, Event::Command { which, command });
@@ -218,7 +227,7 @@ impl World {
                 self.input(which, false, |core, at| core.key_destroyed(at, &node))?;
             }
             (Command::Erase(node), true) => {
-                self.erase(&node)?;
+                self.erase(&node);
                 self.machine.retained.remove(&number(&node));
                 self.input(which, false, |core, at| core.erased(at, &node))?;
             }

@@ -29,6 +29,7 @@ impl World {
     pub(super) fn handle_recovery(&mut self, event: Event) -> Result<(), Violation> {
         match event {
             Event::Look(which) => self.look(which),
+            Event::Poll(replica) => self.poll(replica),
             Event::Directive {
                 from,
                 node,
@@ -118,6 +119,7 @@ impl World {
                 self.kill_registry(slot);
             }
             LossFault::StartRegistry { slot, store } => return self.start_registry(slot, store),
+            LossFault::Replicas(fault) => self.replica_fault(fault),
             LossFault::Reconnect(slot) => return self.reconnect(slot),
             LossFault::CopyStore(to) => {
                 self.stores[to] = self.stores[0].clone();

@@ -14,6 +14,7 @@ mod effects;
 pub(crate) mod executors;
 mod fleet;
 mod forks;
+mod late_calls;
 mod lives;
 mod loss;
 mod offers;
@@ -22,6 +23,7 @@ mod phases;
 mod reads;
 mod registries;
 mod removals;
+mod replicas;
 mod spares;
 mod sync;
 mod thief;
@@ -50,6 +52,8 @@ use rand_chacha::ChaCha8Rng;
 use self::{
     copies::Copying,
     costs::{Costs, Meter},
+    late_calls::LateCalls,
+    replicas::Replicas,
     turns::Turns,
 };
 use super::{
@@ -172,6 +176,8 @@ enum Event {
     },
     /// A registry checks the world.
     Look(Reply),
+    /// A replica of the registry turns to etcd.
+    Poll(usize),
     /// A directive arrives.
     Directive {
         from: Reply,
@@ -316,6 +322,8 @@ pub(crate) struct World {
     /// Registries by their slots, with the state that remains of each when it dies.
     registries: Vec<Option<Process>>,
     stores: Vec<Store>,
+    replicas: Replicas,
+    late_calls: LateCalls,
     lives: u64,
     /// Nodes that ever met each start.
     met: BTreeMap<RegistryStart, BTreeSet<usize>>,
@@ -378,6 +386,8 @@ impl World {
             record: None,
             registries: vec![None, None],
             stores: vec![Store::new(setup.n), Store::new(setup.n)],
+            replicas: Replicas::default(),
+            late_calls: LateCalls::default(),
             lives: 0,
             met: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -415,6 +425,7 @@ impl World {
         }
         world.host_genesis();
         world.store_timing();
+        world.start_replicas();
         for (at, fault) in world.setup.plan.events.clone() {
             world.at(at, Event::Fault(fault));
         }

@@ -38,7 +38,15 @@ impl World {
         }
     }
 
+    /// Starts a registry as its supervisor does. Replicas need none.
     pub(super) fn start_registry(&mut self, slot: usize, store: usize) -> Result<(), Violation> {
+        match self.setup.plan.replicated {
+            true => Ok(()),
+            false => self.open_registry(slot, store),
+        }
+    }
+
+    pub(super) fn open_registry(&mut self, slot: usize, store: usize) -> Result<(), Violation> {
         self.kill_registry(slot);
         self.lives += 1;
         let which = Reply {
@@ -108,13 +116,14 @@ impl World {
     }
 
     /// Performs effects in order, for as long as the process is alive.
-    fn settle(
+    pub(super) fn settle(
         &mut self,
         which: Reply,
         effects: Vec<Effect>,
         is_recovery: bool,
     ) -> Result<(), Violation> {
-        for effect in effects {
+        let mut effects = effects.into_iter();
+        while let Some(effect) = effects.next() {
             match effect {
                 Effect::Persist(write) if is_recovery || self.setup.fleet.is_some() => {
                     self.write_and_spring(which, &write)?;
@@ -139,6 +148,7 @@ impl World {
                 | Effect::Count(_) => {}
             }
             if !self.lives(which) {
+                self.hold_effects(which, effects);
                 return Ok(());
             }
         }
@@ -152,6 +162,7 @@ impl World {
         self.log(format_args!("registry {} writes {number}", which.slot));
         self.spring(true)?;
         if !self.lives(which) {
+            self.hold_effects(which, [Effect::Persist(write.clone())]);
             return Ok(());
         }
         if self.starts_something(write) {
@@ -168,13 +179,17 @@ impl World {
     }
 
     fn write(&mut self, which: Reply, write: &Write) -> Result<(), Violation> {
-        self.check_write(write)?;
-        self.check_probe(write)?;
         let Some(process) = self.process(which) else {
             return Ok(());
         };
         process.took_over |= matches!(write, Write::TakeOver { .. });
         let store = process.store;
+        if !self.commit(which) {
+            return Ok(());
+        }
+        self.check_write(write)?;
+        self.check_probe(write)?;
+        self.check_intents(which, store, write)?;
         let newest = self.stores[store].stored.ledger.newest();
         if let Err(why) = self.stores[store].stored.write(write) {
             self.log(format_args!("registry {}: {why}", which.slot));
@@ -234,6 +249,7 @@ impl World {
             self.call(which, node)?;
         }
         self.keep_local_lease(which);
+        self.keep_ballot(which)?;
         self.input(which, true, Core::recover)?;
         self.check_statements(which)?;
         self.send_directives(which)?;
@@ -267,7 +283,7 @@ impl World {
     }
 
     /// Sends the new directives on each stream.
-    fn send_directives(&mut self, which: Reply) -> Result<(), Violation> {
+    pub(super) fn send_directives(&mut self, which: Reply) -> Result<(), Violation> {
         let Some(process) = self.process(which) else {
             return Ok(());
         };

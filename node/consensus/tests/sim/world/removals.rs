@@ -97,8 +97,8 @@ impl World {
         self.broken("kept", what)
     }
 
-    /// Removes the data of a removed node: enough others must hold its blocks.
-    pub(super) fn erase(&mut self, label: &NodeId) -> Result<(), Violation> {
+    /// Checks that enough others hold the blocks of a removed node whose data is to be removed.
+    pub(super) fn check_copies(&self, label: &NodeId) -> Result<(), Violation> {
         let node = number(label);
         let erased = &self.nodes[node].disk.chain;
         let (oldest, head) = (erased.oldest, erased.height());
@@ -119,9 +119,17 @@ impl World {
             let what = format!("the data of {label} is removed, and {have} others hold its blocks");
             self.broken("history", what)?;
         }
+        Ok(())
+    }
+
+    /// Removes the data of a removed node, and an instance that a late start has left.
+    pub(super) fn erase(&mut self, label: &NodeId) {
+        let node = number(label);
         self.count("data removed");
+        self.crash(node);
+        self.machine.hosted.remove(&node);
+        self.machine.removed.insert(node);
         let chain = Chain::new(self.setup.n, QuorumRule::Byzantine);
         self.nodes[node].disk = Disk::new(chain, ledger::new_volume(node));
-        Ok(())
     }
 }

@@ -1,0 +1,163 @@
+//! Calls to the runtime that a paused registry makes after its successor has gone on, and the invariants of their intents.
+
+use std::collections::BTreeSet;
+
+use axolotl_common::NodeId;
+use axolotl_registry_core::{
+    instance::{Command, Instance, ManagedRecord, Origin},
+    stored::Write,
+    types::kept::KeptStep,
+};
+
+use super::{Event, World, fleet::number};
+use crate::sim::{failovers::Cue, faults::Fault, invariants::Violation, net::Micros, node::Reply};
+
+/// What replicas have ordered, and the faults that wait for it.
+#[derive(Default)]
+pub(super) struct LateCalls {
+    pub(super) cues: Vec<(Cue, Vec<(Micros, Fault)>)>,
+    /// Nodes whose removal a replica has passed to the runtime, or still may.
+    doomed: BTreeSet<NodeId>,
+    /// Removed nodes that the predecessor of the active replica has started again.
+    pub(super) strays: BTreeSet<usize>,
+}
+
+fn cue_of(call: &Command) -> Cue {
+    match call {
+        Command::Spawn(_) => Cue::Spawn,
+        Command::Stop(_) => Cue::Stop,
+        Command::Remove { .. } => Cue::Remove,
+        Command::DestroyKey(_) => Cue::DestroyKey,
+        Command::Erase(_) => Cue::Erase,
+    }
+}
+
+fn generation(record: &ManagedRecord) -> Option<u64> {
+    record.instance.as_ref().map(|instance| instance.generation)
+}
+
+impl World {
+    /// Starts the faults that wait for a cue.
+    fn give_cue(&mut self, cue: Cue) -> Result<(), Violation> {
+        let cues = &mut self.late_calls.cues;
+        let place = cues.iter().position(|(awaited, _)| *awaited == cue);
+        for (delay, fault) in place.map(|place| cues.remove(place).1).unwrap_or_default() {
+            match delay {
+                0 => self.fault(fault)?,
+                _ => self.after(delay, Event::Fault(fault)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a process is paused between the check of its guards and this call.
+    pub(super) fn is_held_back(&mut self, which: Reply, call: &Command) -> Result<bool, Violation> {
+        self.give_cue(cue_of(call))?;
+        Ok(self.hold_call(which, call))
+    }
+
+    /// Makes the call of a process that has woken.
+    pub(super) fn call_late(&mut self, which: Reply, call: Command) -> Result<(), Violation> {
+        self.count(format!("late call: {:?}", cue_of(&call)));
+        if let Command::Spawn(spec) = &call
+            && self.takes(which.slot, &call)
+            && self.machine.removed.remove(&number(&spec.node))
+        {
+            // A runtime does not know that the label is used up.
+            self.machine.retained.remove(&number(&spec.node));
+            if self.lives == which.life + 1 {
+                self.late_calls.strays.insert(number(&spec.node));
+            }
+        }
+        self.command(which, call)
+    }
+
+    /// Checks that the store holds the intent behind a destructive call.
+    pub(super) fn check_call(&mut self, which: Reply, call: &Command) -> Result<(), Violation> {
+        let Some(store) = self.process(which).map(|process| process.store) else {
+            return Ok(());
+        };
+        let stored = &self.stores[store].stored;
+        let ordered = |node| stored.kept.get(node).and_then(|data| data.ordered);
+        let is_stored = match call {
+            Command::Spawn(_) | Command::Stop(_) => true,
+            Command::Remove { node, .. } => {
+                let doomed = self.setup.plan.replicated.then(|| node.clone());
+                self.late_calls.doomed.extend(doomed);
+                stored.managed[node].removing.is_some()
+            }
+            Command::DestroyKey(node) => ordered(node) == Some(KeptStep::DestroyKey),
+            Command::Erase(node) => ordered(node) == Some(KeptStep::Erase),
+        };
+        match is_stored {
+            true => Ok(()),
+            false => self.broken("intents", format!("the store does not know of {call:?}")),
+        }
+    }
+
+    /// Checks a write: data is given up only where it is not needed, no doomed node gets a seat, and no late start undoes a stop.
+    pub(super) fn check_intents(
+        &mut self,
+        which: Reply,
+        store: usize,
+        write: &Write,
+    ) -> Result<(), Violation> {
+        let stored = &self.stores[store].stored;
+        match write {
+            Write::Keep(data)
+                if data.ordered > stored.kept.get(&data.node).and_then(|old| old.ordered) =>
+            {
+                self.check_closed(which, &data.node)?;
+                match data.ordered {
+                    Some(KeptStep::Erase) => self.check_copies(&data.node),
+                    _ => Ok(()),
+                }
+            }
+            Write::Record { signed, .. } | Write::RecoveryRecord { signed, .. } => {
+                let mut members = signed.record.members.iter().map(|member| &member.node_id);
+                match members.find(|node| self.late_calls.doomed.contains(*node)) {
+                    Some(node) => {
+                        self.broken("doomed", format!("{node} is removed, and gets a seat"))
+                    }
+                    None => Ok(()),
+                }
+            }
+            Write::Managed(records) if self.setup.plan.replicated => {
+                let is_revived = |new: &&ManagedRecord| {
+                    stored.managed.get(&new.label).is_some_and(|old| {
+                        // Compose containers have no generations: their late start is one by hand.
+                        old.origin == Origin::Registry
+                            && old.stopped.is_some()
+                            && new.stopped.is_none()
+                            && generation(new) < generation(old)
+                    })
+                };
+                match records.iter().find(is_revived) {
+                    Some(record) => {
+                        let what = format!("an earlier start undoes the stop of {}", record.label);
+                        self.broken("generations", what)
+                    }
+                    None => Ok(()),
+                }
+            }
+            Write::Statement(_) if stored.statements.len() == 1 => self.give_cue(Cue::Draft),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that an unexpected instance that was stopped leaves no data that nobody knows of.
+    pub(super) fn check_double(&mut self, double: &Instance) -> Result<(), Violation> {
+        let (node, stored) = (number(&double.node), &self.stores[0].stored);
+        // What a person starts there later is no instance of an earlier generation.
+        let recorded = stored.managed.get(&double.node).and_then(generation);
+        if let Some((hosted, recorded)) = self.machine.hosted.get_mut(&node).zip(recorded) {
+            hosted.generation = hosted.generation.max(recorded);
+        }
+        let is_known = recorded.is_some() || stored.kept.contains_key(&double.node);
+        self.count("unexpected instance stopped");
+        match self.late_calls.strays.contains(&node) && !is_known {
+            true => self.broken("strays", format!("the data of {} stays", double.node)),
+            false => Ok(()),
+        }
+    }
+}
