@@ -134,7 +134,14 @@ impl Registry {
     /// When the store fails.
     pub fn open(mut store: Store, setup: Setup) -> Result<Self, ServiceError> {
         let outside = Outside::new(&setup);
-        let stored = store.load()?;
+        let mut stored = store.load()?;
+        if !store.is_shared() {
+            // The predecessor has exited, so none of its calls is still to come, and the data may be needed by now.
+            stored
+                .kept
+                .values_mut()
+                .for_each(|data| data.ordered = None);
+        }
         let opened = Core::open(stored, setup.core, StartId::generate(), outside.at());
         let Outcome {
             effects,

@@ -163,6 +163,11 @@ impl Store {
         }
     }
 
+    /// Whether an earlier writer may still be running.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.backend.is_shared()
+    }
+
     /// Whether the store was disabled by a move.
     pub(crate) fn is_moved(&self) -> Result<bool, StoreError> {
         Ok(self.format()? == Some(MOVED))

@@ -72,6 +72,9 @@ pub(super) trait Backend: Debug + Send + Sync {
     /// Returns where the database is, for messages.
     fn location(&self) -> String;
 
+    /// Whether a writer can lose its place to another one while it still runs.
+    fn is_shared(&self) -> bool;
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// Returns the entries from a key on.

@@ -83,6 +83,10 @@ impl Backend for Embedded {
         self.path.display().to_string()
     }
 
+    fn is_shared(&self) -> bool {
+        false
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let value = self.trees[table as usize].get(key);
         Ok(value.map_err(|e| self.error(e))?.map(|v| v.to_vec()))

@@ -191,6 +191,10 @@ impl Backend for SharedTables {
         self.etcd.to_string()
     }
 
+    fn is_shared(&self) -> bool {
+        true
+    }
+
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.value(table, key).cloned())
     }

@@ -348,6 +348,7 @@ fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
 fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
     let mut network = Network::pruning();
     let kept = KeptData {
+        ordered: None,
         node: NodeId::numbered(7),
         voted: false,
         archive: false,
