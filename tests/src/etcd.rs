@@ -115,7 +115,8 @@ impl EtcdCluster {
         }
     }
 
-    fn kill(&mut self) {
+    /// Kills all members.
+    pub fn kill(&mut self) {
         for mut member in self.members.drain(..) {
             // It fails only if the member has exited.
             let _ = member.kill().and_then(|()| member.wait());

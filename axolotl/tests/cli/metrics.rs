@@ -134,6 +134,7 @@ fn every_alert_has_a_runbook_and_tests() {
         "quorum_loss",
         "system/registry_failures",
         "system/rolling_upgrade",
+        "system/store_in_etcd",
     ];
     let faults = clusters.map(|name| read(&format!("tests/tests/scenarios/{name}.rs")));
     let names = rules

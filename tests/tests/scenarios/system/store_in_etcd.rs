@@ -7,7 +7,8 @@ use axolotl_common::{
     KeyPair, Member, NodeId, VolumeId, genesis::dev_genesis, key_file, registry_api::StatusResponse,
 };
 use axolotl_tests::{
-    Cluster, Options, Timers, binaries, cluster::START, etcd::EtcdCluster, ports::free_port, wait,
+    Cluster, Options, Timers, binaries, cluster::START, etcd::EtcdCluster, monitoring::Monitoring,
+    ports::free_port, wait,
 };
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -97,6 +98,8 @@ async fn a_registry_moves_to_etcd_and_back_and_never_starts_a_second_chain() -> 
     heals(&mut cluster).await?;
     let warnings = cluster.status().await?.warnings;
     ensure!(warnings.iter().any(|warning| warning.code == "no_standby"));
+    let monitoring = Monitoring::of_registry(&cluster.registry_url(), 4).await?;
+    monitoring.fired(&["AxolotlNoStandbyRegistry"]).await?;
     refused(&cluster, "serve", &shared, "another replica is using").await?;
     let (backup, password) = (cluster.home().join("backup"), cluster.home().join("pass"));
     fs::write(&password, "a password of the test\n")?;
@@ -111,6 +114,9 @@ async fn a_registry_moves_to_etcd_and_back_and_never_starts_a_second_chain() -> 
     let snapshot = cluster.home().join("snapshot");
     etcd.save(&snapshot)?;
     registry(&cluster, "tokens create", &shared).await?;
+    etcd.kill();
+    monitoring.fired(&["AxolotlStoreUnavailable"]).await?;
+    drop(monitoring);
     cluster.kill_registry().await?;
     etcd.restore(&snapshot)?;
     refused(&cluster, "serve", &shared, "its revision fell").await?;
