@@ -183,8 +183,14 @@ impl Transactions {
     /// Adds a transaction of a peer to the pool; `state` is that of the head. Returns whether it was added.
     fn pool(&self, tx: Tx, state: &dyn FlatState) -> bool {
         let sender = sender_state(self.chain.spec(), state, tx.sender());
-        let hash = tx.hash();
+        let (hash, from) = (tx.hash(), tx.sender());
         let added = self.txpool.add(tx, Origin::Peer, sender);
+        if added.as_ref().is_ok_and(|added| !added.executable)
+            && let Ok(state) = self.chain.state(self.chain.head().height())
+        {
+            let sender = sender_state(self.chain.spec(), &*state, from);
+            self.txpool.advance(&from, sender);
+        }
         match &added {
             Ok(_) => self.spans.pooled(hash.0),
             Err(error) => {

@@ -203,18 +203,26 @@ impl TxPool {
         {
             journal.push_transaction(&tx);
         }
-        if !added.promoted.is_empty() {
-            if origin != Origin::Returned {
-                for tx in &added.promoted {
-                    // An error means that there is no subscriber.
-                    let _ = self.new.send(Arc::clone(tx));
-                }
-            }
-            if !self.has_work.load(Relaxed) {
-                self.changed.notify_one();
-            }
-        }
+        self.announce(&added.promoted, origin != Origin::Returned);
         Ok(added)
+    }
+
+    /// Applies a sender's state that was read after its transaction was queued. A block may have closed the gap between the earlier
+    /// read and [`Self::add`]; the transaction would wait for the next block, and the sender's pending nonce would be too low.
+    pub fn advance(&self, sender: &Address, state: SenderState) {
+        let promoted = self.change(|pool| pool.advance(sender, state));
+        self.announce(&promoted, true);
+    }
+
+    /// Wakes the engine for transactions that became executable, and tells subscribers of new ones.
+    fn announce(&self, promoted: &[Tx], are_new: bool) {
+        for tx in promoted.iter().filter(|_| are_new) {
+            // An error means that there is no subscriber.
+            let _ = self.new.send(Arc::clone(tx));
+        }
+        if !promoted.is_empty() && !self.has_work.load(Relaxed) {
+            self.changed.notify_one();
+        }
     }
 
     /// Changes the pool, and reports what it dropped.

@@ -432,6 +432,22 @@ impl Pool {
         self.reindex(sender);
     }
 
+    /// Applies a sender's state if its nonce is higher than the known one. Returns the transactions that became executable.
+    pub fn advance(&mut self, sender: &Address, state: SenderState) -> Vec<Tx> {
+        let known = self.senders.get(sender);
+        let Some(before) = known
+            .filter(|q| q.state.nonce < state.nonce)
+            .map(|q| q.ready)
+        else {
+            return Vec::new();
+        };
+        self.refresh(sender, state);
+        let queue = self.senders.get(sender);
+        let run = queue.map(|queue| queue.txs.range(before.min(queue.ready)..queue.ready));
+        let promoted = run.into_iter().flatten();
+        promoted.map(|(_, pooled)| pooled.tx.clone()).collect()
+    }
+
     /// Applies a block: removes its transactions, and those that it made stale. `state` reads
     /// accounts at the new head, `base_fee` is that of the next block.
     pub fn on_block(&mut self, txs: &[Tx], state: &dyn Fn(Address) -> SenderState, base_fee: u64) {

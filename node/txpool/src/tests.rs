@@ -166,6 +166,22 @@ fn a_replacement_pays_ten_percent_more_twice() {
 }
 
 #[test]
+fn a_gap_that_a_block_closed_during_admission_is_no_gap() {
+    let (pool, sender) = (txpool(limits(100)), signer(0).address());
+    let mut new = pool.subscribe_new();
+    assert!(!add(&pool, &tx(0, 1, 9 * GWEI, GWEI)).unwrap().executable);
+    pool.advance(&sender, rich(0));
+    assert_eq!(pool.pending_nonce(&sender), None);
+    pool.advance(&sender, rich(1));
+    assert_eq!(pool.pending_nonce(&sender), Some(2));
+    assert!(pool.has_executable(BASE_FEE));
+    assert_eq!(new.try_recv().unwrap().nonce(), 1);
+    // A slower thread brings an older state.
+    pool.advance(&sender, rich(0));
+    assert_eq!(pool.pending_nonce(&sender), Some(2));
+}
+
+#[test]
 fn a_gap_is_no_work_until_it_is_filled() {
     let pool = txpool(limits(100));
     let mut new = pool.subscribe_new();

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use alloy_primitives::{B256, Bytes, U256, keccak256};
+use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use axolotl_jsonrpc::reasons::JOURNAL;
-use axolotl_ledger::{Role, TransactionError};
+use axolotl_ledger::{Account, FlatState, Role, TransactionError};
 use axolotl_metrics::spans::Stage;
 use axolotl_txpool::{JournalFailure, Origin, SenderState, TxPoolError};
 use serde_json::value::RawValue;
@@ -122,7 +122,6 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
     if txpool.check_new(&hash).is_err() {
         return Ok(None);
     }
-    let spec = rpc.chain().spec();
     let tx = txpool.decode(&hash, raw).map_err(refused)?;
     let state = rpc.state(BlockParam::Latest)?;
     let account = account_in(&*state, &tx.sender())?;
@@ -139,13 +138,17 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
             )));
         }
     }
-    let sender = SenderState {
-        nonce: account.as_ref().map_or(0, |account| account.nonce),
-        balance: account.map_or(U256::ZERO, |account| account.balance),
-        role: Role::of(spec, &*state, tx.sender()).map_err(RpcError::internal)?,
-    };
+    let sender = sender_state(rpc, &*state, tx.sender(), account)?;
     match txpool.add(Arc::clone(&tx), Origin::Local, sender) {
-        Ok(_) => {
+        Ok(added) => {
+            // The transaction is accepted; if this fails, the next block does the same.
+            if !added.executable
+                && let Ok(state) = rpc.state(BlockParam::Latest)
+                && let Ok(account) = account_in(&*state, &tx.sender())
+                && let Ok(sender) = sender_state(rpc, &*state, tx.sender(), account)
+            {
+                txpool.advance(&tx.sender(), sender);
+            }
             rpc.context.metrics.spans().pooled(hash.0);
             rpc.context.node.announce(tx);
             Ok(Some(hash))
@@ -154,6 +157,19 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
         Err(TxPoolError::Invalid(error)) => Err(refused(error)),
         Err(error) => Err(declined(&error)),
     }
+}
+
+fn sender_state(
+    rpc: &RpcCall,
+    state: &dyn FlatState,
+    sender: Address,
+    account: Option<Account>,
+) -> Result<SenderState, RpcError> {
+    Ok(SenderState {
+        nonce: account.as_ref().map_or(0, |account| account.nonce),
+        balance: account.map_or(U256::ZERO, |account| account.balance),
+        role: Role::of(rpc.chain().spec(), state, sender).map_err(RpcError::internal)?,
+    })
 }
 
 /// `eth_sendRawTransactionSync` (EIP-7966): as [`accept`], and waits for the receipt, at most as long as a call may take.
