@@ -496,7 +496,7 @@ tests:
               summary: A registry replica cannot use etcd
               description: 'registry:9090 cannot heal the chain'
               runbook: docs/runbooks.md#axolotlstoreunavailable
-      - eval_time: 4m
+      - eval_time: 1m
         alertname: AxolotlNoStandbyRegistry
         exp_alerts: []
       - eval_time: 6m

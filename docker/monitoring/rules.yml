@@ -85,7 +85,7 @@ groups:
       - alert: AxolotlNoStandbyRegistry
         expr: >-
           axolotl_registry_warnings{code="no_standby"} == 1
-        for: 5m
+        for: 2m
         labels:
           severity: warning
         annotations:
