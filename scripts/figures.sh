@@ -44,7 +44,7 @@ everything but compare, memory, speed, steady, scale, simulated, distance, failo
   simulated   the same with up to 100 validators in the simulator, by a model of costs; 1 minute
   distance    finality and throughput with round trips of 50 and 150 ms and 1 % loss; needs root; 3 minutes
   failover    registry replicas on three machines: time until a standby acts, until blocks follow the loss of a machine, and
-              until healing resumes with etcd's quorum; needs root and micromamba; 6 minutes
+              until healing resumes with etcd's quorum; needs root and micromamba; 4 minutes
   methods     latency of each kind of read, beside few and many transactions; 1 minute
   growth      on chains of 10,000 to 1,000,000 blocks, accounts and slots, under 100 transfers per second: start after
               kill -9, from the end of a validator until another one votes, how fast a state is copied, memory; an estimated
