@@ -425,6 +425,20 @@ impl KubernetesCluster {
         voters.into_iter().map(pod_of).collect()
     }
 
+    /// Returns the pods of the validators once the registry has nothing left to do. That all of them vote is not enough: one
+    /// whose starts failed three times in an earlier fault is replaced although it votes again.
+    ///
+    /// # Errors
+    /// After the deadline, with the registry's plan.
+    pub async fn pods_at_rest(&self) -> anyhow::Result<BTreeMap<String, Pod>> {
+        wait::until_polling("the registry to be at rest", MOVED, POLL, async || {
+            let plan = self.status().await?.plan;
+            ensure!(plan.is_empty(), "{plan:?}");
+            self.validator_pods().await
+        })
+        .await
+    }
+
     /// The registry's machine, and the validators on it.
     ///
     /// # Errors
@@ -443,7 +457,7 @@ impl KubernetesCluster {
     async fn spread(&self) -> anyhow::Result<()> {
         loop {
             self.settled("all to vote", MOVED, |_| true).await?;
-            let pods = self.validator_pods().await?;
+            let pods = self.pods_at_rest().await?;
             let mut homes: BTreeMap<&str, Vec<&Pod>> = BTreeMap::new();
             for pod in pods.values() {
                 homes.entry(&pod.machine).or_default().push(pod);
@@ -461,10 +475,11 @@ impl KubernetesCluster {
             self.kubectl(&with_machines("cordon")).await?;
             let delete = ["delete", "pod", &shared[0].name, "--wait=false"];
             self.kubectl(&delete).await?;
-            wait::until_polling("a validator on a free machine", MOVED, POLL, async || {
+            // A standby that is already on a cordoned machine may take the seat; then the next round moves that one.
+            wait::until_polling("another pod in its seat", MOVED, POLL, async || {
                 let pods = self.validator_pods().await?;
-                let is_free = |pod: &Pod| !machines.contains(&pod.machine.as_str());
-                ensure!(pods.values().any(is_free), "{pods:?}");
+                let is_deleted = |pod: &Pod| pod.uid == shared[0].uid;
+                ensure!(!pods.values().any(is_deleted), "{pods:?}");
                 Ok(())
             })
             .await?;

@@ -63,17 +63,6 @@ async fn replaced(
         .map(drop)
 }
 
-/// Returns the pods of the validators once the registry has nothing left to do. That all of them vote is not enough: one
-/// whose starts failed three times in an earlier fault is replaced although it votes again.
-async fn pods_at_rest(cluster: &KubernetesCluster) -> anyhow::Result<BTreeMap<String, Pod>> {
-    wait::until_polling("the registry to be at rest", AGAIN, POLL, async || {
-        let plan = cluster.status().await?.plan;
-        ensure!(plan.is_empty(), "{plan:?}");
-        cluster.validator_pods().await
-    })
-    .await
-}
-
 async fn all_ready(cluster: &KubernetesCluster) -> anyhow::Result<()> {
     wait::until_polling("all machines to be ready", AGAIN, POLL, async || {
         let wait = ["wait", "--for=condition=Ready", "node", "--all"];
@@ -155,7 +144,7 @@ fn pid_in(pod: &Pod, label: &str) -> anyhow::Result<u32> {
 
 /// A process that is killed (-9): the kubelet starts it again in the same pod, and the node keeps its seat.
 async fn crash_a_pod(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let before = pods_at_rest(cluster).await?;
+    let before = cluster.pods_at_rest().await?;
     let (label, pod) = before.first_key_value().context("no validator")?;
     let start_that_votes = async || {
         let mut nodes = cluster.status().await?.nodes.into_values();
@@ -252,7 +241,7 @@ async fn all_restarted(
 /// A quota is reported before a pod is needed. Then all pods go with their ConfigMap, and the quota refuses new ones: no
 /// volume is added, and the same validators return.
 async fn refuse_pods(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let before = pods_at_rest(cluster).await?;
+    let before = cluster.pods_at_rest().await?;
     let claims = async || cluster.kubectl(&["get", "pvc", "--output=name"]).await;
     let claimed = claims().await?;
     cluster
@@ -281,7 +270,7 @@ async fn refuse_pods(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result
 
 /// SIGTERM, as in a graceful shutdown of their machines, leaves three pods `Completed`. The same validators return.
 async fn terminate_pods(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let mut pods = pods_at_rest(cluster).await?;
+    let mut pods = cluster.pods_at_rest().await?;
     pods.pop_last();
     for (label, pod) in &pods {
         processes::signal(pid_in(pod, label)?, processes::Signal::TERM)?;
@@ -292,14 +281,14 @@ async fn terminate_pods(cluster: &KubernetesCluster, load: &Load) -> anyhow::Res
 
 /// An upgrade to an image that the kubelet cannot pull: `/status` has its message, and the node goes back.
 async fn pull_in_vain(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let before = pods_at_rest(cluster).await?;
+    let before = cluster.pods_at_rest().await?;
     // Nothing listens there, in the machine's own network namespace.
     let image = "127.0.0.1:1/axolotl-node:none";
     cluster.operate(&["upgrade", "start", image]).await?;
     cannot_heal(cluster, "ImagePull").await?;
     cluster.operate(&["upgrade", "abort"]).await?;
     all_vote(cluster, AGAIN).await?;
-    let after = pods_at_rest(cluster).await?;
+    let after = cluster.pods_at_rest().await?;
     ensure!(after.keys().eq(before.keys()), "{before:?}, then {after:?}");
     goes_on(cluster, load).await
 }
@@ -307,7 +296,7 @@ async fn pull_in_vain(cluster: &KubernetesCluster, load: &Load) -> anyhow::Resul
 /// `kubectl delete -k`, then `apply -k`: the nodes do not notice, and the registry finds its chain.
 async fn delete_the_manifests(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
     let genesis = cluster.membership().await?.genesis_hash;
-    let before = pods_at_rest(cluster).await?;
+    let before = cluster.pods_at_rest().await?;
     let begun = Instant::now();
     cluster.delete().await?;
     load.wait_for_more(SOME, AGAIN).await?;
@@ -430,7 +419,7 @@ async fn cut_a_machine_off(cluster: &KubernetesCluster, load: &Load) -> anyhow::
 
 /// Without the API server the chain goes on, and afterwards nothing is there twice.
 async fn lose_the_api_server(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
-    let before = pods_at_rest(cluster).await?;
+    let before = cluster.pods_at_rest().await?;
     cluster.command(&["api-off"]).await?;
     // The time itself is what is tested.
     wait::span(Duration::from_secs(120)).await;
