@@ -10,7 +10,6 @@ mod address;
 mod wire;
 
 use std::{
-    error::Error,
     fmt,
     sync::{
         Arc,
@@ -321,8 +320,7 @@ fn explain(error: &reqwest::Error) -> String {
         Some(fault) => return fault.to_string(),
         None if error.is_timeout() => "timed out",
         None => {
-            let causes = std::iter::successors(Some(error as &dyn Error), |&cause| cause.source());
-            let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+            let cause = http_client::root_cause(error);
             return match error.is_connect() {
                 true => cause,
                 false => format!(
