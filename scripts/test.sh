@@ -21,6 +21,7 @@ It needs neither root nor Docker.
 
 Environment:
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
+  NEXTEST_PROFILE   before-system: the quick tier leaves out the simulations that the system tier repeats
 TEXT
 }
 
@@ -56,7 +57,7 @@ quick_tier() {
     step "quick tier"
     export AXOLOTL_SIM_MAX_SEEDS=${AXOLOTL_SIM_MAX_SEEDS:-50}
     if cargo nextest --version >/dev/null 2>&1; then
-        run_tests default "${filters[@]}"
+        run_tests "${NEXTEST_PROFILE:-default}" "${filters[@]}"
     else
         run_without_nextest
     fi

@@ -66,7 +66,7 @@ list_failures() {
 check_tiers() {
     step "every test is in a tier"
     local profile missing
-    for profile in default system; do
+    for profile in before-system system; do
         cargo nextest list "${workspace[@]}" --cargo-quiet --profile "$profile" --message-format oneline
     done | sort -u | sed 's/.*[ :]//' | sort >"$TMPDIR/listed"
     git grep --untracked -hE -A8 '^ *#\[(tokio::)?test' -- '*.rs' |
