@@ -15,6 +15,7 @@ pub use self::{
     },
     catch_up::CatchUp,
     changes::ChangeReport,
+    commits::CommitReport,
     data::KeptDataStatus,
     directives::{
         ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_LISTED_PEERS, MAX_PEER_ADDRESS_BYTES,
@@ -23,6 +24,9 @@ pub use self::{
     },
     failure::ConsensusFailure,
     history::{DataBudget, HistoryReport},
+    incidents::{
+        ClientImpact, Incident, IncidentStage, IncidentStep, IncidentsResponse, Resolution,
+    },
     notice::{Coded, Notice},
     observers::ObserverStatus,
     operator::{PlanResponse, ScaleRequest},
@@ -30,6 +34,7 @@ pub use self::{
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
     runtime_info::RuntimeInfo,
+    samples::{ChainSeries, NodeSeries, SampleRange, SamplesResponse},
     self_status::NodeSelfStatus,
     spares::{MAX_SPARES, SpareStatus},
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
@@ -53,10 +58,12 @@ use crate::{
 mod backups;
 mod catch_up;
 mod changes;
+mod commits;
 mod data;
 mod directives;
 mod failure;
 mod history;
+mod incidents;
 mod notice;
 mod observers;
 mod operator;
@@ -64,6 +71,7 @@ pub mod problem;
 mod recovery;
 mod resources;
 mod runtime_info;
+mod samples;
 mod self_status;
 mod spares;
 mod tokens;
@@ -258,6 +266,9 @@ pub struct Heartbeat {
     /// Age of the last block decided by votes, if one was decided since the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_commit_age_ms: Option<u64>,
+    /// Committed transactions, and how long pending ones waited; absent from nodes of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commits: Option<CommitReport>,
     /// Whether the node votes in `epoch`: a member that has passed its amnesia check.
     #[serde(default)]
     pub voting: bool,

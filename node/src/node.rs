@@ -11,7 +11,7 @@ use axolotl_common::{
     registry_api::{CatchUp, ChangeReport, LatencyReport, NodeSelfStatus, Notice, VoteReport},
 };
 use axolotl_engine::{
-    engine::{self, Engine, WaitingChange},
+    engine::{self, CommitMeter, Engine, WaitingChange},
     sync,
 };
 use axolotl_network::Network;
@@ -51,6 +51,8 @@ pub(crate) struct Node {
     pub(crate) pace: Pace,
     /// What the process uses of the machine.
     pub(crate) resources: ResourceMeter,
+    /// Committed transactions, and how long they waited.
+    pub(crate) commits: CommitMeter,
 }
 
 impl Node {

@@ -319,6 +319,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         engine_metrics.finality().clone(),
         rpc_metrics.reads().clone(),
     );
+    let commits = engine_metrics.commits().clone();
     // Consensus goes on until the lead is passed on, when the rest already stops.
     let deciding = CancellationToken::new();
     let (engine, engine_end) = Engine::start(
@@ -400,6 +401,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         data: Arc::clone(&data),
         pace: Pace::default(),
         resources: ResourceMeter::new(data.path().to_owned(), finality, reads),
+        commits,
     });
     drop(status.set(Arc::clone(&node)));
     if let Some(settings) = &config.traces {

@@ -171,6 +171,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         catching_up: node.catching_up(),
         resources: node.resources.read(),
         last_commit_age_ms: status.last_commit_age_ms,
+        commits: Some(node.commits.take(std::time::Instant::now())),
         voting: status.voting,
         unfit: status.unfit,
         sealed: status.sealed,

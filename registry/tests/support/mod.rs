@@ -333,6 +333,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         catching_up: None,
         resources: None,
         last_commit_age_ms: None,
+        commits: None,
         voting: true,
         unfit: None,
         sealed: None,

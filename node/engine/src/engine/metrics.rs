@@ -8,7 +8,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, histogram::Histogram},
 };
 
-use super::FinalityTimes;
+use super::{CommitMeter, FinalityTimes};
 
 /// Label of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -26,6 +26,7 @@ pub struct EngineMetrics {
     late_rounds: Counter,
     future_proposals: Counter,
     finality: FinalityTimes,
+    commits: CommitMeter,
     spans: Spans,
 }
 
@@ -43,6 +44,7 @@ impl Default for EngineMetrics {
             late_rounds: Counter::default(),
             future_proposals: Counter::default(),
             finality: FinalityTimes::default(),
+            commits: CommitMeter::default(),
             spans: Spans::default(),
         }
     }
@@ -86,6 +88,11 @@ impl EngineMetrics {
     /// Returns the time that blocks needed from proposal to commit.
     pub fn finality(&self) -> &FinalityTimes {
         &self.finality
+    }
+
+    /// Returns the meter of committed transactions and their waits.
+    pub fn commits(&self) -> &CommitMeter {
+        &self.commits
     }
 
     /// Counts the rounds that a decided block needed beyond the first.

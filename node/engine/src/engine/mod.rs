@@ -19,6 +19,7 @@
 //! Guarantees: effects are performed strictly in order; a failed write ends the process before
 //! anything that depends on it leaves it; a height begins only after the block before it is durable.
 
+mod commits;
 mod error;
 mod finality;
 mod metrics;
@@ -61,6 +62,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub use self::commits::CommitMeter;
 pub use self::error::{ChainConflict, EngineError, Refusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;

@@ -34,7 +34,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::agent::Waiting;
 use super::{
-    EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above, next_start,
+    CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above,
+    next_start,
     previews::{self, Previews},
     promises::Kept,
     since,
@@ -65,6 +66,7 @@ pub(super) struct Runner {
     start: Instant,
     key: PublicKey,
     work: bool,
+    commits: CommitMeter,
     /// The build and the check under way, to cancel them by.
     build: Option<((Height, Round), Arc<Control>)>,
     check: Option<(Hash, Arc<Control>)>,
@@ -165,6 +167,7 @@ impl Runner {
             start: Instant::now(),
             key,
             work: false,
+            commits: parts.metrics.commits().clone(),
             build: None,
             check: None,
             previews: Previews::default(),
@@ -619,9 +622,11 @@ impl Runner {
         // A transaction that waits only for a lower base fee counts: it is blocks that lower the fee.
         let floor = self.chain.spec().base_fee_floor;
         let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), floor);
-        let work = self.validator.offered(since(self.start)).is_some()
-            || self.chain.head().due.is_some()
-            || self.txpool.has_executable(lowest_base_fee);
+        let is_pending = self.txpool.has_executable(lowest_base_fee);
+        self.commits.set_pending(Instant::now(), is_pending);
+        let work = is_pending
+            || self.validator.offered(since(self.start)).is_some()
+            || self.chain.head().due.is_some();
         if work == self.work {
             return Ok(());
         }

@@ -603,6 +603,8 @@ impl Worker {
         self.chain.publish()?;
         self.metrics.published(began.elapsed());
         let head = self.chain.head();
+        let commits = self.metrics.commits();
+        commits.published(Instant::now(), head.height(), mined.len());
         let state = self
             .chain
             .state(head.height())

@@ -125,6 +125,7 @@ fn beat_reaching(state: &mut State, now: Now, i: u8, height: u64, others: &[u8])
         catching_up: None,
         resources: None,
         last_commit_age_ms: None,
+        commits: None,
         voting: true,
         unfit: None,
         sealed: None,

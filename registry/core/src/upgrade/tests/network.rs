@@ -371,6 +371,7 @@ impl Network {
             catching_up: None,
             resources: None,
             last_commit_age_ms: None,
+            commits: None,
             voting: self.votes(node),
             unfit: None,
             sealed: None,

@@ -1,0 +1,98 @@
+//! Incidents: failures of validators, and how they were healed.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::Notice;
+use crate::ids::NodeId;
+
+/// `GET /incidents`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IncidentsResponse {
+    /// The newest incidents, newest first.
+    pub incidents: Vec<Incident>,
+}
+
+/// The failure of a validator, or the loss of a quorum, until every affected seat votes again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Incident {
+    /// Number of the event that opened the incident.
+    pub id: u64,
+    /// Code, data and message of that event.
+    pub cause: Notice,
+    /// The validators that failed.
+    pub nodes: Vec<NodeId>,
+    /// The nodes that took their seats, or were started to take them.
+    pub successors: Vec<NodeId>,
+    /// The steps so far, oldest first.
+    pub timeline: Vec<IncidentStep>,
+    /// How the incident ended; absent while it is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resolution: Option<Resolution>,
+    /// Time from the detection to the end, milliseconds; absent while the incident is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_ms: Option<u64>,
+    /// The effect on clients; absent if no other validator reported throughout the incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<ClientImpact>,
+}
+
+/// One step of an incident.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IncidentStep {
+    /// What happened.
+    pub stage: IncidentStage,
+    /// When the registry learned of it, RFC 3339.
+    pub time: String,
+    /// The node concerned, if it is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
+    /// Number of the event in `GET /events`.
+    pub event: u64,
+}
+
+/// The kind of a step of an incident.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum IncidentStage {
+    /// A validator failed.
+    Detected,
+    /// The recovery of a lost quorum started.
+    QuorumLost,
+    /// The validator was restarted, or its successor was started.
+    Started,
+    /// That node caught up with the chain.
+    Synced,
+    /// An epoch without the failed validator came into force.
+    Seated,
+    /// The validator or its successor votes.
+    Voting,
+}
+
+/// How an incident ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Resolution {
+    /// The validator was restarted with its data.
+    Restart,
+    /// The validator came back without a restart.
+    Return,
+    /// A new node took the seat.
+    Replacement,
+    /// A node that was already running took the seat.
+    Spare,
+    /// The validator left the set without a successor.
+    Removal,
+    /// A lost quorum was recovered.
+    Recovery,
+}
+
+/// What the other validators measured during an incident.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClientImpact {
+    /// Longest time without a new block while transactions were pending, milliseconds; absent if none were pending.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_wait_ms: Option<u32>,
+    /// Whether the measurement covers the whole incident. Until then it may grow.
+    pub complete: bool,
+}
