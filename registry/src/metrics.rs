@@ -1,6 +1,5 @@
 //! Metrics of the registry.
 
-mod healing;
 #[cfg(test)]
 mod tests;
 
@@ -23,8 +22,6 @@ use prometheus_client::{
     registry::Registry,
 };
 
-pub(crate) use self::healing::{EPOCHS, FAILED, RETURNED};
-use self::healing::{Healed, Healing};
 use crate::{margin::QuorumMargin, replica::metrics::ReplicaMetrics};
 
 type Level = Gauge<u64, AtomicU64>;
@@ -422,7 +419,6 @@ impl Series {
 pub struct Metrics {
     registry: Mutex<Registry>,
     series: Series,
-    healing: Mutex<Healing>,
 }
 
 impl Default for Metrics {
@@ -439,7 +435,6 @@ impl Metrics {
         Self {
             registry: Mutex::new(registry),
             series,
-            healing: Mutex::default(),
         }
     }
 
@@ -455,20 +450,23 @@ impl Metrics {
         replica.declare(&mut Catalog::new(&mut registry));
     }
 
-    /// Counts an event; `now` is the time since the start of the registry.
-    pub fn event(&self, now: Duration, event: &Event) {
+    /// Counts an event.
+    pub fn event(&self, event: &Event) {
         let labels = EventLabels {
             kind: event.kind.as_str(),
             code: event.code.clone(),
         };
         self.series.events.get_or_create(&labels).inc();
-        let mut healing = self.healing.lock().unwrap_or_else(PoisonError::into_inner);
-        for healed in healing.follow(now, event) {
-            match healed {
-                Healed::Replaced(took) => self.series.replacements.observe(took.as_secs_f64()),
-                Healed::Recovered(took) => self.series.recoveries.observe(took.as_secs_f64()),
-            }
-        }
+    }
+
+    /// Records the time from the failure of a validator to its replacement.
+    pub fn replacement(&self, took: Duration) {
+        self.series.replacements.observe(took.as_secs_f64());
+    }
+
+    /// Records the duration of a recovery.
+    pub fn recovery(&self, took: Duration) {
+        self.series.recoveries.observe(took.as_secs_f64());
     }
 
     /// Sets the number of nodes in each state.

@@ -28,8 +28,8 @@ use axolotl_common::{
     recovery::StartId,
     registry_api::{
         ConsensusFailure, ControlAnswer, DiscoverResponse, Event, HealthResponse, Heartbeat,
-        MembershipResponse, Notice, RegisterRequest, RegisterResponse, SignedDirective,
-        StatusResponse,
+        IncidentsResponse, MembershipResponse, Notice, RegisterRequest, RegisterResponse,
+        SampleRange, SamplesResponse, SignedDirective, StatusResponse,
     },
     tokens::{TokenId, TokenKey},
 };
@@ -50,7 +50,7 @@ use crate::{
     authority::SecretError,
     metrics::Metrics,
     signing::SigningCommand,
-    store::{Store, StoreError},
+    store::{MAX_EVENTS, Store, StoreError},
 };
 
 /// Decisions that `/status` shows.
@@ -145,8 +145,13 @@ impl Registry {
         let opened = Core::open(stored, setup.core, StartId::generate(), outside.at());
         let Outcome {
             effects,
-            answer: core,
+            answer: mut core,
         } = opened.map_err(CallError::from)?;
+        match store.events_after(0, MAX_EVENTS) {
+            Ok(events) => core.recall(&events),
+            // Healing does not depend on them.
+            Err(error) => tracing::warn!(%error, "earlier incidents cannot be shown"),
+        }
         outside.perform(&mut store, effects)?;
         outside.publish_keys(&core);
         outside.publish_join_token(&core)?;
@@ -447,6 +452,26 @@ impl Registry {
             .run(|owned, _| {
                 let steps = owned.recovery_steps()?;
                 Ok(owned.core.membership_shown(steps))
+            })
+            .await
+    }
+
+    /// `GET /incidents`.
+    pub async fn incidents(&self) -> Result<IncidentsResponse, ServiceError> {
+        self.in_lane(Lane::Readers)
+            .run(|owned, _| Ok(owned.core.incidents()))
+            .await
+    }
+
+    /// `GET /samples`.
+    pub async fn samples(
+        &self,
+        range: SampleRange,
+        nodes: Option<Vec<NodeId>>,
+    ) -> Result<SamplesResponse, ServiceError> {
+        self.in_lane(Lane::Readers)
+            .run(move |owned, outside| {
+                Ok(owned.core.samples(outside.at(), range, nodes.as_deref()))
             })
             .await
     }

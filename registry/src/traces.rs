@@ -20,11 +20,14 @@ use axolotl_service::traces::Exporter;
 use reqwest::Url;
 use tokio::sync::watch;
 
-use crate::{
-    metrics::{EPOCHS, FAILED, RETURNED},
-    service::{Registry, ServiceError},
-};
+use crate::service::{Registry, ServiceError};
 
+/// Codes of events that begin the failure of a validator.
+const FAILED: [&str; 3] = ["failed", "not_voting", "equivocated"];
+/// Codes of events that end it without a replacement.
+const RETURNED: [&str; 3] = ["healthy", "votes_again", "removed"];
+/// Codes of events with the validators of an epoch.
+const EPOCHS: [&str; 2] = ["genesis_formed", "epoch_in_force"];
 /// Code of the event that begins the way of a node.
 const ADDED: &str = "node_added";
 /// Code of the event after which its process runs.

@@ -11,6 +11,7 @@ mod http;
 mod kubernetes;
 mod large_genesis;
 mod membership;
+mod monitoring;
 mod openapi;
 mod page;
 #[path = "../../tests/src/ports.rs"]

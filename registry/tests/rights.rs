@@ -228,6 +228,8 @@ async fn with_a_read_token_strangers_see_nothing() {
         "/live",
         "/discover",
         "/membership",
+        "/samples",
+        "/incidents",
         "/genesis",
         "/metrics",
         "/metrics/targets",

@@ -7,6 +7,7 @@ pub(crate) mod heartbeats;
 pub(crate) mod instances;
 pub(crate) mod inventory;
 pub(crate) mod misconduct;
+pub(crate) mod monitoring;
 pub(crate) mod notices;
 pub(crate) mod operator;
 pub(crate) mod planning;

@@ -21,6 +21,7 @@
 //! | [`planner`] | from desired and observed state to actions |
 //! | [`state`] | holds the parts; queries across them |
 //! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`] | the parts, each with private state |
+//! | `incidents`, `samples`, `waits` | what happened, for people; no decision reads them |
 //! | [`failover`] | the rules by which replicas share a store |
 //! | [`types`] | plain data |
 //!
@@ -39,6 +40,7 @@ mod backups;
 pub mod failover;
 pub mod fleet;
 mod handlers;
+mod incidents;
 pub mod membership;
 #[cfg(mutants)]
 pub mod mutants;
@@ -47,10 +49,12 @@ mod observe;
 mod owner;
 pub mod planner;
 pub mod recovery;
+mod samples;
 pub mod state;
 pub mod types;
 pub mod upgrade;
 mod views;
+mod waits;
 
 use std::time::Duration;
 

@@ -6,9 +6,10 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
         BackupSource, BackupSuccess, Coded, ConsensusFailure, ControlAnswer, DiscoverResponse,
-        Event, HealthResponse, Heartbeat, MembershipResponse, Notice, PlanResponse, RecoverRequest,
-        RegisterRequest, RegisterResponse, ReplicaStatus, SignedDirective, StatusResponse,
-        TokensResponse, UpgradeRequest, refusal_sign_bytes,
+        Event, HealthResponse, Heartbeat, IncidentsResponse, MembershipResponse, Notice,
+        PlanResponse, RecoverRequest, RegisterRequest, RegisterResponse, ReplicaStatus,
+        SampleRange, SamplesResponse, SignedDirective, StatusResponse, TokensResponse,
+        UpgradeRequest, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -22,6 +23,7 @@ use crate::{
         instances::Instances,
         inventory::{Inventory, Sightings},
         misconduct,
+        monitoring::Monitor,
         operator::Operator,
         planning, records,
         records::Records,
@@ -77,6 +79,7 @@ pub struct Core {
     unexpanded: Vec<(NodeId, Notice)>,
     reports: warnings::ShellReports,
     announced: Announced,
+    monitor: Monitor,
     /// Reasons for waiting in the last plan.
     waiting: Vec<Waiting>,
     /// Progress of a recovery that was logged last.
@@ -111,6 +114,7 @@ impl Core {
         let state = State::restored(stored, &settings.rules, at.wall_ms)?;
         let mut core = Self {
             sightings: Sightings::new(&state),
+            monitor: Monitor::restored(&state, &[]),
             state,
             recovery,
             settings,
@@ -139,6 +143,11 @@ impl Core {
         })
     }
 
+    /// Restores the incidents from the events of earlier starts, oldest first. To be called before the first input.
+    pub fn recall(&mut self, events: &[Event]) {
+        self.monitor = Monitor::restored(&self.state, events);
+    }
+
     fn started(&self) -> Occurrence {
         let (state, start) = (&self.state, self.start.counter);
         let nodes = state.nodes.all().len();
@@ -165,12 +174,13 @@ impl Core {
     ) -> Outcome<T> {
         let mut out = Output::new(at, self.next_number);
         let answer = handle(self, &mut out);
-        Announcer {
+        let verdicts = Announcer {
             state: &mut self.state,
             last: &mut self.announced,
             out: &mut out,
         }
         .announce();
+        self.monitor.review(&self.state, &verdicts, &mut out);
         let (effects, next_number) = out.finish();
         self.next_number = next_number;
         Outcome { effects, answer }
@@ -264,6 +274,7 @@ impl Core {
     ) -> Outcome<Result<HealthResponse, CallError>> {
         self.turn(at, |core, out| {
             let health = core.registrar(out).heartbeat(signed, beat)?;
+            core.monitor.heard(&core.state, &signed.key, at);
             disk_reports::review(&mut core.state, &core.recovery, &signed.key, out);
             Ok(health)
         })
@@ -555,6 +566,21 @@ impl Core {
         let recovery = healing::shown(&self.recovery, steps);
         let authority = self.settings.authority.public();
         discovery::membership(&self.state, authority, recovery)
+    }
+
+    /// `GET /incidents`.
+    pub fn incidents(&self) -> IncidentsResponse {
+        self.monitor.incidents()
+    }
+
+    /// `GET /samples`.
+    pub fn samples(
+        &self,
+        at: Moment,
+        range: SampleRange,
+        nodes: Option<&[NodeId]>,
+    ) -> SamplesResponse {
+        self.monitor.samples(at, range, nodes)
     }
 
     /// `GET /tokens`.

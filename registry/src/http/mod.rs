@@ -22,6 +22,7 @@ mod forks;
 mod genesis;
 mod host;
 mod live;
+mod monitoring;
 mod nodes;
 mod operator;
 mod probes;

@@ -23,8 +23,8 @@ use super::{
     call::{self, OnControlSocket, Signer},
     control, dashboard,
     error::{ApiError, RequestFault},
-    events, failures, forks, genesis, host, live, nodes, operator, probes, status, targets,
-    upgrades,
+    events, failures, forks, genesis, host, live, monitoring, nodes, operator, probes, status,
+    targets, upgrades,
 };
 
 fn table() -> OpenApiRouter<Api> {
@@ -45,6 +45,8 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(status::membership))
         .routes(routes!(events::events))
         .routes(routes!(live::live))
+        .routes(routes!(monitoring::samples))
+        .routes(routes!(monitoring::incidents))
         .routes(routes!(operator::scale))
         .routes(routes!(operator::drain))
         .routes(routes!(operator::delete))

@@ -111,6 +111,8 @@ impl Outside {
                 Effect::States(counts) => self.metrics.nodes(&counts),
                 Effect::Count(Count::Heartbeat) => self.metrics.heartbeat(),
                 Effect::Count(Count::Restart) => self.metrics.restart(),
+                Effect::Count(Count::Replacement(took)) => self.metrics.replacement(took),
+                Effect::Count(Count::Recovery(took)) => self.metrics.recovery(took),
             }
         }
         Ok(())
@@ -127,7 +129,7 @@ impl Outside {
             | EventKind::Warning => tracing::warn!(event = kind, number, code, "{message}"),
             _ => tracing::info!(event = kind, number, code, "{message}"),
         }
-        self.metrics.event(self.started.elapsed(), event);
+        self.metrics.event(event);
     }
 
     /// Writes the join token into the file from which an operator copies it to other machines.

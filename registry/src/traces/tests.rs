@@ -27,7 +27,8 @@ fn validators(numbers: [u64; 4]) -> Value {
 
 #[test]
 fn the_codes_exist() {
-    for code in [ADDED, SPAWNED, REMOVED, SIGNED] {
+    let of_failures = FAILED.into_iter().chain(RETURNED).chain(EPOCHS);
+    for code in of_failures.chain([ADDED, SPAWNED, REMOVED, SIGNED]) {
         assert!(Occurrence::VARIANTS.contains(&code), "{code}");
     }
 }

@@ -426,6 +426,12 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             },
         },
         Occurrence::VotesAgain { node: node(3) },
+        Occurrence::CaughtUp { node: node(5) },
+        Occurrence::StartedVoting { node: node(5) },
+        Occurrence::IncidentMeasured {
+            incident: 12,
+            longest_wait_ms: Some(180),
+        },
         Occurrence::Leads { node: node(3) },
         Occurrence::NodeAdded {
             node: node(5),

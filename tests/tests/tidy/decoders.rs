@@ -131,10 +131,6 @@ const EXCEPT: &[(&str, &str)] = &[
         "a note of another start of the registry, which only the cluster's role lets write",
     ),
     (
-        "registry/src/metrics/healing.rs",
-        "details of events that the same process made",
-    ),
-    (
         "registry/src/adopt.rs",
         "a file or an answer that the user of a command names",
     ),

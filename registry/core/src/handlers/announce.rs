@@ -38,7 +38,8 @@ pub(crate) struct Announcer<'a> {
 }
 
 impl Announcer<'_> {
-    pub(crate) fn announce(&mut self) {
+    /// Emits the events, and returns the verdicts on which they rest.
+    pub(crate) fn announce(&mut self) -> Verdicts {
         let now = self.out.at.now;
         let verdicts = self.state.verdicts(now);
         self.last
@@ -87,6 +88,7 @@ impl Announcer<'_> {
             self.last.wake_at = wake_at;
             self.out.push(Effect::WakeAt(wake_at));
         }
+        verdicts
     }
 
     /// Reports members whose votes ceased to arrive, or arrive again.

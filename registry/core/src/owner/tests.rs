@@ -2,6 +2,7 @@
 
 mod engine;
 mod late_calls;
+mod monitoring;
 mod signing;
 
 use std::time::Duration;

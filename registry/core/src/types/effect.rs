@@ -1,6 +1,6 @@
 //! The outcome of an input: effects in the order in which they are performed, then an answer.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::registry_api::{Coded, Event, NodeState};
 
@@ -23,6 +23,10 @@ pub enum Count {
     Heartbeat,
     /// A node was started again with its data.
     Restart,
+    /// A validator was replaced this long after it failed.
+    Replacement(Duration),
+    /// A recovery completed this long after its first ballot.
+    Recovery(Duration),
 }
 
 /// One effect for the shell to perform.
@@ -86,6 +90,14 @@ impl Output {
         let number = self.next_number;
         self.next_number += 1;
         number
+    }
+
+    /// Returns the events of this turn so far.
+    pub(crate) fn events(&self) -> impl Iterator<Item = &Event> {
+        self.effects.iter().filter_map(|effect| match effect {
+            Effect::Event(event) => Some(event),
+            _ => None,
+        })
     }
 
     pub(crate) fn push(&mut self, effect: Effect) {

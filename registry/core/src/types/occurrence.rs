@@ -126,6 +126,23 @@ pub enum Occurrence {
         /// Label of the node.
         node: NodeId,
     },
+    /// A node that started during an incident has caught up with the chain.
+    CaughtUp {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// A validator that failed, or its successor, votes.
+    StartedVoting {
+        /// Label of the node.
+        node: NodeId,
+    },
+    /// The other validators have reported how an incident affected clients.
+    IncidentMeasured {
+        /// Number of the event that opened the incident.
+        incident: u64,
+        /// Longest time without a new block while transactions were pending; absent if none were.
+        longest_wait_ms: Option<u32>,
+    },
     /// Another node leads.
     Leads {
         /// Label of the node.
@@ -347,7 +364,11 @@ impl Occurrence {
             | Self::DataLost { .. } => EventKind::Warning,
             Self::Registered { .. } => EventKind::Registered,
             Self::GenesisFormed { .. } => EventKind::Genesis,
-            Self::Healthy { .. } | Self::VotesAgain { .. } => EventKind::Healthy,
+            Self::Healthy { .. }
+            | Self::VotesAgain { .. }
+            | Self::CaughtUp { .. }
+            | Self::StartedVoting { .. }
+            | Self::IncidentMeasured { .. } => EventKind::Healthy,
             Self::Failed { .. }
             | Self::Unreachable { .. }
             | Self::NotVoting { .. }
@@ -396,6 +417,8 @@ impl Occurrence {
             | Self::NotVoting { node, .. }
             | Self::Equivocated { node, .. }
             | Self::VotesAgain { node }
+            | Self::CaughtUp { node }
+            | Self::StartedVoting { node }
             | Self::Leads { node }
             | Self::NodeAdded { node, .. }
             | Self::Spawned { node, .. }
@@ -425,6 +448,7 @@ impl Occurrence {
             | Self::RuntimeReturned
             | Self::CannotHeal { .. }
             | Self::CanHeal
+            | Self::IncidentMeasured { .. }
             | Self::GenesisFormed { .. }
             | Self::EpochSigned { .. }
             | Self::EpochInForce { .. }
@@ -501,6 +525,18 @@ impl fmt::Display for Occurrence {
                 write!(f, "{node} is {}: {}", symptom.code, symptom.text)
             }
             Self::VotesAgain { node } => write!(f, "{node} is voting again"),
+            Self::CaughtUp { node } => write!(f, "{node} has caught up"),
+            Self::StartedVoting { node } => write!(f, "{node} is voting"),
+            Self::IncidentMeasured {
+                longest_wait_ms: Some(wait),
+                ..
+            } => write!(
+                f,
+                "incident over: the longest wait for a block was {wait} ms"
+            ),
+            Self::IncidentMeasured { .. } => {
+                f.write_str("incident over: no transactions were pending")
+            }
             Self::Leads { node } => write!(f, "{node} is the leader"),
             Self::NodeAdded { node, why } => write!(f, "adding {node}: {why}"),
             Self::Spawned { node, runtime } => write!(f, "{node} started ({runtime})"),

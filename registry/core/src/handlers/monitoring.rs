@@ -1,0 +1,244 @@
+//! Keeps incidents and samples up to date. Nothing here affects a decision of the registry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axolotl_common::{
+    Member, NodeId, PublicKey, SignedRecord,
+    registry_api::{
+        ClientImpact, Event, IncidentStage, IncidentsResponse, NodeState, SampleRange,
+        SamplesResponse,
+    },
+};
+
+use crate::{
+    Now,
+    incidents::{self, Incidents, RELAPSE_MS, Timeline},
+    nodes::{Node, liveness::Verdicts},
+    observe::seats,
+    planner::observed::Condition,
+    samples::{NodeReading, SAMPLE_INTERVAL, Samples},
+    state::State,
+    types::{
+        effect::{Effect, Moment, Output},
+        occurrence::Occurrence,
+    },
+    waits::{self, WaitMeter, Waits, median},
+};
+
+/// A measurement extends this far beyond the end of its incident, milliseconds, to include the first block after it.
+const AFTERMATH_MS: u64 = 1_000;
+
+/// Incidents and samples.
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    incidents: Incidents,
+    samples: Samples,
+    waits: Waits,
+    /// A meter for each incident that is open or may relapse, by its number.
+    meters: BTreeMap<u64, WaitMeter>,
+}
+
+impl Monitor {
+    /// Restores the incidents from the stored events, oldest first.
+    pub(crate) fn restored(state: &State, events: &[Event]) -> Self {
+        let mut incidents = Incidents::new(validators_before(state, events));
+        for event in events {
+            // The registry that emitted them has counted these for its metrics.
+            incidents.follow(event);
+        }
+        Self {
+            incidents,
+            samples: Samples::default(),
+            waits: Waits::default(),
+            meters: BTreeMap::new(),
+        }
+    }
+
+    /// Takes in the heartbeat that was just accepted from this key.
+    pub(crate) fn heard(&mut self, state: &State, key: &PublicKey, at: Moment) {
+        let node = state.nodes.by_key(key);
+        let node = node.filter(|node| member_of(state, node).is_some());
+        if let Some((_, beat)) = node.and_then(|node| node.live.beat.as_ref()) {
+            self.waits.record(at.wall_ms, beat);
+            for meter in self.meters.values_mut() {
+                meter.update(&self.waits, &beat.node_id);
+            }
+        }
+    }
+
+    /// Follows the events of a turn, adds those that only incidents need, and takes a sample if one is due.
+    pub(crate) fn review(&mut self, state: &State, verdicts: &Verdicts, out: &mut Output) {
+        let at = out.at;
+        let mut followed = self.follow(out, 0);
+        for (node, stage) in self.incidents.awaited() {
+            match stage {
+                IncidentStage::Synced if is_synced(state, verdicts, &node) => {
+                    out.event(&Occurrence::CaughtUp { node });
+                }
+                IncidentStage::Voting if is_healed(state, verdicts, &node, at.now) => {
+                    out.event(&Occurrence::StartedVoting { node });
+                }
+                _ => {}
+            }
+        }
+        followed = self.follow(out, followed);
+        self.measure(state, out);
+        self.follow(out, followed);
+        if self.samples.is_due(at.now) {
+            self.sample(state, verdicts, at);
+        }
+    }
+
+    /// Passes on the events of this turn, except for the first `skipped`. Returns the number of all.
+    fn follow(&mut self, out: &mut Output, skipped: usize) -> usize {
+        let events = out.events().skip(skipped);
+        let completed: Vec<_> = events
+            .flat_map(|event| self.incidents.follow(event))
+            .collect();
+        for count in completed {
+            out.push(Effect::Count(count));
+        }
+        out.events().count()
+    }
+
+    /// Starts a meter for each new incident, and reports the result once the witnesses have covered its end.
+    fn measure(&mut self, state: &State, out: &mut Output) {
+        let at = out.at;
+        let timeout = state.rules.timings.unhealthy_after.as_millis() as u64;
+        let mut before = std::mem::take(&mut self.meters);
+        for timeline in self.incidents.timelines() {
+            let incident = timeline.id();
+            let ended = timeline.ended_ms();
+            let meter = match (before.remove(&incident), ended) {
+                (_, Some(ended)) if at.wall_ms >= ended + RELAPSE_MS => continue,
+                (Some(meter), _) => meter,
+                (None, None) => WaitMeter::new(onset_ms(state, timeline, at), &self.waits),
+                (None, Some(_)) => continue,
+            };
+            if let Some(ended) = ended.filter(|_| !timeline.is_measured()) {
+                let witnesses = || meter.witnesses(&self.waits, timeline.nodes());
+                let covers_end = |(_, until): &(_, u64)| *until >= ended + AFTERMATH_MS;
+                let is_due = at.wall_ms >= ended + timeout || witnesses().all(|w| covers_end(&w));
+                let waits = witnesses().filter(covers_end).map(|(wait, _)| wait);
+                if let Some(longest_wait_ms) = median(waits).filter(|_| is_due) {
+                    out.event(&Occurrence::IncidentMeasured {
+                        incident,
+                        longest_wait_ms,
+                    });
+                }
+            }
+            self.meters.insert(incident, meter);
+        }
+    }
+
+    fn sample(&mut self, state: &State, verdicts: &Verdicts, at: Moment) {
+        let mut readings = Vec::new();
+        for (label, node) in state.nodes.all() {
+            let verdict = verdicts.get(label).map(|verdict| verdict.state);
+            let runs = matches!(verdict, Some(NodeState::Healthy | NodeState::Syncing));
+            // Strangers could crowd out the nodes that matter.
+            let beat = node.live.beat.as_ref();
+            if let Some((heard, beat)) = beat.filter(|_| runs && state.is_trusted(&node.record)) {
+                readings.push(NodeReading {
+                    beat,
+                    at: *heard,
+                    is_validator: member_of(state, node).is_some(),
+                    votes: condition(state, verdicts, node, at.now).is_some_and(|is| is.votes()),
+                });
+            }
+        }
+        let since = at
+            .wall_ms
+            .saturating_sub(SAMPLE_INTERVAL.as_millis() as u64);
+        let runs = self.waits.runs().values();
+        let wait = median(runs.filter_map(|run| run.longest_after(since)));
+        let wait_ms = wait.map(|wait| wait.map_or(0, u64::from));
+        self.samples.take(at.now, &readings, wait_ms);
+    }
+
+    /// `GET /incidents`.
+    pub(crate) fn incidents(&self) -> IncidentsResponse {
+        let shown = |timeline: &Timeline| {
+            let so_far = self.meters.get(&timeline.id()).and_then(|meter| {
+                let witnesses = meter.witnesses(&self.waits, timeline.nodes());
+                median(witnesses.map(|(wait, _)| wait))
+            });
+            timeline.shown(so_far.map(|longest_wait_ms| ClientImpact {
+                longest_wait_ms,
+                complete: false,
+            }))
+        };
+        let newest_first = self.incidents.timelines().iter().rev();
+        IncidentsResponse {
+            incidents: newest_first.map(shown).collect(),
+        }
+    }
+
+    /// `GET /samples`.
+    pub(crate) fn samples(
+        &self,
+        at: Moment,
+        range: SampleRange,
+        nodes: Option<&[NodeId]>,
+    ) -> SamplesResponse {
+        self.samples.shown(at, range, nodes)
+    }
+}
+
+/// Returns the validators before the first of these events.
+fn validators_before(state: &State, events: &[Event]) -> BTreeSet<NodeId> {
+    let Some(chain) = state.membership.chain() else {
+        return BTreeSet::new();
+    };
+    let first_change = events.iter().find_map(incidents::epoch_of);
+    let previous = first_change.and_then(|epoch| {
+        let succeeds = chain.records.get(&epoch)?.record.succeeds;
+        let reference = chain.document.chain();
+        let mut earlier = chain.records.range(..epoch).map(|(_, signed)| signed);
+        earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == succeeds)
+    });
+    let members = previous.map_or(chain.validators.members(), |signed| &signed.record.members);
+    let labels = members.iter().map(|member| member.node_id.clone());
+    labels.collect()
+}
+
+/// Returns the earliest time at which the failure may have occurred: the last sign that its validators worked.
+fn onset_ms(state: &State, timeline: &Timeline, at: Moment) -> u64 {
+    let last_sign = |node: &Node| {
+        let silence = state.conduct.silences().get(&node.record.public_key);
+        let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote));
+        let without_votes = without_votes.unwrap_or_default().as_millis() as u64;
+        let last_vote = at.wall_ms.saturating_sub(without_votes);
+        node.live.heard_ms.min(last_vote)
+    };
+    let nodes = timeline.nodes().iter();
+    let nodes = nodes.filter_map(|label| state.nodes.all().get(label));
+    let detected = timeline.detected_ms();
+    let onset = nodes.map(last_sign).fold(detected, u64::min);
+    onset.max(detected.saturating_sub(waits::KEPT_MS))
+}
+
+fn member_of<'a>(state: &'a State, node: &Node) -> Option<&'a Member> {
+    let members = state.membership.chain()?.validators.members();
+    let key = node.record.public_key;
+    members.iter().find(|member| member.public_key == key)
+}
+
+/// Returns the condition of a validator, as the planner sees it.
+fn condition(state: &State, verdicts: &Verdicts, node: &Node, now: Now) -> Option<Condition> {
+    let member = member_of(state, node)?;
+    Some(seats::seat(state, member, verdicts, None, now).condition)
+}
+
+fn is_synced(state: &State, verdicts: &Verdicts, label: &NodeId) -> bool {
+    let (node, verdict) = (state.nodes.all().get(label), verdicts.get(label));
+    node.is_some_and(|node| node.live.caught_up_since.is_some())
+        && verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy)
+}
+
+/// Whether a validator has caught up and votes, and is not about to be replaced.
+fn is_healed(state: &State, verdicts: &Verdicts, label: &NodeId, now: Now) -> bool {
+    let node = state.nodes.all().get(label);
+    let node = node.filter(|_| is_synced(state, verdicts, label));
+    node.and_then(|node| condition(state, verdicts, node, now)) == Some(Condition::Live)
+}

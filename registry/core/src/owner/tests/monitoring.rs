@@ -1,0 +1,206 @@
+//! Incidents of a core whose validators send heartbeats.
+
+use axolotl_common::registry_api::{ClientImpact, Incident, IncidentStage, Resolution};
+use serde_json::json;
+
+use super::*;
+
+/// Four validators under a registry, and the events that it has stored.
+struct Cluster<'a> {
+    life: Life<'a>,
+    machine: Vec<Found>,
+    events: Vec<Event>,
+    seq: [u64; NODES as usize + 1],
+}
+
+impl<'a> Cluster<'a> {
+    fn start(disk: &'a mut Disk) -> Self {
+        let (mut life, mut machine) = (Life::start(disk, 1).unwrap(), Vec::new());
+        life.reconcile(&mut machine).unwrap();
+        for i in 1..=NODES {
+            life.register(i).unwrap();
+        }
+        let mut cluster = Self {
+            life,
+            machine,
+            events: Vec::new(),
+            seq: Default::default(),
+        };
+        cluster.round(&[(1, None), (2, None), (3, None), (4, None)]);
+        cluster
+    }
+
+    fn input<T>(&mut self, input: impl FnOnce(&mut Core, Moment) -> Outcome<T>) -> T {
+        let events = &mut self.events;
+        let logged = |core: &mut Core, at| {
+            let outcome = input(core, at);
+            for effect in &outcome.effects {
+                if let Effect::Event(event) = effect {
+                    events.push(event.clone());
+                }
+            }
+            outcome
+        };
+        self.life.input(logged).unwrap()
+    }
+
+    /// After five seconds, these validators report their longest waits.
+    fn round(&mut self, waits: &[(u8, Option<u32>)]) {
+        self.life.at.now += Duration::from_secs(5);
+        self.life.at.wall_ms += 5_000;
+        for &(i, wait) in waits {
+            let seq = &mut self.seq[usize::from(i)];
+            *seq += 1;
+            let beat = json!({
+                "node_id": NodeId::numbered(i.into()), "incarnation": 1, "seq": *seq, "height": 7, "epoch": 0, "tx_pool_size": 0,
+                "peers": 3, "voting": true, "commits": { "transactions": 0, "longest_wait_ms": wait },
+            });
+            let beat = serde_json::from_value(beat).unwrap();
+            let (key, counter) = (key(i).public(), self.life.at.wall_ms);
+            let answer = self.input(|core, at| core.heartbeat(at, Signed { key, counter }, beat));
+            answer.unwrap();
+        }
+    }
+
+    /// The other validators report one wait.
+    fn without_the_last(&mut self, wait: Option<u32>) {
+        self.round(&[(1, wait), (2, wait), (3, wait)]);
+    }
+
+    fn everybody(&mut self, wait: Option<u32>) {
+        self.round(&[(1, wait), (2, wait), (3, wait), (4, wait)]);
+    }
+
+    fn crash_the_last(&mut self) {
+        let Instance { node, token, .. } = self.machine[3].instance.clone();
+        let exit = Exit::Crash(Crash::Unseen);
+        self.input(|core, at| core.changed(at, Change::Ended { node, token, exit }));
+        let instance = Instance {
+            generation: 2,
+            token: "restarted".to_owned(),
+            ..self.machine[3].instance.clone()
+        };
+        self.input(|core, at| core.begin(at, Action::Start(instance.node.clone())));
+        self.input(|core, at| core.spawned(at, instance));
+    }
+
+    fn restart_registry(&mut self) {
+        self.life.at.now = Now::ZERO;
+        let stored = self.life.disk.stored.clone();
+        let opened = Core::open(stored, settings(), StartId([2; 16]), self.life.at);
+        self.life.core = self.life.disk.settle(opened.unwrap()).unwrap();
+        self.life.core.recall(&self.events);
+    }
+
+    fn incident(&self) -> Incident {
+        let mut incidents = self.life.core.incidents().incidents;
+        assert_eq!(incidents.len(), 1, "{incidents:#?}");
+        incidents.remove(0)
+    }
+}
+
+fn disk() -> Disk {
+    Disk {
+        stored: Stored::default(),
+        left: usize::MAX,
+    }
+}
+
+fn impact(longest_wait_ms: Option<u32>, complete: bool) -> Option<ClientImpact> {
+    Some(ClientImpact {
+        longest_wait_ms,
+        complete,
+    })
+}
+
+#[test]
+fn a_restart_has_its_timeline_and_outlives_the_registry() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    cluster.everybody(Some(9_000));
+    cluster.crash_the_last();
+    // One validator lags, and the restarted one waited for its own sync.
+    cluster.round(&[
+        (1, Some(310)),
+        (2, Some(300)),
+        (3, Some(4_000)),
+        (4, Some(5_000)),
+    ]);
+    let ended = cluster.incident();
+    let stages: Vec<_> = ended.timeline.iter().map(|step| step.stage).collect();
+    let expected = [
+        IncidentStage::Detected,
+        IncidentStage::Started,
+        IncidentStage::Synced,
+        IncidentStage::Voting,
+    ];
+    assert_eq!(stages, expected);
+    assert_eq!(ended.resolution, Some(Resolution::Restart));
+    assert_eq!(ended.impact, impact(Some(310), false));
+
+    cluster.everybody(Some(60));
+    cluster.everybody(Some(7_000));
+    let measured = cluster.incident();
+    assert_eq!(measured.impact, impact(Some(310), true));
+    let codes = cluster.events.iter().map(|event| event.code.as_str());
+    let own = ["caught_up", "started_voting", "incident_measured"];
+    assert_eq!(
+        codes.filter(|code| own.contains(code)).collect::<Vec<_>>(),
+        own
+    );
+
+    cluster.restart_registry();
+    assert_eq!(cluster.incident(), measured);
+}
+
+#[test]
+fn a_stall_before_the_detection_counts_and_an_idle_chain_has_none() {
+    for wait in [Some(650), None] {
+        let mut disk = disk();
+        let mut cluster = Cluster::start(&mut disk);
+        cluster.everybody(None);
+        cluster.without_the_last(wait);
+        assert_eq!(cluster.life.core.incidents().incidents, []);
+        (0..3).for_each(|_| cluster.without_the_last(None));
+        assert_eq!(cluster.incident().impact, impact(wait, false));
+        (0..2).for_each(|_| cluster.everybody(None));
+        let incident = cluster.incident();
+        assert_eq!(incident.resolution, Some(Resolution::Return));
+        assert_eq!(incident.impact, impact(wait, true));
+    }
+}
+
+#[test]
+fn nothing_is_claimed_about_a_time_without_reports() {
+    let lose_heartbeats = |cluster: &mut Cluster<'_>| cluster.seq = cluster.seq.map(|seq| seq + 1);
+    let interruptions: [fn(&mut Cluster<'_>); 2] =
+        [lose_heartbeats, |cluster| cluster.restart_registry()];
+    for interrupt in interruptions {
+        let mut disk = disk();
+        let mut cluster = Cluster::start(&mut disk);
+        cluster.everybody(None);
+        cluster.crash_the_last();
+        interrupt(&mut cluster);
+        assert_eq!(cluster.incident().resolution, None);
+        (0..5).for_each(|_| cluster.everybody(Some(50)));
+        let incident = cluster.incident();
+        assert_eq!(incident.resolution, Some(Resolution::Restart));
+        assert_eq!(incident.impact, None);
+    }
+}
+
+#[test]
+fn heartbeats_become_samples() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    (0..3).for_each(|_| cluster.everybody(Some(40)));
+    (0..4).for_each(|_| cluster.without_the_last(Some(700)));
+    let Life { core, at, .. } = &cluster.life;
+    let samples = core.samples(*at, SampleRange::TenMinutes, None);
+    assert_eq!(samples.chain.voting[2..], [Some(4), Some(4), Some(3)]);
+    assert_eq!(
+        samples.chain.longest_wait_ms[2..],
+        [Some(40), Some(700), Some(700)]
+    );
+    assert_eq!(samples.nodes[3].pending[2..], [Some(0), Some(0), None]);
+}

@@ -1,0 +1,141 @@
+//! How long transactions waited for a block, as validators report it in their heartbeats.
+//!
+//! Each heartbeat covers the time since the previous one. A validator is a *witness* for a period only if none of its heartbeats
+//! since before that period is missing, so a gap is never mistaken for a time without waits.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use axolotl_common::{NodeId, registry_api::Heartbeat};
+
+/// How long reports are kept, milliseconds. A silent validator is detected 15 s after the stall that it caused.
+pub(crate) const KEPT_MS: u64 = 60_000;
+/// Reports that arrive within this time share one entry.
+const MERGE_MS: u64 = 1_000;
+/// Most entries of one validator, even if the clock is set back.
+const MAX_ENTRIES: usize = (KEPT_MS / MERGE_MS) as usize + 1;
+
+/// The longest wait of a period, milliseconds; `None` if no transaction was pending.
+pub(crate) type Wait = Option<u32>;
+
+/// Returns the lower median. One validator that lags, or lies, cannot raise it.
+pub(crate) fn median<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut values: Vec<T> = values.collect();
+    values.sort_unstable();
+    let middle = values.len().checked_sub(1)? / 2;
+    Some(values.swap_remove(middle))
+}
+
+/// Consecutive heartbeats of one validator. Times are wall-clock milliseconds.
+#[derive(Debug)]
+pub(crate) struct Run {
+    /// Arrival of the first heartbeat.
+    pub(crate) first_ms: u64,
+    /// Arrival of the last one.
+    pub(crate) last_ms: u64,
+    /// Incarnation and sequence number of the last one.
+    position: (u64, u64),
+    entries: VecDeque<Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    first_ms: u64,
+    last_ms: u64,
+    wait: Wait,
+}
+
+impl Run {
+    /// Returns the longest wait in the reports that arrived after `since_ms`; `None` if there is no such report.
+    pub(crate) fn longest_after(&self, since_ms: u64) -> Option<Wait> {
+        let newer = self.entries.iter().filter(|entry| entry.last_ms > since_ms);
+        newer.map(|entry| entry.wait).max()
+    }
+}
+
+/// The recent reports of the validators.
+#[derive(Debug, Default)]
+pub(crate) struct Waits {
+    runs: BTreeMap<NodeId, Run>,
+}
+
+impl Waits {
+    /// Returns the current run of each validator that reports.
+    pub(crate) fn runs(&self) -> &BTreeMap<NodeId, Run> {
+        &self.runs
+    }
+
+    /// Records a validator's heartbeat, and forgets validators that no longer report.
+    pub(crate) fn record(&mut self, wall_ms: u64, beat: &Heartbeat) {
+        let is_recent = |at: u64| wall_ms.abs_diff(at) <= KEPT_MS;
+        self.runs.retain(|_, run| is_recent(run.last_ms));
+        let before = self.runs.remove(&beat.node_id);
+        let Some(report) = beat.commits else { return };
+        let previous = (beat.incarnation, beat.seq.saturating_sub(1));
+        let (first_ms, mut entries) = match before {
+            Some(run) if run.position == previous => (run.first_ms, run.entries),
+            _ => (wall_ms, VecDeque::new()),
+        };
+        entries.retain(|entry| is_recent(entry.last_ms));
+        match entries.back_mut() {
+            Some(entry) if wall_ms.abs_diff(entry.first_ms) < MERGE_MS => {
+                entry.last_ms = wall_ms;
+                entry.wait = entry.wait.max(report.longest_wait_ms);
+            }
+            _ => entries.push_back(Entry {
+                first_ms: wall_ms,
+                last_ms: wall_ms,
+                wait: report.longest_wait_ms,
+            }),
+        }
+        if entries.len() > MAX_ENTRIES {
+            entries.pop_front();
+        }
+        let run = Run {
+            first_ms,
+            last_ms: wall_ms,
+            position: (beat.incarnation, beat.seq),
+            entries,
+        };
+        self.runs.insert(beat.node_id.clone(), run);
+    }
+}
+
+/// Measures the longest wait from one moment on, for however long.
+#[derive(Debug)]
+pub(crate) struct WaitMeter {
+    since_ms: u64,
+    longest: BTreeMap<NodeId, Wait>,
+}
+
+impl WaitMeter {
+    /// Starts at a moment that lies at most [`KEPT_MS`] in the past.
+    pub(crate) fn new(since_ms: u64, waits: &Waits) -> Self {
+        let longest = BTreeMap::new();
+        let mut meter = Self { since_ms, longest };
+        waits.runs.keys().for_each(|node| meter.update(waits, node));
+        meter
+    }
+
+    /// Takes in the newest report of a validator.
+    pub(crate) fn update(&mut self, waits: &Waits, node: &NodeId) {
+        let run = waits.runs.get(node);
+        match run.filter(|run| run.first_ms <= self.since_ms) {
+            Some(run) => {
+                let longest = self.longest.entry(node.clone()).or_default();
+                *longest = (*longest).max(run.longest_after(self.since_ms).flatten());
+            }
+            None => drop(self.longest.remove(node)),
+        }
+    }
+
+    /// Returns each witness's longest wait, and the time up to which it has reported.
+    pub(crate) fn witnesses<'a>(
+        &'a self,
+        waits: &'a Waits,
+        excluded: &'a [NodeId],
+    ) -> impl Iterator<Item = (Wait, u64)> + 'a {
+        let others = self.longest.iter();
+        let others = others.filter(|(node, _)| !excluded.contains(node));
+        others.filter_map(|(node, wait)| Some((*wait, waits.runs.get(node)?.last_ms)))
+    }
+}

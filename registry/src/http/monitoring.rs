@@ -1,0 +1,73 @@
+//! What happened before now: samples and incidents.
+
+use axolotl_common::registry_api::{IncidentsResponse, Problem, SampleRange, SamplesResponse};
+use axum::{
+    Json,
+    extract::{Query, State, rejection::QueryRejection},
+};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::{
+    Api,
+    error::{ApiError, RequestFault},
+    reader::Reader,
+};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct SamplesQuery {
+    /// The time to cover; `1h` by default.
+    #[serde(default)]
+    #[param(inline, required = false)]
+    range: SampleRange,
+    /// Labels, separated by commas. The response has the first ten of them that are `available`; by default, of all nodes.
+    nodes: Option<String>,
+}
+
+/// Time series of the chain and its nodes
+///
+/// Up to an hour in steps of 10 s, or up to a day in steps of 5 minutes. Samples are kept in memory, and start again with the
+/// registry.
+#[utoipa::path(
+    get, path = "/samples", tag = "network", params(SamplesQuery),
+    responses(
+        (status = 200, body = SamplesResponse),
+        (status = 400, body = Problem, description = "unknown range"),
+        (status = 401, body = Problem, description = "a read token is needed"),
+    )
+)]
+pub(super) async fn samples(
+    State(api): State<Api>,
+    _reader: Reader,
+    query: Result<Query<SamplesQuery>, QueryRejection>,
+) -> Result<Json<SamplesResponse>, ApiError> {
+    let Query(query) = query.map_err(|rejection| RequestFault::BadQuery {
+        detail: rejection.body_text(),
+    })?;
+    let nodes = query.nodes.map(|list| {
+        let labels = list.split(',');
+        labels
+            .filter_map(|label| label.trim().parse().ok())
+            .collect()
+    });
+    Ok(Json(api.registry.samples(query.range, nodes).await?))
+}
+
+/// Failures of validators, and how they were healed
+///
+/// The newest 50 incidents, each with its timeline and its effect on clients. They are derived from the event log, and survive a
+/// restart or failover of the registry with it.
+#[utoipa::path(
+    get, path = "/incidents", tag = "network",
+    responses(
+        (status = 200, body = IncidentsResponse),
+        (status = 401, body = Problem, description = "a read token is needed"),
+    )
+)]
+pub(super) async fn incidents(
+    State(api): State<Api>,
+    _reader: Reader,
+) -> Result<Json<IncidentsResponse>, ApiError> {
+    Ok(Json(api.registry.incidents().await?))
+}

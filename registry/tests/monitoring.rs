@@ -1,0 +1,51 @@
+//! Samples and incidents over HTTP.
+
+use axolotl_common::{
+    NodeId,
+    registry_api::{Incident, IncidentsResponse, SamplesResponse},
+};
+
+use crate::support::{Calls, TestRegistry, beat, key, unhealthy_after, wait_for};
+
+async fn incident_of(api: &Calls, number: u64) -> Result<Incident, Vec<Incident>> {
+    let IncidentsResponse { incidents } = api.get("/incidents").await.json();
+    let mut oldest_first = incidents.iter().rev();
+    let found = oldest_first.find(|one| one.nodes.contains(&NodeId::numbered(number)));
+    found.cloned().ok_or(incidents)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incident_is_still_there_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = TestRegistry::start(dir.path(), &unhealthy_after("1s")).await;
+    let api = registry.api();
+    api.register_all(4).await;
+    api.beat(&key(4), &beat(4, 1, 1)).await;
+    let before = wait_for("an incident of node4", || incident_of(&api, 4)).await;
+    registry.stop().await;
+
+    let registry = TestRegistry::start(dir.path(), &[]).await;
+    let after = incident_of(&registry.api(), 4).await.unwrap();
+    assert!(
+        before
+            .timeline
+            .iter()
+            .all(|step| after.timeline.contains(step)),
+        "{before:#?} {after:#?}"
+    );
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn samples_have_a_range_and_an_unknown_one_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = TestRegistry::start(dir.path(), &[]).await;
+    let api = registry.api();
+    for query in ["", "?range=10m", "?range=24h&nodes=node1,%3F"] {
+        let samples: SamplesResponse = api.get(&format!("/samples{query}")).await.json();
+        assert_eq!(samples.step_s, 10, "{query}: the registry is young");
+    }
+    let refused = api.get("/samples?range=2d").await.problem(400);
+    assert!(refused.detail.contains("`24h`"), "{refused:?}");
+    registry.stop().await;
+}
