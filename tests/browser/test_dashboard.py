@@ -28,18 +28,24 @@ PICTURES = Path(os.environ.get("AXOLOTL_SCREENSHOTS", "screenshots"))
 VICTIM = "node3"
 # A validator that crashes three times within a minute is replaced; another one joins and catches up.
 REPLACED_MS = 90_000
+# For one request of the page, on a busy machine.
+SLOW_MS = 30_000
 # Ends an attribute, makes an element and, as an address, a script.
 MARKUP = """javascript:alert(1)//"'><img src=x onerror=alert(1)><script>alert(1)</script>"""
 # What else a text may hold: each has some of these, in whatever order.
 PARTS = ['"', "'", "<", ">", "&lt;", "<!--", "-->", "</script>", "</svg>", "</option>", "]]>", "`${alert(1)}`", "\\", "\n", "\u2028"]
 SEED = int(os.environ.get("AXOLOTL_SEED") or random.SystemRandom().getrandbits(32))
-DRAWN = ["state", "role", "kind", "phase", "time", "last_seen"]
+DRAWN = ["state", "role", "kind", "phase", "time", "last_seen", "stage", "resolution", "start", "now"]
 VIEWS = {"overview": "", "events": "events", "explorer": "explorer", "operate": "operate"}
 
 
-def status():
-    with urllib.request.urlopen(f"{REGISTRY}/status", timeout=10) as answer:
+def read(path):
+    with urllib.request.urlopen(f"{REGISTRY}/{path}", timeout=10) as answer:
         return json.load(answer)
+
+
+def status():
+    return read("status")
 
 
 @pytest.fixture(scope="module")
@@ -169,8 +175,62 @@ def test_a_killed_validator_fails_and_its_replacement_votes(open_page):
     wait_until("no replacement votes", voting, REPLACED_MS / 1000)
     expect(page.locator("#quorum")).to_contain_text("4 of 4 voting, quorum 3", timeout=REPLACED_MS)
     picture(page, "replaced")
-    # The picture of both READMEs.
-    page.screenshot(path=PICTURES / "dashboard.png")
+
+
+def test_a_page_that_is_opened_later_shows_the_incident(open_page):
+    def measured():
+        found = [one for one in read("incidents")["incidents"] if VICTIM in one["nodes"]]
+        return found and "resolution" in found[0] and found[0].get("impact", {"complete": True})["complete"] and found[0]
+
+    incident = wait_until("the incident is not over", measured)
+    page = open_page()
+    shown = page.locator(f"#incidents [data-nodes={VICTIM}][data-resolution=replacement]")
+    expect(shown.locator("h3")).to_have_text(f"{incident['successors'][0]} replaced {VICTIM}", timeout=SLOW_MS)
+    expect(shown).to_be_visible()
+    expect(shown.locator(".stages a")).to_have_text(["Detected", "Started", "Synced", "New epoch", "Voting"])
+    expect(shown).to_contain_text("killed by signal 9")
+    # Nobody sent a transaction. On a busy machine heartbeats can be lost, and the measurement with them.
+    expect(shown.locator(".impact")).to_contain_text("no transactions were pending" if "impact" in incident else "not measured")
+    picture(page, "incident")
+    shown.locator("[data-stage=synced] a").click()
+    expect(page.locator("#timeline li.chosen")).to_contain_text("has caught up")
+
+
+def test_plots_begin_before_the_page_and_lay_the_nodes_over_each_other(open_page):
+    def sampled():
+        nodes = read("samples")["nodes"]
+        return {"node1", "node2", "node4"} <= {node["id"] for node in nodes if any(node["memory_bytes"])}
+
+    wait_until("the nodes are not sampled", sampled)
+    page = open_page()
+    memory = page.locator("[data-plot=memory_bytes]")
+    expect(memory.locator("figcaption")).to_have_text("Memory (MB)", timeout=SLOW_MS)
+    for node in ["node1", "node2", "node4"]:
+        expect(memory.locator(f"[data-line={node}]")).to_have_attribute("d", re.compile(r"^M\d"))
+    expect(memory.locator("text.value").first).to_have_text("0")
+    expect(memory.locator("text.time").first).to_have_text(re.compile(r"^\d\d:\d\d$"))
+    memory.locator("svg").press("ArrowLeft")
+    expect(memory.locator(".readout")).to_contain_text("node2")
+    page.locator("[data-series=node2]").click()
+    expect(memory.locator("[data-line=node2]")).to_have_count(0, timeout=SLOW_MS)
+    expect(memory.locator("[data-line=node1]")).to_have_count(1)
+    with page.expect_response(lambda response: "/samples?range=24h" in response.url and response.ok):
+        page.locator("[data-range='24h']").click()
+    expect(page.locator("[data-range='24h']")).to_have_attribute("aria-pressed", "true", timeout=SLOW_MS)
+
+
+def test_routine_events_are_folded_away(open_page):
+    page = open_page()
+    expect(page.locator("#recent li").first).to_be_visible()
+    expect(page.locator("#recent [data-code=leads], #recent [data-code=healthy]")).to_have_count(0)
+    page.locator("#views a[data-view=events]").click()
+    registered = page.locator("#timeline li[data-code=registered]")
+    folded = page.locator("#timeline .fold button[aria-expanded=false]")
+    expect(folded.first).to_contain_text("routine event")
+    expect(registered).to_have_count(0)
+    while folded.count() and not registered.count():
+        folded.last.click()
+    expect(registered.first).to_be_visible()
 
 
 def test_an_event_has_a_link(open_page):
@@ -252,13 +312,32 @@ def test_of_three_zones_the_larger_one_is_a_recovery(open_page):
     expect(heads.filter(has_text="Zone b")).to_contain_text("the chain keeps running")
 
 
+def test_owners_are_shown_with_their_seats_spares_and_warnings(open_page):
+    plain = open_page()
+    expect(plain.locator("#quorum .headline")).to_be_visible()
+    expect(plain.locator("#owners, #nodes .owner:visible")).to_have_count(0)
+    seen = status()
+    labels = [label for label, node in seen["nodes"].items() if node["role"] == "validator"]
+    for label, owner in zip(labels, ["acme", "acme", "birch", "birch"]):
+        seen["nodes"][label] |= {"owner": owner, "voting": label != labels[3]}
+    seen["owners"] = [{"name": name, "key": "0x" + "ab" * 32, "seats": 2, "spares": spares} for name, spares in [("acme", 1), ("birch", 0)]]
+    seen["warnings"] = [{"code": "large_owner", "message": f"{name} holds 2 of 4 seats"} for name in ["acme", "birch"]]
+    page = open_page(answers=answers_with(seen))
+    expect(page.locator("#owners td:nth-child(-n+3)")).to_have_text(["acme", "2 of 2", "1", "birch", "1 of 2", "0"])
+    expect(page.locator(f"tr[data-node={labels[2]}] .owner:visible")).to_have_text("birch")
+    expect(page.locator("#notices p")).to_have_text([warning["message"] for warning in seen["warnings"]])
+
+
 def test_no_text_of_a_node_is_read_as_markup(open_page):
     """The registry refuses most of these texts; the page must not rely on it."""
     print(f"AXOLOTL_SEED={SEED} repeats these texts")
-    seen = hostile(status(), random.Random(SEED))
+    dice = random.Random(SEED)
+    seen = hostile(status() | {"owners": [{"name": "acme", "key": "0x", "seats": 1, "spares": 0}]}, dice)
     seen["nodes"] = {node["id"]: node for node in seen["nodes"].values()}
-    page = open_page(answers=answers_with(seen))
-    expect(page.locator("#nodes td").first).to_contain_text(MARKUP)
+    past = {f"{path}*": {"json": hostile(read(path), dice)} for path in ["incidents", "samples"]}
+    page = open_page(answers=answers_with(seen) | past)
+    for shown in ["#nodes td", "#owners td", "#incidents h3", ".legend button"]:
+        expect(page.locator(shown).first).to_contain_text(MARKUP)
     for view, shown in {"overview": "#recent", "events": "#timeline", "operate": "#operate"}.items():
         page.locator(f"#views a[data-view={view}]").click()
         expect(page.locator(shown)).to_contain_text(MARKUP)
@@ -300,6 +379,8 @@ def test_every_view_fits_a_phone_and_is_accessible(open_page, language, scheme):
     expect(page.locator("html")).to_have_attribute("lang", language)
     titles = {"en": "Quorum", "vi": "Túc số"}
     expect(page.locator("#quorum-title")).to_have_text(titles[language])
+    for part in [".incident", ".plots .line"]:
+        expect(page.locator(part).first).to_be_attached(timeout=SLOW_MS)
     for name, view in VIEWS.items():
         page.locator(f"#views a[data-view={name}]").click()
         expect(page.locator(f"#{name}")).to_be_visible()

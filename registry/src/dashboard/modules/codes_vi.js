@@ -8,7 +8,7 @@ export const codes = {
   reached_by_peers: "không có nhịp báo trong {seconds} giây, nhưng các nút khác vẫn liên lạc được", not_started_yet: "chưa được khởi động", no_container: "container của nó đã mất",
   crash_loop: "hỏng ba lần trong vòng một phút", unfit: "không đủ điều kiện bỏ phiếu", votes_missing: "phiếu của nó không đến được các nút khác",
   not_voting_yet: "chưa bỏ phiếu", starting: "đang được khởi động", restarting: "đang được khởi động lại", just_caught_up: "vừa đuổi kịp", behind: "chưa đuổi kịp",
-  syncing: "đang tải các khối", exit_code: "mã thoát {code}", signal: "bị dừng bởi tín hiệu {signal}", out_of_memory: "hết bộ nhớ", gone: "đã mất, không ai thấy vì sao",
+  syncing: "đang tải các khối", exit_code: "mã thoát {status}", signal: "bị dừng bởi tín hiệu {signal}", out_of_memory: "hết bộ nhớ", unseen: "không rõ mã thoát", evicted: "pod của nó đã bị xóa", gone: "đã mất, không ai thấy vì sao",
 
   // What the registry waits for
   back_off: "{node} sẽ được khởi động lại sau một khoảng nghỉ", validator: "{node}: {why}", replacement: "{node} sẽ được thay thế: {why}", departure: "{node} rời nhóm validator theo yêu cầu",
@@ -30,12 +30,13 @@ export const codes = {
   runtime_returned: "môi trường chạy đã trả lời lại", registered: "{node} đã đăng ký (lần khởi động {incarnation})", genesis_formed: "khối khởi nguyên của chuỗi {chain_id} đã được tạo: {validators}",
   healthy: "{node} khỏe", failed: "{node} hỏng: {why}", unreachable: "không liên lạc được với {node}: {why}", not_voting: "phiếu của {node} không đến được các nút khác",
   equivocated: "đã ký hai thông điệp mâu thuẫn", votes_again: "{node} bỏ phiếu trở lại", leads: "{node} dẫn đầu", node_added: "thêm {node}", spawned: "{node} đã được khởi động",
-  restarted: "{node} đã được khởi động lại với dữ liệu của nó", started_by_hand: "{node} được khởi động bằng tay", exited: "{node} đã kết thúc", stopped: "đã bị dừng có chủ ý",
+  restarted: "{node} đã được khởi động lại với dữ liệu của nó", started_by_hand: "{node} được khởi động bằng tay", exited: "{node} đã kết thúc: {how}", stopped: "đã bị dừng có chủ ý",
   stopped_by_registry: "đã bị registry dừng", taken_out: "{node} đã dừng: người vận hành đưa nút này ra khỏi mạng", removal_decided: "{node} sẽ bị gỡ bỏ", removed: "{node} đã bị gỡ bỏ",
   epoch_signed: "kỷ nguyên {epoch} đã ký", epoch_in_force: "kỷ nguyên {epoch} có hiệu lực: {validators} bỏ phiếu, túc số {quorum}", epoch_void: "kỷ nguyên {epoch} không kịp vào khối và bị hủy",
   no_blocks: "không có khối mới", scaled: "{have} validator sẽ thành {wanted}, lần lượt từng nút", leaving: "{node} rời nhóm validator rồi dừng", kill_requested: "{node} bị hạ gục theo yêu cầu, như khi hỏng", approved: "{node} được chấp thuận: có thể trở thành validator",
   revoked: "{node} không còn được trở thành validator", join_token_replaced: "token tham gia đã được thay: token cũ không còn dùng được", token_issued: "đã cấp {id} cho một validator",
   token_revoked: "đã thu hồi {id}", key_destroyed: "khóa của {node} đã bị hủy; dữ liệu được giữ lại", data_removed: "dữ liệu của {node} đã bị xóa",
+  caught_up: "{node} đã đồng bộ xong", started_voting: "{node} đang bỏ phiếu", incident_measured: "sự cố đã kết thúc; đã đo xong ảnh hưởng đến người dùng",
 
   // Recovery
   quorum_missing: "thiếu túc số; nút hỏng được khởi động lại, nút thay thế được chuẩn bị", quorum_returned: "túc số đã trở lại trước khi ai niêm phong: không cần khôi phục",

@@ -7,21 +7,17 @@ export const number = (value, digits = 0) =>
 
 export const rate = (value) => number(value, value > 0 && value < 10 ? 1 : 0);
 
-export const percent = (value) => `${number(value)} %`;
-
-export const milliseconds = (value) => `${number(value)} ms`;
-
-/** A size in the largest unit that leaves a whole number. */
-export const bytes = (value) => {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  const at = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(value, 1)) / 3));
-  return `${rate(value / 1000 ** at)} ${units[at]}`;
-};
+/** A length of time, in the unit that suits it. */
+export function duration(ms) {
+  if (ms < 1_000) return `${number(ms)} ms`;
+  if (ms < 120_000) return `${number(ms / 1_000, 1)} s`;
+  return ms < 7_200_000 ? `${number(ms / 60_000, 1)} min` : `${number(ms / 3_600_000, 1)} h`;
+}
 
 export const clock = (time) =>
   new Date(time).toLocaleTimeString(current(), { hour: "2-digit", minute: "2-digit", second: "2-digit", hour12: false });
 
-export const moment = (time) => new Date(time).toLocaleString(current(), { dateStyle: "medium", timeStyle: "medium" });
+export const moment = (time) => new Date(time).toLocaleString(current(), { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" });
 
 /** Shortens a hash or an address. */
 export const short = (hash) => (hash?.length > 14 ? `${hash.slice(0, 8)}…${hash.slice(-4)}` : (hash ?? ""));

@@ -4,15 +4,14 @@ import { read } from "./access.js";
 import { Blocks, Gateway } from "./chain.js";
 import { byId, say } from "./dom.js";
 import { Explorer } from "./explorer.js";
-import { byLabel, clock } from "./format.js";
-import { History, SAMPLE_MS, rates } from "./history.js";
+import { clock } from "./format.js";
+import { History, rates } from "./history.js";
 import { choose, current, preferred, t } from "./language.js";
 import { Follower } from "./live.js";
 import { Network } from "./network.js";
 import { Nodes } from "./nodes.js";
 import { Operations } from "./operate.js";
-import { largestPool, quorum, showFigures, showNotices, showQuorum, showWork } from "./overview.js";
-import { resourcesOf, showPlots, showResources } from "./plots.js";
+import { showFigures, showNotices, showQuorum, showWork } from "./overview.js";
 import { Timeline } from "./timeline.js";
 
 const VIEWS = ["overview", "events", "explorer", "operate"];
@@ -28,7 +27,7 @@ choose(preferred());
 
 const settings = await read("dashboard/settings.json").catch(() => ({}));
 const gateway = new Gateway(settings.gateway_url ?? `${location.protocol}//${location.hostname}:8545`);
-const history = new History();
+const history = new History(byId("incidents"), byId("plots"), byId("resources"));
 const network = new Network(byId("network"));
 const nodes = new Nodes(byId("nodes"));
 const timeline = new Timeline();
@@ -60,27 +59,12 @@ function showState() {
   showWork(status);
   nodes.update(status);
   timeline.showRecent();
+  if (["live", "polling"].includes(connection.mode)) history.refresh();
 }
 
 function blocksChanged() {
   showState();
   if (view === "explorer") explorer.refresh();
-}
-
-function sample() {
-  const now = Date.now();
-  if (status && connection.mode !== "cut") {
-    const seen = blocks.reachable && blocks.newest.length ? rates(blocks.newest, now) : {};
-    const { pool } = largestPool(status);
-    history.add({ time: now, ...seen, pool, voting: quorum(status).voting, ...resourcesOf(Object.values(status.nodes)) });
-  }
-  showHour(now);
-}
-
-function showHour(now) {
-  showPlots(byId("plots"), history.samples, now);
-  const known = Object.values(status?.nodes ?? {}).sort(byLabel);
-  showResources(byId("resources"), known, history.samples, now);
 }
 
 /** Opens the view that the address names: #/, #/events/7, #/block/42, #/tx/0x…, #/address/0x…, #/operate. */
@@ -105,17 +89,16 @@ function speak(language) {
   timeline.clear();
   operations.clear();
   open(true);
-  showHour(Date.now());
+  history.show();
 }
 
 const follower = new Follower({
   status(newest) {
     status = newest;
     showState();
-    if (history.samples.length === 0) sample();
   },
   events(found) {
-    timeline.add(found);
+    if (timeline.add(found)) history.expire();
     if (view === "events") timeline.show();
     if (view === "overview") timeline.showRecent();
   },
@@ -128,5 +111,4 @@ const follower = new Follower({
 byId("language").value = current();
 byId("language").addEventListener("change", (changed) => speak(changed.target.value));
 window.addEventListener("hashchange", () => open(false));
-setInterval(sample, SAMPLE_MS);
 speak(current());

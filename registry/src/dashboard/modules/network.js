@@ -116,6 +116,6 @@ export class Network {
     group.classList.toggle("leads", node.is_leader);
     say(name, crowded ? "" : node.id.replace(/^node/, "").slice(0, 6));
     say(state, crowded ? "" : t(node.state));
-    say(title, `${node.id}: ${t(node.state)}, ${t(node.role)}, ${t(node.voting ? "votes" : "does_not_vote")}`);
+    say(title, `${node.id}${node.owner ? ` (${node.owner})` : ""}: ${t(node.state)}, ${t(node.role)}, ${t(node.voting ? "votes" : "does_not_vote")}`);
   }
 }

@@ -4,7 +4,9 @@ import { el, say, show } from "./dom.js";
 import { byLabel, clock, number, tone } from "./format.js";
 import { explain, t } from "./language.js";
 
-const COLUMNS = ["node", "state", "role", "#height", "#peers", "#pool", "#queued", "#disk_full_in", "heartbeat", "why"];
+const COLUMNS = ["node", "state", "role", "owner", "#height", "#peers", "#pool", "#queued", "#disk_full_in", "heartbeat", "why"];
+
+const classOf = (column) => (column.startsWith("#") ? "number" : column);
 
 /** Returns why a node is in its state, with what its peers report of it. */
 export function reason(node) {
@@ -23,8 +25,8 @@ function timeLeft({ disk_full_in_s: seconds, disk_full_in_days: days }) {
 }
 
 function row() {
-  const cells = COLUMNS.map((name) => el("td", { class: name.startsWith("#") ? "number" : name === "why" ? "why" : null }));
-  const [id, state, role, height, peers, pool, queued, disk, heartbeat, why] = cells;
+  const cells = COLUMNS.map((name) => el("td", { class: classOf(name) }));
+  const [id, state, role, owner, height, peers, pool, queued, disk, heartbeat, why] = cells;
   const badge = el("span");
   state.append(badge);
   const element = el("tr", {}, cells);
@@ -36,6 +38,7 @@ function row() {
     say(badge, t(node.state));
     badge.className = `badge ${tone(node)}`;
     say(role, [t(node.role), node.voting && t("votes"), node.full_copy && t("full_copy")].filter(Boolean).join(", "));
+    say(owner, node.owner ?? "–");
     say(height, number(node.height));
     say(peers, node.peers);
     say(pool, number(node.tx_pool_size - node.tx_pool_queued));
@@ -73,7 +76,7 @@ function grouped(status) {
 
 export class Nodes {
   #body = el("tbody");
-  #heads = COLUMNS.map((name) => el("th", { scope: "col", class: name.startsWith("#") ? "number" : null }));
+  #heads = COLUMNS.map((name) => el("th", { scope: "col", class: classOf(name) }));
   #scroll;
 
   constructor(parent) {
@@ -84,6 +87,7 @@ export class Nodes {
 
   update(status) {
     this.#scroll.setAttribute("aria-label", t("nodes"));
+    this.#scroll.classList.toggle("owned", !!status.owners?.length);
     this.#heads.forEach((head, at) => say(head, t(COLUMNS[at].replace("#", ""))));
     show(this.#body, grouped(status), (item) => item.id ?? `zone ${item.zone}`, (item) => (item.id ? row() : heading()));
   }

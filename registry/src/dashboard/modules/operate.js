@@ -133,7 +133,7 @@ export class Operations {
     const state = el("span", { class: "muted" });
     const element = el("li", { class: "bar" }, el("strong", {}, id), state, ...buttons);
     element.update = (node) => {
-      say(state, `${t(node.state)}, ${t(node.role)}`);
+      say(state, [t(node.state), t(node.role), node.owner].filter(Boolean).join(", "));
       kill.hidden = this.#status.chain_id !== DEVELOPMENT || !node.runtime;
       approve.hidden = node.approved;
     };

@@ -1,7 +1,7 @@
 // Figures, quorum, and what is in progress.
 
-import { byId, el, pairs, say, show } from "./dom.js";
-import { byLabel, number, rate } from "./format.js";
+import { byId, el, pairs, say, show, table } from "./dom.js";
+import { byLabel, number, rate, short } from "./format.js";
 import { explain, t } from "./language.js";
 
 const PHASES = ["probing", "waiting", "surveying", "sealing", "staging", "recorded"];
@@ -9,7 +9,7 @@ const PHASES = ["probing", "waiting", "surveying", "sealing", "staging", "record
 const UPGRADED = ["completed", "rolled_back"];
 
 /** Returns the arithmetic of the quorum. A node that is to become a validator is none yet. */
-export function quorum(status) {
+function quorum(status) {
   const members = Object.values(status.nodes).filter((node) => node.role === "validator");
   const voting = members.filter((node) => node.voting).length;
   return { all: members.length, voting, quorum: status.quorum, spare: voting - status.quorum };
@@ -27,7 +27,7 @@ function figure() {
 }
 
 /** Returns the most executable transactions of any node, and the most behind a nonce gap. */
-export function largestPool(status) {
+function largestPool(status) {
   const most = (count) => Math.max(0, ...Object.values(status.nodes).map(count));
   return { pool: most((node) => node.tx_pool_size - node.tx_pool_queued), queued: most((node) => node.tx_pool_queued) };
 }
@@ -58,13 +58,30 @@ function tolerance({ spare }) {
   return spare === 1 ? t("tolerates_one") : t("tolerates", { count: spare });
 }
 
+/** Returns a row for each owner of seats; none on a chain without owners. */
+function owners(status) {
+  const voters = Object.values(status.nodes).filter((node) => node.voting);
+  return (status.owners ?? []).map((owner) => ({ ...owner, voting: voters.filter((node) => node.owner === owner.name).length }));
+}
+
+function ownersTable(rows) {
+  const row = ({ name, key, seats, voting, spares }) => [
+    name,
+    el("span", { class: `badge ${voting < seats ? "bad" : "good"}` }, t("members", { voting, all: seats })),
+    number(spares),
+    el("span", { class: "mono muted", title: key }, short(key)),
+  ];
+  return el("div", { id: "owners" }, table([t("owner"), t("seats_voting"), `#${t("owner_spares")}`, t("key")], rows.map(row), t("owners")));
+}
+
 export function showQuorum(status) {
   const parent = byId("quorum");
   const numbers = quorum(status);
   const members = Object.values(status.nodes).filter((node) => node.role === "validator");
   const seats = members.sort((one, other) => other.voting - one.voting || byLabel(one, other));
+  const owned = owners(status);
   // Drawn only when a figure changes: what did not change is not announced or selected away.
-  const state = JSON.stringify([document.documentElement.lang, numbers, !!status.forming]);
+  const state = JSON.stringify([document.documentElement.lang, numbers, owned, !!status.forming]);
   if (parent.dataset.state === state) return;
   parent.dataset.state = state;
   if (status.forming) {
@@ -75,6 +92,7 @@ export function showQuorum(status) {
     el("p", { class: "headline" }, t("quorum_line", numbers)),
     el("div", { class: "seats", "aria-hidden": "true" }, seats.map((node) => el("i", { class: node.voting ? "votes" : null }))),
     el("p", { class: numbers.spare < 0 ? "notice bad" : numbers.spare === 0 ? "notice" : "muted" }, tolerance(numbers)),
+    ...(owned.length ? [ownersTable(owned)] : []),
   );
 }
 
@@ -159,6 +177,10 @@ export function showNotices(status, connection, since) {
   if (connection === "cut") notices.push({ key: "cut", kind: "bad", text: t("cut_notice", { time: since }) });
   if (connection === "locked") notices.push({ key: "locked", kind: "", text: t("locked_notice") });
   const ofRegistry = [...(status?.warnings ?? []), status?.forming].filter(Boolean);
-  for (const found of ofRegistry) notices.push({ key: `registry ${found.code}`, kind: "", text: explain(found) });
+  ofRegistry.forEach((found, at) => {
+    // One code may be raised for several nodes or owners.
+    const repeats = ofRegistry.slice(0, at).filter((other) => other.code === found.code).length;
+    notices.push({ key: `registry ${found.code} ${repeats || ""}`.trim(), kind: "", text: explain(found) });
+  });
   show(byId("notices"), notices, (item) => item.key, notice);
 }

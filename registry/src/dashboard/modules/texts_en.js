@@ -4,7 +4,7 @@ export const texts = {
   skip: "Skip to content", views: "Views", notices: "Notices", language: "Language",
   overview: "Overview", events: "Events", explorer: "Explorer", operate: "Operate",
   network: "Network", quorum: "Quorum", work: "In progress", recent: "Latest events", all_events: "All events",
-  nodes: "Nodes", last_hour: "Last hour", since_opened: "since this page was opened",
+  nodes: "Nodes",
 
   chain: "chain {id}",
   connecting: "Connecting …", live: "Live", polling: "Polling (no stream)",
@@ -25,7 +25,21 @@ export const texts = {
   advice: "What you can do",
   upgrade: "Upgrade", upgrading: "{upgraded} of {nodes} nodes run {release}",
 
-  resources: "Machines", cpu: "CPU (one core is 100 %)", memory: "Memory", disk_free: "Free disk space", finality_p50: "Proposal to commit, median", finality_p99: "Proposal to commit, p99",
+  owners: "Owners", owner: "Owner", seats_voting: "Seats voting", owner_spares: "Spares", key: "Key",
+
+  incidents: "Incidents", no_incidents: "No validator failures on record.", earlier_incidents: "Earlier incidents ({count})", all_steps: "All {count} steps",
+  ongoing: "ongoing", resolved_in: "resolved in {time}", validators: "the validators",
+  incident_open: "Failure of {nodes}", incident_restart: "{nodes} restarted", incident_return: "{nodes} came back", incident_replacement: "{successors} replaced {nodes}",
+  incident_spare: "Spare {successors} replaced {nodes}", incident_removal: "{nodes} left the validator set", incident_recovery: "Quorum recovered after the failure of {nodes}",
+  stage_detected: "Detected", stage_quorum_lost: "Quorum lost", stage_started: "Started", stage_synced: "Synced", stage_seated: "New epoch", stage_voting: "Voting",
+  clients: "Clients", impact_wait: "the longest wait for a block was {time}", impact_none: "no transactions were pending", impact_so_far: "{text} (still measuring)",
+  impact_not_yet: "no measurement so far", impact_unknown: "not measured: no other validator reported throughout",
+
+  chain_metrics: "Chain metrics", node_metrics: "Node metrics", time_range: "Time range", nodes_shown: "Nodes in the plots",
+  range_10m: "10 min", range_1h: "1 h", range_6h: "6 h", range_24h: "24 h", samples_since: "since the registry started at {time}",
+  no_samples: "No data", plot_summary: "{title}. Latest: {newest}. Highest: {most}.",
+  longest_wait: "Longest wait for a block", voting_validators: "Validators voting", pending_transactions: "Pending transactions",
+  cpu: "CPU usage", memory: "Memory", disk_free: "Free disk space", finality_p50: "Proposal to commit, median", finality_p99: "Proposal to commit, p99",
   reads: "Reads/s", read_p99: "Read latency, p99", observers: "Observers", spares: "Spares ready",
   disk_full_in: "Disk full in", days: "{count} days", hours: "{count} h", full_copy: "full copy",
   node: "Node", state: "State", role: "Role", peers: "Peers", heartbeat: "Last heartbeat", why: "Reason", never: "never",
@@ -36,7 +50,7 @@ export const texts = {
   loss_replacement: "if it fails, the chain keeps running", loss_recovery: "if it fails, the chain halts until it is recovered", loss_stop: "if it fails, the chain halts",
   network_picture: "{count} nodes around height {height}",
 
-  search: "Search", kind: "Kind", all_kinds: "all", found: "{count} events", no_events: "No matching events.",
+  search: "Search", kind: "Kind", all_kinds: "all", found: "{count} events", no_events: "No matching events.", routine_event: "1 routine event", routine_events: "{count} routine events",
   event: "Event {id}", cause: "Cause", code: "Code", data: "Data", time: "Time", same_node: "Events of {node}", link: "Link to this event",
   kind_started: "start", kind_registered: "registration", kind_healthy: "healthy", kind_unhealthy: "failure", kind_spawned: "new node", kind_exited: "exit", kind_restarted: "restart",
   kind_stopped: "stop", kind_removed: "removal", kind_genesis: "genesis", kind_epoch: "epoch", kind_decision: "decision", kind_leader: "leader", kind_failure: "no blocks", kind_recovery: "recovery", kind_warning: "warning",

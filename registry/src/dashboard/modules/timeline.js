@@ -1,4 +1,4 @@
-// The events of the registry: newest first, with a filter, and a link to each.
+// The events of the registry: newest first, with a filter and a link to each. Routine ones are folded away.
 
 import { byId, el, pairs, say, show } from "./dom.js";
 import { clock, moment } from "./format.js";
@@ -9,9 +9,24 @@ const BAD = ["unhealthy", "failure", "exited"];
 const WARN = ["warning", "recovery"];
 /** Events that are kept: as many as the registry sends. */
 const KEPT = 500;
-const RECENT = 7;
+const RECENT = 6;
+/** Codes of events that need nobody's attention, or only accompany one that does. */
+const ROUTINE = ["leads", "healthy", "registered", "caught_up", "candidate", "record", "back_off", "removal_decided", "key_destroyed", "data_removed"];
 /** Codes of events that may cost a validator its seat. */
 const FAILURES = ["failed", "not_voting", "equivocated", "stopped"];
+
+const isRoutine = (event) => ROUTINE.includes(event.code);
+
+/** Returns the events, newest first, with an array in place of each run of routine ones. */
+function runs(events) {
+  const found = [];
+  for (const event of events) {
+    if (!isRoutine(event)) found.push(event);
+    else if (Array.isArray(found.at(-1))) found.at(-1).push(event);
+    else found.push([event]);
+  }
+  return found;
+}
 
 const color = (event) => (BAD.includes(event.kind) ? "text bad" : WARN.includes(event.kind) ? "text warn" : "text");
 
@@ -47,6 +62,8 @@ export class Timeline {
   /** Newest first. */
   events = [];
   #chosen = null;
+  /** Runs of routine events that are unfolded, each by the number of its oldest. */
+  #unfolded = new Set();
 
   constructor() {
     byId("search").addEventListener("input", () => this.show());
@@ -54,10 +71,13 @@ export class Timeline {
     byId("filter").addEventListener("submit", (submitted) => submitted.preventDefault());
   }
 
+  /** Adds events; returns whether any is new. */
   add(events) {
+    const newest = this.events[0]?.id;
     const known = new Map(this.events.map((event) => [event.id, event]));
     for (const event of events) known.set(event.id, event);
     this.events = [...known.values()].sort((one, other) => other.id - one.id).slice(0, KEPT);
+    return this.events[0]?.id !== newest;
   }
 
   /** Drops everything, so that it is written in another language. */
@@ -121,13 +141,41 @@ export class Timeline {
     byId("search").focus();
   }
 
+  #foldItem({ oldest }) {
+    const click = () => {
+      if (!this.#unfolded.delete(oldest)) this.#unfolded.add(oldest);
+      this.show();
+    };
+    const button = el("button", { type: "button", click });
+    const item = el("li", { class: "fold" }, button);
+    item.update = ({ count }) => {
+      say(button, count === 1 ? t("routine_event") : t("routine_events", { count }));
+      button.setAttribute("aria-expanded", this.#unfolded.has(oldest));
+    };
+    return item;
+  }
+
+  /** Returns the rows for events: one for each run of routine events, followed by these if it is unfolded. */
+  #folded(events) {
+    return runs(events).flatMap((item) => {
+      if (!Array.isArray(item)) return [item];
+      const oldest = item.at(-1).id;
+      // The event that a link names is shown in any case.
+      const shown = item.filter((event) => this.#unfolded.has(oldest) || event.id === this.#chosen);
+      return [{ id: `fold ${oldest}`, oldest, count: item.length }, ...shown];
+    });
+  }
+
   showRecent() {
-    show(byId("recent"), this.events.slice(0, RECENT), (event) => event.id, (event) => this.#item(event, false));
+    const recent = this.events.filter((event) => !isRoutine(event)).slice(0, RECENT);
+    show(byId("recent"), recent, (event) => event.id, (event) => this.#item(event, false));
   }
 
   show() {
     const found = this.#matching();
     say(byId("found"), found.length ? t("found", { count: found.length }) : t("no_events"));
-    show(byId("timeline"), found, (event) => event.id, (event) => this.#longItem(event));
+    // A search shows every match.
+    const rows = byId("search").value.trim() || byId("kind").value ? found : this.#folded(found);
+    show(byId("timeline"), rows, (row) => row.id, (row) => (row.count ? this.#foldItem(row) : this.#longItem(row)));
   }
 }
