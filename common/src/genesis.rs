@@ -19,10 +19,11 @@ use crate::{
     crypto::PublicKey,
     ids::{ChainId, ChainRef, Hash, NodeId},
     limits::{
-        DEFAULT_MAX_LOG_BYTES, MAX_MAX_BLOCK_BYTES, MIN_MAX_BLOCK_BYTES, MIN_MAX_LOG_BYTES,
+        BLOCK_BYTES, CODE_BYTES, DEFAULT_MAX_LOG_BYTES, MIN_MAX_LOG_BYTES, TRANSACTION_BYTES,
         default_gas_limit,
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
+    params::{AccountAddress, Wei},
     quorum::QuorumRule,
 };
 
@@ -176,6 +177,15 @@ impl Timing {
         self.exit_veto_ms.is_some() || self.has_rare_blocks()
     }
 
+    /// Returns the longest interval between empty blocks at which the veto is kept up, by blocks or else by heartbeats.
+    pub fn max_empty_block_interval_ms(&self) -> u64 {
+        let by_blocks = self.seal_veto_ms / 3;
+        match self.seal_veto_ms < MIN_VETO_MS {
+            true => by_blocks,
+            false => by_blocks.max(MAX_IDLE_INTERVAL_MS),
+        }
+    }
+
     /// Returns whether empty blocks are too rare to keep the veto up by themselves.
     fn has_rare_blocks(&self) -> bool {
         self.empty_block_interval_ms > self.seal_veto_ms / 3
@@ -261,6 +271,18 @@ pub struct AxolotlGenesis {
     /// Whether senders and deployers need a role, which a contract in `alloc` holds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub permissions: bool,
+    /// Largest contract that can be deployed, bytes; init code may be twice as long. By default 24,576 (EIP-170).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_code_bytes: Option<u64>,
+    /// Largest encoded transaction, bytes. By default 131,072.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_transaction_bytes: Option<u64>,
+    /// The `miner` of every block: receives base fees, tips and the reward. Without one, base fees are burned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fee_recipient: Option<AccountAddress>,
+    /// Ether that each block creates for its `miner`, wei.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub block_reward: Option<Wei>,
 }
 
 fn default_leader_term_blocks() -> u64 {
@@ -470,9 +492,7 @@ impl AxolotlGenesis {
         if t.exit_veto_ms.is_some_and(|veto| veto < MIN_VETO_MS) {
             return fault("axolotl.timing.exitVetoMs", FieldFault::ShortExitVeto);
         }
-        if t.has_rare_blocks()
-            && (t.empty_block_interval_ms > MAX_IDLE_INTERVAL_MS || t.seal_veto_ms < MIN_VETO_MS)
-        {
+        if t.empty_block_interval_ms > t.max_empty_block_interval_ms() {
             return fault(
                 "axolotl.timing.emptyBlockIntervalMs",
                 FieldFault::EmptyBlockInterval {
@@ -518,15 +538,24 @@ impl AxolotlGenesis {
         if self.min_term_blocks == Some(0) {
             return fault("axolotl.minTermBlocks", FieldFault::Zero);
         }
-        let sizes = MIN_MAX_BLOCK_BYTES..=MAX_MAX_BLOCK_BYTES;
-        if !sizes.contains(&self.max_block_bytes) {
-            return fault(
+        let sizes = [
+            (
                 "axolotl.maxBlockBytes",
-                FieldFault::Range {
-                    min: *sizes.start(),
-                    max: *sizes.end(),
-                },
-            );
+                Some(self.max_block_bytes),
+                BLOCK_BYTES,
+            ),
+            (
+                "axolotl.maxTransactionBytes",
+                self.max_transaction_bytes,
+                TRANSACTION_BYTES,
+            ),
+            ("axolotl.maxCodeBytes", self.max_code_bytes, CODE_BYTES),
+        ];
+        for (field, size, range) in sizes {
+            if size.is_some_and(|size| !range.contains(&size)) {
+                let (min, max) = range.into_inner();
+                return fault(field, FieldFault::Range { min, max });
+            }
         }
         if let Some(bytes) = self.max_log_bytes.filter(|b| *b < MIN_MAX_LOG_BYTES) {
             return fault("axolotl.maxLogBytes", FieldFault::LogBytes(bytes));

@@ -10,6 +10,8 @@
 //!   largest record that a chain's limits permit must fit into [`MAX_BLOCK_RECORD_BYTES`] ([`BlockLimits::check`]). A
 //!   chain that violates this is refused: a block that does not fit would end every node, and again at each start.
 
+use std::ops::RangeInclusive;
+
 use crate::{genesis::Timing, membership::MAX_RECORD_BYTES};
 
 /// Most gas of one transaction under the rules of Osaka (EIP-7825).
@@ -36,6 +38,20 @@ const MAX_DEFAULT_GAS_LIMIT: u64 = 60_000_000;
 pub const MAX_MAX_BLOCK_BYTES: u64 = 8 << 20;
 /// Smallest `maxBlockBytes`.
 pub const MIN_MAX_BLOCK_BYTES: u64 = 64 << 10;
+/// Bounds of `maxBlockBytes`.
+pub const BLOCK_BYTES: RangeInclusive<u64> = MIN_MAX_BLOCK_BYTES..=MAX_MAX_BLOCK_BYTES;
+/// Largest encoded transaction unless a chain sets `maxTransactionBytes`: geth's limit as well.
+pub const DEFAULT_MAX_TRANSACTION_BYTES: u64 = 128 << 10;
+/// Largest `maxTransactionBytes`: a transaction is relayed in one message of 512 KiB, with its framing.
+pub const MAX_MAX_TRANSACTION_BYTES: u64 = 480 << 10;
+/// Bounds of `maxTransactionBytes`. The lower one holds a contract of the default size.
+pub const TRANSACTION_BYTES: RangeInclusive<u64> = (32 << 10)..=MAX_MAX_TRANSACTION_BYTES;
+/// Largest contract unless a chain sets `maxCodeBytes` (EIP-170).
+pub const DEFAULT_MAX_CODE_BYTES: u64 = 24 << 10;
+/// Largest `maxCodeBytes` (EIP-7954). Deploying so much takes 14 million of the [`TRANSACTION_GAS_CAP`].
+pub const MAX_MAX_CODE_BYTES: u64 = 64 << 10;
+/// Bounds of `maxCodeBytes`.
+pub const CODE_BYTES: RangeInclusive<u64> = DEFAULT_MAX_CODE_BYTES..=MAX_MAX_CODE_BYTES;
 /// Bytes of logs in one block in a genesis made by this release. The bound applies above a gas limit of 67 million
 /// only; a block's receipts then take some 10 MB of memory instead of 40.
 pub const DEFAULT_MAX_LOG_BYTES: u64 = 8 << 20;

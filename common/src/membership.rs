@@ -17,6 +17,7 @@ use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     forks::ForkChange,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
+    params::ParamsChange,
     quorum::QuorumRule,
     recovery::{Acknowledgement, Handover},
 };
@@ -55,7 +56,6 @@ pub struct Member {
 /// How a record takes force.
 #[derive(
     Clone,
-    Copy,
     Debug,
     PartialEq,
     Eq,
@@ -83,17 +83,32 @@ pub enum RecordKind {
     /// As a planned one, with the same members: activates a fork of Ethereum, or cancels that. Earlier releases do not know
     /// this kind, so a block carries it as a request of another type.
     Fork(ForkChange) = 5,
+    /// As a fork record, but about the parameters of the chain. It has a type of request of its own as well.
+    Params(ParamsChange) = 6,
 }
 
 impl RecordKind {
     /// Returns whether a record of this kind takes force without a block that carries it: when a quorum was lost.
-    pub fn stands_alone(self) -> bool {
+    pub fn stands_alone(&self) -> bool {
         matches!(self, Self::Recovery | Self::Forced | Self::Restart)
     }
 
     /// Returns whether a record of this kind takes force through a block that carries it.
-    pub fn is_planned(self) -> bool {
-        matches!(self, Self::Planned | Self::Fork(_))
+    pub fn is_planned(&self) -> bool {
+        matches!(self, Self::Planned) || self.changes_rules()
+    }
+
+    /// Returns whether a record of this kind changes the rules of blocks, and no validator.
+    pub fn changes_rules(&self) -> bool {
+        matches!(self, Self::Fork(_) | Self::Params(_))
+    }
+
+    /// Returns what a record of this kind changes about the parameters of the chain.
+    pub fn params(&self) -> Option<&ParamsChange> {
+        match self {
+            Self::Params(change) => Some(change),
+            _ => None,
+        }
     }
 }
 

@@ -30,6 +30,7 @@ pub use self::{
     notice::{Coded, Notice},
     observers::ObserverStatus,
     operator::{PlanResponse, ScaleRequest},
+    params::{ParamsStatus, PendingParams},
     problem::{Problem, RefusalProof, refusal_sign_bytes},
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
@@ -51,6 +52,7 @@ use crate::{
     forks::ForkSchedule,
     ids::{Epoch, Hash, Height, NodeId, ProcessId, VolumeId},
     membership::{MAX_DRAFT_BYTES, MAX_RECORD_BYTES, SignedRecord},
+    params::ParamsSchedule,
     versions::Versions,
     zone::Zone,
 };
@@ -67,6 +69,7 @@ mod incidents;
 mod notice;
 mod observers;
 mod operator;
+mod params;
 pub mod problem;
 mod recovery;
 mod resources;
@@ -299,6 +302,9 @@ pub struct Heartbeat {
     /// How the node retains blocks; absent if it cannot be a full copy, because of `HISTORY_BLOCKS` or its release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<HistoryReport>,
+    /// Parameters in the state of the node's head, unless they are those of the genesis.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub params: Option<Box<ParamsSchedule>>,
 }
 
 /// Answer to a heartbeat.
@@ -449,6 +455,9 @@ pub struct StatusResponse {
     /// Forks of Ethereum that the chain follows by its genesis or by records, and the one that it activates next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forks: Option<ForkSchedule>,
+    /// Parameters of the chain, and changes to them that are under way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub params: Option<Box<ParamsStatus>>,
     /// Highest height reported.
     pub height: Height,
     /// Label of the leader.

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::forks::Fork;
+use crate::{forks::Fork, params::PARAMS_VERSION};
 
 /// Oldest and newest version of the protocol between nodes that this program speaks.
 const PROTOCOL: (u32, u32) = (1, 1);
@@ -25,6 +25,9 @@ pub struct Versions {
     /// Newest fork of Ethereum that the program can follow from a record on.
     #[serde(default)]
     pub fork: Fork,
+    /// Version of the parameter records that the program can follow; 0 for none.
+    #[serde(default)]
+    pub params: u32,
 }
 
 impl Versions {
@@ -35,6 +38,7 @@ impl Versions {
             protocol_to: PROTOCOL.1,
             data_format,
             fork: Fork::NEWEST,
+            params: PARAMS_VERSION,
         }
     }
 
@@ -52,6 +56,7 @@ impl Default for Versions {
             protocol_to: 1,
             data_format: 1,
             fork: Fork::PRAGUE,
+            params: 0,
         }
     }
 }

@@ -32,6 +32,7 @@ mod kubernetes;
 mod limits;
 mod observers;
 mod operator;
+mod params;
 mod signing;
 mod store;
 mod tls;
@@ -54,6 +55,8 @@ pub use operator::{
     BackUpArgs, ForksArgs, NodesCommand, OperatorArgs, ScaleArgs, SecretArgs, TokensCommand,
     UpgradeCommand,
 };
+pub(crate) use params::read_update;
+pub use params::{ParamsArgs, ParamsCommand};
 pub use signing::SigningArgs;
 pub use store::{ReplicaArgs, ReplicaConfig, StoreArgs, StoreCommand, StoreCommandArgs, StoreHome};
 pub use tls::TlsArgs;
@@ -109,6 +112,9 @@ pub enum Command {
   axolotl registry forks --fork osaka --at 120000    # every validator must run a release that supports the fork
   axolotl registry forks --cancel                    # only before that height is reached")]
     Forks(ForksArgs),
+    /// Show or change the gas limit, sizes, block intervals, fees and permissions of the running chain.
+    #[command(subcommand)]
+    Params(ParamsCommand),
     /// Gracefully stop all nodes that the registry manages.
     Shutdown(OperatorArgs),
     /// List, create, rotate and revoke join tokens.

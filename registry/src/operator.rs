@@ -2,6 +2,8 @@
 //!
 //! Most commands are not idempotent. So a read picks a replica that works, and the command is sent there exactly once.
 
+pub(crate) mod params;
+
 use std::{fmt::Write as _, time::Duration};
 
 use anyhow::{Context, anyhow, bail};

@@ -48,6 +48,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Scale(args) => answer(operator::scale(&args)),
         Command::Upgrade(command) => answer(operator::upgrade(&command)),
         Command::Forks(args) => answer(operator::forks(&args)),
+        Command::Params(command) => answer(operator::params::run(&command)),
         Command::Nodes(command) => answer(operator::nodes(&command)),
         Command::Shutdown(args) => answer(operator::shutdown(&args)),
         Command::Tokens(command) => answer(operator::tokens(&command)),

@@ -51,7 +51,7 @@ const RECEIPTS: usize = 50;
 pub struct Rules {
     /// Gas of a block.
     pub gas_limit: Option<u64>,
-    /// Rules of Osaka and a limit of logs, as new chains have; else those of a chain of an earlier release.
+    /// Rules of Osaka and a limit of logs, as new chains have, with the largest contracts; else those of a chain of an earlier release.
     pub osaka: bool,
     /// Accounts of the genesis beside those of development.
     pub alloc: Map<String, Value>,
@@ -376,6 +376,9 @@ fn document(members: &[Member], rules: Rules) -> anyhow::Result<Value> {
     if !rules.osaka {
         remove(&mut document["config"], "osakaTime");
         remove(&mut document["axolotl"], "maxLogBytes");
+    }
+    if rules.osaka {
+        document["axolotl"]["maxCodeBytes"] = axolotl_common::limits::MAX_MAX_CODE_BYTES.into();
     }
     if let Some(gas_limit) = rules.gas_limit {
         document["gasLimit"] = gas_limit.into();

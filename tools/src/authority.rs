@@ -216,6 +216,12 @@ async fn status(rpc: &RpcArgs) -> anyhow::Result<NodeSelfStatus> {
     Ok(serde_json::from_value(status.map_err(advise)?)?)
 }
 
+/// Returns what a record changes about forks or parameters.
+fn rules(change: &ChangeReport) -> Option<String> {
+    let fork = change.fork.map(|fork| fork.to_string());
+    fork.or_else(|| change.params.as_ref().map(ToString::to_string))
+}
+
 async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
     let changes = status(&args.rpc).await?.changes;
     if args.output.json {
@@ -235,11 +241,7 @@ async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
             plain(change.epoch.to_string()),
             plain(names(&change.gains)),
             plain(names(&change.loses)),
-            plain(
-                change
-                    .fork
-                    .map_or_else(String::new, |fork| fork.to_string()),
-            ),
+            plain(rules(change).unwrap_or_default()),
             plain(change.approvals.to_string()),
             plain(state),
         ]
@@ -248,7 +250,7 @@ async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
         "EPOCH",
         "GAIN A SEAT",
         "LOSE THEIR SEAT",
-        "FORK",
+        "FORK OR PARAMETERS",
         "APPROVALS",
         "WAITS FOR",
     ];

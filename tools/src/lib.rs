@@ -14,7 +14,6 @@
 //! variable, and only `wallet export --private-key` prints one.
 
 pub mod accounts;
-pub mod amount;
 pub mod authority;
 pub mod backup;
 pub mod balance;
@@ -44,6 +43,7 @@ pub mod tx;
 pub mod up;
 pub mod wallet;
 
+pub use axolotl_ledger::amount;
 pub use bench::BenchArgs;
 pub use health::HealthArgs;
 pub use output::{Closed, Usage};

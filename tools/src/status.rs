@@ -234,6 +234,18 @@ pub(crate) fn render(
     if let Some(next) = status.forks.and_then(|forks| forks.next) {
         line(&mut text, &format!("Next fork: {next}"));
     }
+    if let Some(params) = &status.params {
+        if let Some(next) = &params.next {
+            let values = next.params.changes_from(&params.in_force);
+            line(
+                &mut text,
+                &format!("Parameters from height {}: {values}", next.height),
+            );
+        }
+        if let Some(pending) = &params.pending {
+            line(&mut text, &format!("Parameter change: {pending}"));
+        }
+    }
     for words in disks(status) {
         line(&mut text, &words);
     }

@@ -17,6 +17,7 @@ use crate::{
     crypto::PublicKey,
     limits::{DEFAULT_MAX_LOG_BYTES, default_gas_limit},
     membership::Member,
+    params::{AccountAddress, Wei},
 };
 
 /// Largest template, bytes: some 25,000 accounts with a balance, or 40 contracts of the largest size. Each node receives
@@ -174,7 +175,10 @@ impl GenesisTemplate {
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
         let mut found = Vec::new();
         let mut template = self.document.clone();
-        template.insert("axolotl".to_owned(), self.axolotl.clone().into());
+        let mut axolotl = self.axolotl.clone();
+        normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
+        normalise::<Wei>(axolotl.get_mut("blockReward"));
+        template.insert("axolotl".to_owned(), axolotl.into());
         for (name, value) in &template {
             let is_complete = COMPLETE.contains(&name.as_str());
             compare(
@@ -186,6 +190,15 @@ impl GenesisTemplate {
             );
         }
         found
+    }
+}
+
+/// Rewrites a value that has several spellings in the one that a formed genesis has.
+fn normalise<T: serde::Serialize + serde::de::DeserializeOwned>(value: Option<&mut Value>) {
+    if let Some(value) = value
+        && let Ok(read) = T::deserialize(&*value)
+    {
+        *value = json!(read);
     }
 }
 
@@ -243,6 +256,24 @@ mod tests {
             volume_id: VolumeId([i; 16]),
         };
         (1..=4).map(member).collect()
+    }
+
+    #[test]
+    fn a_template_matches_its_chain_however_it_spells_recipient_and_reward() {
+        let axolotl = json!({ "feeRecipient": DEV_ACCOUNTS[0], "blockReward": "0x10", "maxCodeBytes": 49_152 });
+        let text = json!({ "config": { "chainId": 5 }, "axolotl": axolotl }).to_string();
+        let template = GenesisTemplate::parse(text.as_bytes()).unwrap();
+        let formed = form(&template).unwrap();
+        assert_eq!(template.differences(&formed), []);
+        let params = crate::ChainParams::of_genesis(&formed);
+        let expected = format!(
+            "max-code-bytes=49152 fee-recipient={} block-reward=16wei",
+            DEV_ACCOUNTS[0].to_lowercase()
+        );
+        assert_eq!(
+            params.changes_from(&crate::ChainParams::default()),
+            expected
+        );
     }
 
     fn form(template: &GenesisTemplate) -> Result<GenesisDocument, GenesisError> {

@@ -8,6 +8,7 @@ use crate::{
     forks::ForkChangeFault,
     ids::{ChainRef, Epoch, Hash, Height, NodeId},
     mutant,
+    params::ParamsFault,
 };
 
 /// Most by which the number of a record may exceed that of the epoch in force: each number in between was signed and
@@ -68,12 +69,15 @@ pub enum PlannedFault {
     /// The members do not form a validator set.
     #[error(transparent)]
     Members(#[from] MembersFault),
-    /// The record is about a fork, and would change the validators as well.
-    #[error("a fork record must not change the validator set")]
+    /// The record is about a fork or parameters, and would change the validators as well.
+    #[error("a fork or parameter record must not change the validator set")]
     MovesSeats,
     /// The chain cannot change its forks like this.
     #[error(transparent)]
     Fork(#[from] ForkChangeFault),
+    /// The chain cannot change its parameters like this.
+    #[error(transparent)]
+    Params(#[from] ParamsFault),
     /// The chain has no authority.
     #[error("the membership of this chain is fixed")]
     FixedMembership,
@@ -94,6 +98,7 @@ impl PlannedFault {
             Self::Members(_) => "members",
             Self::MovesSeats => "moves_seats",
             Self::Fork(_) => "fork_change",
+            Self::Params(_) => "params_change",
             Self::FixedMembership => "fixed_membership",
             Self::Signature => "signature",
         }
@@ -122,8 +127,9 @@ pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
 
 /// Checks that the block at `height` may carry a record, when `validators` vote on that block: a planned record that
 /// succeeds their epoch, has not expired, names a valid set of validators, and is signed by an authority. Whether a
-/// validator votes for such a block is another question (`axolotl_consensus::seats`). What a record changes about the forks
-/// depends on the state, and is checked by [`ForkSchedule::with`](crate::ForkSchedule::with).
+/// validator votes for such a block is another question (`axolotl_consensus::seats`). What a record changes about forks or
+/// parameters depends on the state, and is checked by [`ForkSchedule::with`](crate::ForkSchedule::with) and
+/// [`ParamsSchedule::with`](crate::ParamsSchedule::with).
 ///
 /// # Errors
 /// The first fault found.
@@ -136,7 +142,7 @@ pub fn check_planned(
 ) -> Result<(), PlannedFault> {
     let record = &signed.record;
     if !record.kind.is_planned() || record.handover.is_some() {
-        return Err(PlannedFault::Kind(record.kind));
+        return Err(PlannedFault::Kind(record.kind.clone()));
     }
     if record.succeeds != validators.record_hash() {
         return Err(PlannedFault::Predecessor {
@@ -160,7 +166,7 @@ pub fn check_planned(
         return Err(PlannedFault::Expired(expiry));
     }
     check_members(record)?;
-    if matches!(record.kind, RecordKind::Fork(_)) && record.members != validators.members() {
+    if record.kind.changes_rules() && record.members != validators.members() {
         return Err(PlannedFault::MovesSeats);
     }
     if authorities.first.is_none() {

@@ -181,7 +181,7 @@ pub fn place_draft<L: ExecuteAdopted>(
 fn check_signed(view: &ChainView<'_>, signed: &SignedRecord) -> Result<(), MalformedRecord> {
     let record = &signed.record;
     if !record.kind.stands_alone() || record.handover.is_none() {
-        return Err(MalformedRecord::Kind(record.kind));
+        return Err(MalformedRecord::Kind(record.kind.clone()));
     }
     let size = REQUEST_TYPE_BYTES + signed.size();
     if size > MAX_RECORD_BYTES {

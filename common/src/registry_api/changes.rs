@@ -8,6 +8,7 @@ use crate::{
     forks::ForkChange,
     ids::{Epoch, Hash, NodeId},
     membership::{Member, RecordKind, SignedRecord, ValidatorSet},
+    params::ParamsChange,
 };
 
 /// A planned record that waits for a block.
@@ -24,6 +25,9 @@ pub struct ChangeReport {
     /// What the record changes about the forks of the chain, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<ForkChange>,
+    /// What the record changes about the parameters of the chain, if anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub params: Option<ParamsChange>,
     /// Number of approvals that the node holds.
     pub approvals: usize,
     /// Why the node does not vote for the change yet; absent once it does.
@@ -54,6 +58,7 @@ impl ChangeReport {
                 RecordKind::Fork(change) => Some(change),
                 _ => None,
             },
+            params: signed.record.kind.params().cloned(),
             approvals: signed.approvals.len(),
             waits_for,
         }

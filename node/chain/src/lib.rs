@@ -72,10 +72,10 @@ use std::{
 };
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{CommitCertificate, ForkSchedule, Height};
+use axolotl_common::{ChainParams, CommitCertificate, ForkSchedule, Height, ParamsSchedule};
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, StateError,
-    TimeLimit, TxSource, build_block, complete_block, fork_schedule,
+    TimeLimit, TxSource, build_block, complete_block, fork_schedule, params_schedule,
 };
 use axolotl_storage::block_log::{BlockLog, BlockRecord};
 use tokio::sync::watch;
@@ -129,6 +129,8 @@ struct Inner {
     tip: RwLock<Tip>,
     head: watch::Sender<Arc<Head>>,
     cache: Mutex<BlockCache>,
+    /// The parameters in the state of the block with this hash: they are asked for with every transaction.
+    params: Mutex<Option<(B256, ParamsSchedule)>>,
     /// Checkpoints that are served to nodes which copy the state.
     served: Mutex<Served>,
     /// Held while the lowest height with a block changes: by an adopted state, by older blocks, and by dropping some.
@@ -401,6 +403,42 @@ impl Chain {
         let by_time = self.inner.spec.rules_at(head.header.timestamp).fork();
         let schedule = fork_schedule(&self.inner.state_at(head.header.number))?;
         Ok(schedule.seen_from(head.height().next(), by_time))
+    }
+
+    /// Returns the parameters of the head and of the blocks above it.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn params(&self) -> Result<ParamsSchedule, StateError> {
+        self.params_at(&self.head())
+    }
+
+    /// Returns the parameters of the block above the head. Those of the genesis stand in while there is no state, and when
+    /// the store fails, which ends the process elsewhere.
+    pub fn next_params(&self) -> ChainParams {
+        self.params_above(&self.head())
+    }
+
+    /// As [`Self::next_params`], for a head that the caller has read.
+    pub fn params_above(&self, head: &Head) -> ChainParams {
+        match self.params_at(head) {
+            Ok(schedule) => schedule.at(head.height().next()),
+            Err(_) => self.inner.spec.genesis_params(),
+        }
+    }
+
+    fn params_at(&self, head: &Head) -> Result<ParamsSchedule, StateError> {
+        let inner = &self.inner;
+        if self.lacks_state() {
+            return Ok(inner.spec.genesis_params().into());
+        }
+        let cached = *lock(&inner.params);
+        if let Some((_, schedule)) = cached.filter(|(hash, _)| *hash == head.hash) {
+            return Ok(schedule);
+        }
+        let schedule = params_schedule(&inner.spec, &inner.state_at(head.header.number))?;
+        *lock(&inner.params) = Some((head.hash, schedule));
+        Ok(schedule)
     }
 
     /// The state after a block, without its tries: see [`Chain::prove`]. It can be read until the block is further below

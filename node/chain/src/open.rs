@@ -216,6 +216,7 @@ fn open_over(
         tip: RwLock::new(tip),
         cores: Cores::available(),
         cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
+        params: Mutex::default(),
         served: Mutex::default(),
         oldest_moves: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(height.0)),

@@ -227,7 +227,9 @@ impl ExecuteAdopted for Ledger<'_> {
     type Error = StorageError;
 
     fn hash(&self, block: &[u8]) -> Result<Hash, BlockFault> {
-        if block.len() > self.chain.spec.max_encoded_bytes() {
+        // The limit of its height is checked when it is executed.
+        let ceiling = self.chain.spec.block_bytes_ceiling();
+        if block.len() > axolotl_ledger::params::max_encoded_bytes(ceiling) {
             return Err(BlockFault::Size(block.len()));
         }
         let header = read_header(block).map_err(undecodable)?;

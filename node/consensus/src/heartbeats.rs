@@ -242,8 +242,10 @@ impl Heartbeats {
     ) -> bool {
         let is_on_probation = self.voting_since.is_some_and(|at| now < at + PROBATION);
         let misses_votes = driver.last_votes().any(|last| last.missing_since.is_some());
-        let forks = situation.forks;
-        let has_change = has_record || forks.newest() > forks.at(situation.head.height.next());
+        let (forks, height) = (situation.forks, situation.head.height.next());
+        let has_change = has_record
+            || forks.newest() > forks.at(height)
+            || situation.params.seen_from(height).next.is_some();
         let reasons = [
             is_on_probation && !mutant!(RestartStaysIdle),
             misses_votes && !mutant!(MissingVotesStayIdle),

@@ -67,6 +67,19 @@ pub struct HeightStart {
     pub previous_validators: Option<Arc<ValidatorSet>>,
     /// Certificate of the block below, for nodes that still vote on it.
     pub last_certificate: Option<CommitCertificate>,
+    /// Values that replace those of the [`Config`] from this height on.
+    pub limits: Option<HeightLimits>,
+}
+
+/// The parts of a [`Config`] that a record can change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeightLimits {
+    /// See [`Timing::min_block_interval_ms`].
+    pub min_block_interval_ms: u64,
+    /// See [`Timing::empty_block_interval_ms`].
+    pub empty_block_interval_ms: u64,
+    /// See [`Config::max_block_bytes`].
+    pub max_block_bytes: usize,
 }
 
 /// The kinds of timers.

@@ -96,7 +96,9 @@ pub use deferred_relays::DeferredRelays;
 pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
 pub use effect::{Effect, FatalError, ProposalFault, in_one_turn};
 pub use heartbeats::{PeerHeartbeat, SignedHeartbeat};
-pub use input::{BlockSummary, Config, HeightStart, Input, Now, TimerId, TimerKind, Verdict};
+pub use input::{
+    BlockSummary, Config, HeightLimits, HeightStart, Input, Now, TimerId, TimerKind, Verdict,
+};
 pub use known_heads::KnownHeads;
 pub use log_record::{LogEntry, LogRecord};
 pub use message::{DecodeError, Message, MessageKind, SignedVote};

@@ -75,6 +75,8 @@ axolotl_common::mutants! {
     SeatNotAccepted,
     /// The node votes for the activation of a fork that it does not know.
     UnknownForkActivated,
+    /// The node votes for another fee recipient, reward or permissions once the change delay is over.
+    WaitingApprovesParams,
     /// The node follows a restart for which the authority alone answers.
     RestartAlone,
     /// The node seals epochs however far above the one in force.

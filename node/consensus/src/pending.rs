@@ -11,9 +11,10 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    Appointment, Approval, Authorities, ChainRef, Epoch, Fork, ForkSchedule, Height, SignedRecord,
-    ValidatorSet,
+    Appointment, Approval, Authorities, ChainRef, Epoch, Fork, ForkSchedule, Height,
+    ParamsSchedule, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
+    params::FixedParams,
 };
 
 use crate::input::Now;
@@ -36,6 +37,10 @@ pub(crate) struct Standing<'a> {
     pub(crate) forks: ForkSchedule,
     /// The newest fork that the genesis names.
     pub(crate) genesis_fork: Fork,
+    /// The parameters that the chain follows and has scheduled, up to the block below.
+    pub(crate) params: &'a ParamsSchedule,
+    /// What bounds them.
+    pub(crate) fixed_params: &'a FixedParams,
 }
 
 /// Result of offering a record.
@@ -68,6 +73,9 @@ pub enum NotKept {
         "{MAX_WAITING} records are waiting for a block; the record of epoch {0} will be offered again later"
     )]
     Full(Epoch),
+    /// A later parameter record waits.
+    #[error("the parameter record of epoch {0} is superseded by a later one")]
+    Superseded(Epoch),
 }
 
 impl NotKept {
@@ -78,6 +86,7 @@ impl NotKept {
             Self::Signature => "record_signature",
             Self::Void(fault) => fault.code(),
             Self::Full(_) => "pending_full",
+            Self::Superseded(_) => "params_superseded",
         }
     }
 
@@ -108,6 +117,10 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
+    fn is_about_params(&self) -> bool {
+        self.signed.record.kind.params().is_some()
+    }
+
     /// Returns the generation of the record's authority, then its number: a replaced key keeps no place by high numbers.
     fn rank(&self) -> (u64, Epoch) {
         let generation = Appointment::generation_of(self.signed.appointment.as_deref());
@@ -178,6 +191,15 @@ impl PendingRecords {
             signed: kept,
             since: now,
         };
+        // Only the last parameter record waits: an operator can correct or withdraw one before its time has come.
+        if new.is_about_params() {
+            let is_later = |other: &Waiting| other.is_about_params() && other.rank() > new.rank();
+            if self.waiting.iter().any(is_later) {
+                return Err(NotKept::Superseded(number));
+            }
+            self.waiting
+                .retain(|other| !other.is_about_params() || other.rank() == new.rank());
+        }
         if self.waiting.len() >= MAX_WAITING {
             let useless = self
                 .waiting
@@ -260,6 +282,9 @@ impl Standing<'_> {
         // A record that no block may carry must not stand in front of those that a block may.
         if let RecordKind::Fork(change) = signed.record.kind {
             self.forks.with(change, self.height, self.genesis_fork)?;
+        }
+        if let Some(change) = signed.record.kind.params() {
+            self.params.with(change, self.height, self.fixed_params)?;
         }
         Ok(())
     }

@@ -8,8 +8,9 @@
 //! 3. each node that gains a seat has accepted it, so that no seat is given to a key that does not exist, nor to a node that
 //!    could not follow the chain, and
 //! 4. its number leaves room for a recovery, should the quorum be lost while the block is locked, and
-//! 5. one of these holds:
-//!    - nobody gains or loses a seat, and the record cancels a fork or a member approves it, which a sealed one does (each
+//! 5. the offline keys, if the chain has any, approve a change of the fee recipient, the block reward or permissions, and
+//! 6. one of these holds:
+//!    - nobody gains or loses a seat, and the record cancels a fork or parameters, or a member approves it, which a sealed one does (each
 //!      record voids all that wait, so a stream of needless ones would keep a failed validator in its seat);
 //!    - as many nodes gain a seat as lose one, and each that loses its seat is silent here, or approves;
 //!    - nobody gains a seat, and each node that loses its seat approves;
@@ -26,9 +27,11 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Authorities, ChainRef, Decision, Fork, Member, NodeId, PublicKey, SignedRecord, ValidatorSet,
+    Authorities, ChainRef, Decision, Fork, Member, NodeId, ParamsChange, PublicKey, SignedRecord,
+    ValidatorSet,
     genesis::GenesisDocument,
     membership::{MovedSeats, RecordKind, leaves_room},
+    params::FixedParams,
 };
 
 use crate::mutant;
@@ -44,6 +47,8 @@ pub struct SeatRules {
     pub genesis_fork: Fork,
     /// The newest fork that this release can follow.
     pub newest_fork: Fork,
+    /// What bounds the parameters that a record may set.
+    pub fixed_params: FixedParams,
 }
 
 impl From<&GenesisDocument> for SeatRules {
@@ -54,6 +59,7 @@ impl From<&GenesisDocument> for SeatRules {
             change_delay: axolotl.change_delay(),
             genesis_fork: Fork::of_genesis(genesis),
             newest_fork: Fork::NEWEST,
+            fixed_params: genesis.into(),
         }
     }
 }
@@ -86,6 +92,11 @@ pub enum SeatFault {
     /// The record has the highest number that is allowed.
     #[error("its number leaves no room for a recovery record")]
     LastNumber,
+    /// The record decides who gets ether or who may transact, and the offline keys have not approved it.
+    #[error(
+        "it changes the fee recipient, the block reward or permissions, which the offline keys must approve"
+    )]
+    NotApproved,
     /// A node that votes would lose its seat, or the number of validators would change, and too little time has passed.
     #[error("it does more than replace unresponsive validators, so voting on it starts in {} s", .left.as_secs())]
     Early {
@@ -103,6 +114,7 @@ impl SeatFault {
             Self::UnknownFork { .. } => "unknown_fork",
             Self::NotAccepted(_) => "seat_not_accepted",
             Self::LastNumber => "last_number",
+            Self::NotApproved => "approval_needed",
             Self::Early { .. } => "change_delay",
         }
     }
@@ -174,12 +186,22 @@ impl SeatView<'_> {
             let offline = authorities.approve(self.chain, &decision, approvals);
             offline == Some(true)
         };
+        let params = signed.record.kind.params();
+        if params.is_some_and(ParamsChange::needs_approval)
+            && authorities.offline.is_some()
+            && !is_approved()
+            && !mutant!(WaitingApprovesParams)
+        {
+            return Err(SeatFault::NotApproved);
+        }
+        let changes_rules =
+            activated.is_some() || params.is_some_and(|change| *change != ParamsChange::Cancel);
         let left = self.rules.change_delay.saturating_sub(known);
         let is_needless = signed.record.kind == RecordKind::Planned
             && change.gained + change.lost == 0
             && !old.iter().any(|member| approves(&member))
             && !mutant!(RenumberedAtOnce);
-        let is_immediate = (activated.is_none() && !is_needless && change.is_immediate())
+        let is_immediate = (!changes_rules && !is_needless && change.is_immediate())
             || mutant!(ChangeDelayIgnored);
         if left.is_zero() || is_immediate || is_approved() {
             return Ok(());

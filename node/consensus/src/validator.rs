@@ -62,8 +62,19 @@ impl Validator {
 
     /// See [`Driver::replay`].
     pub fn replay(&mut self, now: Now, start: HeightStart, records: Vec<LogRecord>) -> Vec<Effect> {
-        let effects = self.driver.replay(now, start, records);
+        let effects = self.entering(|driver| driver.replay(now, start, records));
         self.with_records(now, effects)
+    }
+
+    /// Lets the driver enter a height. Heartbeats start again if its empty blocks have another interval.
+    fn entering(&mut self, enter: impl FnOnce(&mut Driver) -> Vec<Effect>) -> Vec<Effect> {
+        let interval = |driver: &Driver| driver.config().timing.empty_block_interval_ms;
+        let before = interval(&self.driver);
+        let effects = enter(&mut self.driver);
+        if interval(&self.driver) != before {
+            self.heartbeats = Heartbeats::new(self.driver.config());
+        }
+        effects
     }
 
     /// Processes one input. After [`Effect::Fatal`] there must be no further input.
@@ -90,7 +101,7 @@ impl Validator {
             }
             Input::Begin(start) => {
                 self.offers.begin(start.height, &self.pending);
-                self.driver.step(now, Input::Begin(start))
+                self.entering(|driver| driver.step(now, Input::Begin(start)))
             }
             input => self.driver.step(now, input),
         };

@@ -19,7 +19,8 @@ use std::{
 use alloy_primitives::{B256, Bytes, keccak256};
 use axolotl_chain::Chain;
 use axolotl_common::PublicKey;
-use axolotl_ledger::{FlatState, Tx};
+use axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES;
+use axolotl_ledger::{FlatState, TransactionError, Tx};
 use axolotl_metrics::spans::Spans;
 use axolotl_network::{
     Fault, MessageToken, Network, PublishError, limits::MAX_QUEUED_TRANSACTION_BYTES,
@@ -182,13 +183,13 @@ impl Transactions {
 
     /// Adds a transaction of a peer to the pool; `state` is that of the head. Returns whether it was added.
     fn pool(&self, tx: Tx, state: &dyn FlatState) -> bool {
-        let sender = sender_state(self.chain.spec(), state, tx.sender());
+        let sender = sender_state(&self.chain.next_params(), state, tx.sender());
         let (hash, from) = (tx.hash(), tx.sender());
         let added = self.txpool.add(tx, Origin::Peer, sender);
         if added.as_ref().is_ok_and(|added| !added.executable)
             && let Ok(state) = self.chain.state(self.chain.head().height())
         {
-            let sender = sender_state(self.chain.spec(), &*state, from);
+            let sender = sender_state(&self.chain.next_params(), &*state, from);
             self.txpool.advance(&from, sender);
         }
         match &added {
@@ -207,6 +208,12 @@ impl Transactions {
         for raw in batch {
             let hash = keccak256(raw);
             if self.txpool.knows(&hash) {
+                continue;
+            }
+            // Its sender may be at a height with a larger limit.
+            if raw.len() as u64 <= MAX_MAX_TRANSACTION_BYTES
+                && let Err(TransactionError::Oversized { .. }) = self.txpool.check_size(raw)
+            {
                 continue;
             }
             match self.txpool.decode(&hash, raw) {
@@ -343,6 +350,7 @@ impl Readmission {
         if let Ok(forks) = chain.forks() {
             txpool.follow_fork(forks.in_force);
         }
+        txpool.follow_params(chain.next_params());
         let found = transactions.len();
         let mut readmission = Self {
             later: transactions,
@@ -368,7 +376,7 @@ impl Readmission {
             return;
         };
         for tx in std::mem::take(&mut self.later) {
-            let sender = sender_state(chain.spec(), &*state, tx.sender());
+            let sender = sender_state(&chain.next_params(), &*state, tx.sender());
             match txpool.add(Arc::clone(&tx), Origin::Returned, sender) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
                 Err(error) if error.may_pass() => self.later.push(tx),

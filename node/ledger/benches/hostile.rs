@@ -18,13 +18,15 @@ use std::time::Instant;
 
 use alloy_consensus::{TxEip1559, TxEip7702};
 use alloy_primitives::TxKind;
-use axolotl_common::limits::TRANSACTION_GAS_CAP;
+use axolotl_common::limits::{MAX_MAX_CODE_BYTES, TRANSACTION_GAS_CAP};
 use axolotl_ledger::{Block, Tx};
 use hostile::Row;
 use support::*;
 
 /// Slots of each contract with large storage, unless `slots=N` says otherwise.
 const SLOTS: u64 = 100_000;
+/// Contracts of the largest size: as many as a validator lets one transaction load.
+const LONG_CONTRACTS: u64 = 1_000;
 /// Executions of each block, of which the median counts.
 const RUNS: usize = 5;
 
@@ -45,6 +47,7 @@ fn main() {
         }
     }
     let mut rows = hostile::rows(gas);
+    rows.extend(hostile::long_code_rows(gas, LONG_CONTRACTS));
     rows.extend(sweep(gas));
     rows.retain(|row| row.name.contains(&wanted));
     let mut document = genesis(&[]);
@@ -53,9 +56,13 @@ fn main() {
         config.remove("osakaTime");
     }
     document["gasLimit"] = gas.max(30_000_000).into();
+    document["axolotl"]["maxCodeBytes"] = MAX_MAX_CODE_BYTES.into();
     let alloc = document["alloc"].as_object_mut().unwrap();
     let large = rows.iter().any(|row| row.name.contains("large contracts"));
     alloc.extend(hostile::alloc(&rows, if large { slots } else { 0 }));
+    if rows.iter().any(|row| row.name.contains("cold contracts")) {
+        alloc.extend(hostile::long_contracts(LONG_CONTRACTS));
+    }
     let chain = TestChain::of(document);
     let mut measured: Vec<_> = rows.iter().map(|row| measure(&chain, row)).collect();
     measured.sort_by(|a, b| b.rate.total_cmp(&a.rate));

@@ -7,7 +7,9 @@ use alloy_eips::eip7685::EMPTY_REQUESTS_HASH;
 use alloy_primitives::{Address, B64, B256, Bytes, keccak256};
 use alloy_rlp::{EMPTY_LIST_CODE, Encodable, Header as RlpHeader};
 use alloy_trie::root::ordered_trie_root_encoded;
-use axolotl_common::{ChainId, KeyPrefix, PublicKey, SignedRecord, legacy, membership::RecordKind};
+use axolotl_common::{
+    ChainId, ChainParams, KeyPrefix, PublicKey, SignedRecord, legacy, membership::RecordKind,
+};
 use sha2::{Digest, Sha256};
 
 use crate::{
@@ -21,6 +23,8 @@ pub const RECORD_REQUEST_TYPE: u8 = 0xa1;
 /// The same of a record about a fork ([`RecordKind::Fork`]), which earlier releases do not know: they ignore it, and do not
 /// vote for a block that carries it.
 pub const FORK_REQUEST_TYPE: u8 = 0xa2;
+/// The same of a record about parameters ([`RecordKind::Params`]).
+pub const PARAMS_REQUEST_TYPE: u8 = 0xa3;
 /// Most requests in one block: one epoch record.
 pub const MAX_REQUESTS: usize = 1;
 /// Fewest bytes of a transaction: a list of nine items. Without this bound each byte of a block might be an item, which
@@ -279,7 +283,13 @@ pub fn has_record(header: &Header) -> bool {
         .is_some_and(|hash| hash != EMPTY_REQUESTS_HASH)
 }
 
-/// The account that earns the tips of the blocks of this validator: the last 20 bytes of the
+/// Returns the `miner` of a block of this validator: the chain's fee recipient, if it has one.
+pub fn miner_of(params: &ChainParams, builder: &PublicKey) -> Address {
+    let recipient = params.fee_recipient.map(|account| Address::from(account.0));
+    recipient.unwrap_or_else(|| beneficiary_of(builder))
+}
+
+/// The account that earns the tips of the blocks of this validator on a chain without a fee recipient: the last 20 bytes of the
 /// Keccak-256 of its key.
 pub fn beneficiary_of(builder: &PublicKey) -> Address {
     Address::from_word(keccak256(builder.0))
@@ -288,6 +298,7 @@ pub fn beneficiary_of(builder: &PublicKey) -> Address {
 fn request_type(record: &SignedRecord) -> u8 {
     match record.record.kind {
         RecordKind::Fork(_) => FORK_REQUEST_TYPE,
+        RecordKind::Params(_) => PARAMS_REQUEST_TYPE,
         _ => RECORD_REQUEST_TYPE,
     }
 }
@@ -302,7 +313,7 @@ pub fn encode_record(record: &SignedRecord) -> Bytes {
 /// The record that a request carries.
 pub fn decode_record(request: &[u8]) -> Option<SignedRecord> {
     let (kind, data) = request.split_first()?;
-    if ![RECORD_REQUEST_TYPE, FORK_REQUEST_TYPE].contains(kind) {
+    if ![RECORD_REQUEST_TYPE, FORK_REQUEST_TYPE, PARAMS_REQUEST_TYPE].contains(kind) {
         return None;
     }
     let record = legacy::decode_record(data).ok()?;

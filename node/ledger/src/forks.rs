@@ -1,6 +1,6 @@
 //! Forks that records activate: the schedule is storage of an account that nobody has the key of.
 //!
-//! A block whose record has the kind [`RecordKind::Fork`] writes the new [`ForkSchedule`] there, after its last transaction.
+//! A block that carries a fork record writes the new [`ForkSchedule`] there, after its last transaction.
 //! Before a block is executed, the state below says which fork it follows. So a replay, a checkpoint, a copied state, a
 //! snapshot file and the base of a recovery have the schedule, and `eth_getProof` proves it.
 //!
@@ -9,18 +9,13 @@
 //! ```
 
 use alloy_consensus::Header;
-use alloy_primitives::{Address, Bytes, U256, address};
-use axolotl_common::{
-    Fork, ForkActivation, ForkSchedule, Height,
-    membership::{PlannedFault, RecordKind},
-};
+use alloy_primitives::{Address, U256, address};
+use axolotl_common::{Fork, ForkActivation, ForkSchedule, Height};
 
 use crate::{
-    block::decode_record,
-    execution::RequestFault,
     genesis::ChainSpec,
     rules::Rules,
-    state::{Account, FlatState, StateDiff, StateError, account_key, slot_key},
+    state::{FlatState, StateError, account_key, slot_key},
 };
 
 /// Address of the account whose storage holds the schedule; its last bytes are "Forks".
@@ -55,10 +50,14 @@ fn of_slot(value: U256) -> ForkSchedule {
     }
 }
 
-fn to_slot(schedule: &ForkSchedule) -> U256 {
+/// Returns the slot that holds a schedule, with its value.
+pub(crate) fn to_slot(schedule: &ForkSchedule) -> (U256, U256) {
     let next = schedule.next;
     let (height, fork) = next.map_or((0, 0), |next| (next.height.0, next.fork.0));
-    U256::from_limbs([height, fork, schedule.in_force.0, 0])
+    (
+        SLOT,
+        U256::from_limbs([height, fork, schedule.in_force.0, 0]),
+    )
 }
 
 /// Returns the forks that records have activated up to this state.
@@ -68,48 +67,6 @@ fn to_slot(schedule: &ForkSchedule) -> U256 {
 pub fn fork_schedule(state: &dyn FlatState) -> Result<ForkSchedule, StateError> {
     let slot = state.storage(&account_key(&FORKS_ADDRESS), &slot_key(&SLOT))?;
     Ok(of_slot(slot))
-}
-
-/// Returns the schedule above the block at `height`, if one of its requests changes it.
-///
-/// # Errors
-/// When no block at this height may carry that change.
-pub(crate) fn schedule_above(
-    spec: &ChainSpec,
-    schedule: &ForkSchedule,
-    height: u64,
-    requests: &[Bytes],
-) -> Result<Option<ForkSchedule>, RequestFault> {
-    let mut records = requests.iter().filter_map(|request| decode_record(request));
-    let Some(RecordKind::Fork(change)) = records.next().map(|signed| signed.record.kind) else {
-        return Ok(None);
-    };
-    let of_genesis = Fork::of_genesis(&spec.genesis);
-    let above = schedule.with(change, Height(height), of_genesis);
-    Ok(Some(above.map_err(PlannedFault::from)?))
-}
-
-/// Adds a schedule to what a block changes. `state` is the one before the block.
-pub(crate) fn write_schedule(
-    schedule: &ForkSchedule,
-    state: &dyn FlatState,
-    diff: &mut StateDiff,
-) -> Result<(), StateError> {
-    let key = account_key(&FORKS_ADDRESS);
-    let before = match diff.accounts.get(&key) {
-        // Somebody sent it ether in this block.
-        Some(changed) => *changed,
-        None => state.account(&key)?,
-    };
-    let account = Account {
-        // An account with neither code nor nonce has no storage (EIP-161).
-        nonce: 1,
-        ..before.unwrap_or_default()
-    };
-    diff.accounts.insert(key, Some(account));
-    let slots = diff.storage.entry(key).or_default();
-    slots.insert(slot_key(&SLOT), to_slot(schedule));
-    Ok(())
 }
 
 impl ChainSpec {

@@ -19,16 +19,15 @@ use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, Header};
 use alloy_primitives::{Address, B64, B256, Bytes, U256};
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
-    Authorities, ChainRef,
+    Authorities, ChainParams, ChainRef,
     genesis::GenesisDocument,
-    limits::{BlockLimits, RLP_HEAD_BYTES, Unstorable, default_gas_limit},
-    membership::MAX_RECORD_BYTES,
+    limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, Unstorable, default_gas_limit},
 };
 use serde_json::Value;
 
 pub use self::alloc::{AllocAccount, history_account, read_account, read_address, read_slot};
 use crate::{
-    block::{Block, MAX_FRAME_BYTES, requests_hash},
+    block::{Block, requests_hash},
     permissions::has_administrator,
     rules::{ForkFault, Rules, read_schedule},
     state::{MemoryState, StateDiff, update_root},
@@ -107,7 +106,7 @@ pub enum FieldFault {
     #[error("an account with neither code nor nonce has no storage")]
     StorageAlone,
     /// The account holds the forks that records activate.
-    #[error("this account is reserved for fork activations; remove it")]
+    #[error("this account is reserved for fork activations and parameters; remove it")]
     Reserved,
     /// A fork that is unknown or out of place.
     #[error(transparent)]
@@ -132,18 +131,19 @@ pub struct GenesisFault {
 #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
 pub struct GenesisError(pub Vec<GenesisFault>);
 
-/// The parameters of a chain, which follow from its genesis document.
+/// The parameters of a chain, which follow from its genesis document. Records may change those that [`Self::genesis_params`]
+/// returns: see [`crate::params_schedule`].
 #[derive(Clone, Debug)]
 pub struct ChainSpec {
     /// Chain id, and hash of the genesis document.
     pub chain: ChainRef,
     /// The genesis document.
     pub genesis: GenesisDocument,
-    /// Gas limit of every block.
+    /// First gas limit of a block.
     pub gas_limit: u64,
-    /// Lowest base fee, wei per gas.
+    /// First floor of the base fee, wei per gas.
     pub base_fee_floor: u64,
-    /// Largest encoded block, bytes, but for the record that it may carry.
+    /// First limit of an encoded block, bytes, but for the record that it may carry.
     pub max_block_bytes: usize,
     /// Most bytes of logs in a block ([`crate::receipts::log_bytes`]); `None` on chains of earlier releases.
     pub max_log_bytes: Option<u64>,
@@ -151,7 +151,7 @@ pub struct ChainSpec {
     pub osaka_time: Option<u64>,
     /// Whether a transaction may lack a chain id (EIP-155).
     pub allows_unprotected: bool,
-    /// Whether senders and deployers need a role ([`crate::permissions`]).
+    /// Whether senders and deployers need a role from block 0 on ([`crate::permissions`]).
     pub has_permissions: bool,
     /// Keys that may sign epoch records; without any there is never a record in a block.
     pub authorities: Authorities,
@@ -213,15 +213,23 @@ impl ChainSpec {
         }
     }
 
-    /// Largest encoded block with the record that it may carry, bytes.
-    pub fn max_encoded_bytes(&self) -> usize {
-        self.max_block_bytes
-            .saturating_add(MAX_RECORD_BYTES + RLP_HEAD_BYTES)
+    /// Returns the parameters that the chain begins with.
+    pub fn genesis_params(&self) -> ChainParams {
+        ChainParams {
+            gas_limit: self.gas_limit,
+            base_fee_floor: self.base_fee_floor,
+            max_block_bytes: self.max_block_bytes as u64,
+            permissions: self.has_permissions,
+            ..ChainParams::of_genesis(&self.genesis)
+        }
     }
 
-    /// Room for the encoded transactions of a block, bytes.
-    pub fn max_transactions_bytes(&self) -> usize {
-        self.max_block_bytes.saturating_sub(MAX_FRAME_BYTES)
+    /// Returns the highest limit of a block's bytes that the chain can have at any height. Only a record can raise it.
+    pub fn block_bytes_ceiling(&self) -> u64 {
+        match self.authorities.first {
+            Some(_) => MAX_MAX_BLOCK_BYTES,
+            None => self.max_block_bytes as u64,
+        }
     }
 
     /// The rules of a block with this time stamp.

@@ -16,15 +16,18 @@
 //! - Senders and deployers need a role where the genesis says so ([`permissions`]).
 //! - The bytes of logs in a block have a limit of the chain ([`ChainSpec::max_log_bytes`]).
 //! - The only EIP-7685 request is an epoch record of Axolotl ([`block::RECORD_REQUEST_TYPE`]).
-//! - A record may activate a later fork at a height ([`forks`]).
+//! - A record may activate a later fork at a height ([`forks`]), or change limits, fees and permissions ([`params`]).
+//! - A chain may name a fee recipient, which is then the `miner` and gets the base fees too, and a block reward.
 //! - The EIP-2935 history contract is part of every genesis: `BLOCKHASH` is answered from it, so
 //!   that execution depends on nothing but the parent's header and state.
 
+pub mod amount;
 pub mod base_fee;
 pub mod block;
 pub mod execution;
 pub mod forks;
 pub mod genesis;
+pub mod params;
 mod parts;
 pub mod permissions;
 pub mod receipts;
@@ -47,6 +50,7 @@ pub use execution::{
 };
 pub use forks::{UnknownFork, fork_schedule};
 pub use genesis::{ChainSpec, FieldFault, GenesisError};
+pub use params::params_schedule;
 pub use parts::{peek_header, read_header, read_planned};
 pub use permissions::Role;
 pub use receipts::Receipt;

@@ -1,6 +1,6 @@
 //! Who may send transactions, and who may create contracts.
 //!
-//! Where the genesis says so (`axolotl.permissions`), a contract at [`PERMISSIONS_ADDRESS`] holds a [`Role`] for each account
+//! Where the genesis (`axolotl.permissions`) or a record says so, a contract at [`PERMISSIONS_ADDRESS`] holds a [`Role`] for each account
 //! in the slot with the account's number. The rule reads that storage, and never calls the contract: one or two reads for
 //! each transaction, and none on other chains. The list is a part of the state, so a replay, a copied state and a restored
 //! snapshot have it without further care.
@@ -28,9 +28,9 @@
 //! After each change, an administrator is left, and an account that can send to it: nobody can lock everybody out.
 
 use alloy_primitives::{Address, B256, Bytes, U256, address, hex};
+use axolotl_common::ChainParams;
 
 use crate::{
-    genesis::ChainSpec,
     state::{FlatState, StateDiff, StateError, account_key, slot_key},
     transaction::TransactionError,
 };
@@ -98,11 +98,11 @@ impl Role {
     /// # Errors
     /// When the store fails.
     pub fn of(
-        spec: &ChainSpec,
+        params: &ChainParams,
         state: &dyn FlatState,
         account: Address,
     ) -> Result<Self, StateError> {
-        if !spec.has_permissions {
+        if !params.permissions {
             return Ok(Self::default());
         }
         let contract = account_key(&PERMISSIONS_ADDRESS);

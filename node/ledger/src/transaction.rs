@@ -16,15 +16,23 @@ use alloy_eips::{
 };
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use alloy_rlp::Encodable;
-use axolotl_common::ChainId;
+use axolotl_common::{
+    ChainId, ChainParams,
+    limits::{DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES, MAX_MAX_TRANSACTION_BYTES},
+};
 
-use crate::{execution::intrinsic_gas, genesis::ChainSpec, rules::Rules};
+use crate::{
+    execution::intrinsic_gas,
+    genesis::ChainSpec,
+    params::{bytes, max_initcode_bytes, max_transactions_bytes},
+    rules::Rules,
+};
 
-/// Largest encoded transaction, bytes: geth's limit as well.
-pub const MAX_TRANSACTION_BYTES: usize = 128 << 10;
+/// Largest encoded transaction, bytes, unless a chain sets another limit.
+pub const MAX_TRANSACTION_BYTES: usize = DEFAULT_MAX_TRANSACTION_BYTES as usize;
 
-/// Longest code that creates a contract, bytes (EIP-3860).
-pub const MAX_INITCODE_BYTES: usize = 2 * 24_576;
+/// Longest code that creates a contract, bytes (EIP-3860), unless a chain sets another limit.
+pub const MAX_INITCODE_BYTES: usize = 2 * DEFAULT_MAX_CODE_BYTES as usize;
 
 /// A decoded transaction that is shared.
 pub type Tx = Arc<Transaction>;
@@ -35,7 +43,7 @@ pub type Tx = Arc<Transaction>;
 )]
 #[strum(serialize_all = "snake_case")]
 pub enum TransactionError {
-    /// Larger than [`MAX_TRANSACTION_BYTES`].
+    /// Larger than the chain allows.
     #[error("oversized data: transaction size {size}, limit {limit}")]
     Oversized {
         /// Its size, bytes.
@@ -306,19 +314,12 @@ impl Transaction {
     /// sender.
     ///
     /// # Errors
-    /// When it is too long, no transaction, of an unsupported type, not for this chain, not
+    /// When it is too long for any chain, no transaction, of an unsupported type, not for this chain, not
     /// encoded in the one canonical way, or its signature is not valid. What depends on the
     /// chain's rules is for [`Transaction::check_static`], what depends on the state for
     /// execution.
     pub fn decode(raw: &[u8], chain_id: ChainId) -> Result<Self, TransactionError> {
-        // The type first: a blob transaction in its network form is longer than any other.
-        check_type(raw)?;
-        if raw.len() > MAX_TRANSACTION_BYTES {
-            return Err(TransactionError::Oversized {
-                size: raw.len(),
-                limit: MAX_TRANSACTION_BYTES,
-            });
-        }
+        Self::check_size(raw, MAX_MAX_TRANSACTION_BYTES)?;
         let envelope = TxEnvelope::decode_2718_exact(raw).map_err(TransactionError::malformed)?;
         let mut buffer = Vec::with_capacity(raw.len());
         envelope.encode_2718(&mut buffer);
@@ -337,6 +338,20 @@ impl Transaction {
             .recover_with_buf(&mut buffer)
             .map_err(|_| TransactionError::InvalidSender)?;
         Ok(Self::assemble(envelope, sender, raw))
+    }
+
+    /// Checks the type and the length of an encoded transaction, which costs nothing.
+    ///
+    /// # Errors
+    /// When the type is not supported, or it has more than `limit` bytes.
+    pub fn check_size(raw: &[u8], limit: u64) -> Result<(), TransactionError> {
+        // The type first: a blob transaction in its network form is longer than any other.
+        check_type(raw)?;
+        let (size, limit) = (raw.len(), bytes(limit));
+        match size > limit {
+            true => Err(TransactionError::Oversized { size, limit }),
+            false => Ok(()),
+        }
     }
 
     /// Creates a transaction from its decoded parts; recovers the authorities of EIP-7702.
@@ -460,19 +475,25 @@ impl Transaction {
     ///
     /// # Errors
     /// When no block at these rules can ever hold the transaction.
-    pub fn check_static(&self, spec: &ChainSpec, rules: Rules) -> Result<(), TransactionError> {
+    pub fn check_static(
+        &self,
+        spec: &ChainSpec,
+        rules: Rules,
+        params: &ChainParams,
+    ) -> Result<(), TransactionError> {
+        Self::check_size(&self.raw, params.max_transaction_bytes)?;
         if !spec.allows_unprotected && !self.is_protected() {
             return Err(TransactionError::NotReplayProtected);
         }
         let (sender, have) = (self.sender, self.gas_limit());
-        let (size, limit) = (self.encoded_len(), spec.max_transactions_bytes());
+        let (size, limit) = (self.encoded_len(), max_transactions_bytes(params));
         if size > limit {
             return Err(TransactionError::Oversized { size, limit });
         }
         if let Some(cap) = rules.transaction_gas_cap().filter(|cap| have > *cap) {
             return Err(TransactionError::GasLimitTooHigh { cap, tx: have });
         }
-        if have > spec.gas_limit {
+        if have > params.gas_limit {
             return Err(TransactionError::ExceedsBlockGasLimit);
         }
         let (tip, fee_cap) = (self.max_priority_fee_per_gas(), self.max_fee_per_gas());
@@ -493,12 +514,9 @@ impl Transaction {
                 nonce: u64::MAX,
             });
         }
-        let size = self.envelope.input().len();
-        if self.envelope.is_create() && size > MAX_INITCODE_BYTES {
-            return Err(TransactionError::InitCodeTooLarge {
-                size,
-                limit: MAX_INITCODE_BYTES,
-            });
+        let (size, limit) = (self.envelope.input().len(), max_initcode_bytes(params));
+        if self.envelope.is_create() && size > limit {
+            return Err(TransactionError::InitCodeTooLarge { size, limit });
         }
         if self.tx_type() == TxType::Eip7702 && self.authorizations.is_empty() {
             return Err(TransactionError::EmptyAuthorizationList { sender });

@@ -112,7 +112,10 @@ fn what_logs_more_than_any_block_may_hold_is_discarded() {
 
     let prague = chain(Some(LIMIT), false);
     let hopeless = logs(0, 33, DATA, 40_000_000);
-    assert_eq!(hopeless.check_static(&prague.spec, Rules::Prague), Ok(()));
+    assert_eq!(
+        hopeless.check_static(&prague.spec, Rules::Prague, &prague.spec.genesis_params()),
+        Ok(())
+    );
     let next = logs(1, 32, DATA, 40_000_000);
     let mut queue = Queue::new(vec![hopeless.clone(), next.clone()]);
     let built = prague.build(&mut queue);
@@ -154,14 +157,21 @@ fn what_is_longer_than_a_block_may_be_is_refused_before_it_waits_for_one() {
             },
         ))
     };
-    let room = small.spec.max_transactions_bytes();
+    let room = axolotl_ledger::params::max_transactions_bytes(&small.spec.genesis_params());
     let around = with(60 << 10).encoded_len() - (60 << 10);
     let fits = with(room - around);
     assert_eq!(fits.encoded_len(), room);
-    assert_eq!(fits.check_static(&small.spec, Rules::Osaka), Ok(()));
+    assert_eq!(
+        fits.check_static(&small.spec, Rules::Osaka, &small.spec.genesis_params()),
+        Ok(())
+    );
     assert_eq!(small.build(&mut Queue::new(vec![fits])).receipts.len(), 1);
     assert_eq!(
-        with(room - around + 1).check_static(&small.spec, Rules::Osaka),
+        with(room - around + 1).check_static(
+            &small.spec,
+            Rules::Osaka,
+            &small.spec.genesis_params()
+        ),
         Err(TransactionError::Oversized {
             size: room + 1,
             limit: room

@@ -10,6 +10,7 @@ mod genesis;
 mod interruption;
 mod limits;
 mod osaka;
+mod params;
 mod permissions;
 mod records;
 mod replay;

@@ -257,7 +257,8 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
         "transaction gas limit too high (cap: 16777216, tx: 16777217)"
     );
     let osaka = chain(Some(0));
-    let check = |gas, rules| with_gas(gas).check_static(&osaka.spec, rules);
+    let check =
+        |gas, rules| with_gas(gas).check_static(&osaka.spec, rules, &osaka.spec.genesis_params());
     assert_eq!(check(CAP, Rules::Osaka), Ok(()));
     assert_eq!(check(CAP + 1, Rules::Osaka), Err(above.clone()));
     assert_eq!(check(CAP + 1, Rules::Prague), Ok(()));

@@ -142,7 +142,8 @@ fn a_change_counts_from_the_next_transaction_on() {
     let built = chain.add(vec![listed, sent]);
     assert!(built.receipts.iter().all(|receipt| receipt.success));
     assert_eq!(built.receipts[0].logs.len(), 1);
-    let role = |chain: &TestChain| Role::of(&chain.spec, &chain.state, stranger).unwrap();
+    let role =
+        |chain: &TestChain| Role::of(&chain.spec.genesis_params(), &chain.state, stranger).unwrap();
     assert_eq!(role(&chain), Role::Sender);
     assert!(change(&mut chain, ADMINISTRATOR, stranger, 0));
     assert_eq!(role(&chain), Role::Nobody);

@@ -139,7 +139,7 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
     for kind in [RecordKind::Recovery, RecordKind::Forced] {
         let chain = TestChain::new(&[]);
         let planned = record(&chain).sign(&chain.spec.chain, &authority());
-        let good = recovery(&chain, kind, &[1, 2, 5]);
+        let good = recovery(&chain, kind.clone(), &[1, 2, 5]);
         let chain = under(chain, good.clone());
         // Whatever its builder offers.
         let attributes = BlockAttributes {
@@ -158,7 +158,7 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
         };
         // Another node may know it with other acknowledgements, if they are enough.
         let elsewhere = TestChain::new(&[]);
-        let others = |by: &[u8]| encode_record(&recovery(&elsewhere, kind, by));
+        let others = |by: &[u8]| encode_record(&recovery(&elsewhere, kind.clone(), by));
         with(vec![others(&[1, 2, 6])]).unwrap();
         let mut another = good.clone();
         another.record.number = Epoch(6);
@@ -210,7 +210,8 @@ fn a_record_takes_no_room_from_transactions() {
     let built = chain.build(&mut Queue::new(txs));
     assert_eq!(built.block.transactions, plain.block.transactions);
     assert!(plain.block.transactions.len() > 4);
-    assert!(built.bytes.len() > 100_000 && built.bytes.len() <= chain.spec.max_encoded_bytes());
+    let most = axolotl_ledger::params::max_encoded_bytes(chain.spec.max_block_bytes as u64);
+    assert!(built.bytes.len() > 100_000 && built.bytes.len() <= most);
     chain.execute(built.block.clone()).unwrap();
 
     // But the record has a limit of its own.

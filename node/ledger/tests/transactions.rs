@@ -5,6 +5,7 @@ use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxLegacy};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256, address, hex, keccak256};
 use axolotl_common::ChainId;
+use axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES;
 use axolotl_ledger::{
     Rules, SkipReason, Transaction, TransactionError,
     transaction::{MAX_INITCODE_BYTES, MAX_TRANSACTION_BYTES},
@@ -74,7 +75,7 @@ fn what_is_no_transaction_here_is_refused_in_geths_words() {
     let long = sign_1559(
         &signer,
         TxEip1559 {
-            input: vec![0; MAX_TRANSACTION_BYTES].into(),
+            input: vec![0; MAX_MAX_TRANSACTION_BYTES as usize].into(),
             ..transfer(0, HERE)
         },
     );
@@ -118,7 +119,7 @@ fn static_rules_in_geths_words() {
     let chain = TestChain::new(&[]);
     let check = |tx: TxEip1559| {
         let tx = decode(&sign_1559(&user(0), tx));
-        tx.check_static(&chain.spec, Rules::Prague)
+        tx.check_static(&chain.spec, Rules::Prague, &chain.spec.genesis_params())
             .map_err(|e| e.to_string())
     };
     let sender = user(0).address();
@@ -192,7 +193,7 @@ fn static_rules_in_geths_words() {
     ));
     assert_eq!(
         nothing_set
-            .check_static(&chain.spec, Rules::Osaka)
+            .check_static(&chain.spec, Rules::Osaka, &chain.spec.genesis_params())
             .unwrap_err()
             .to_string(),
         format!("EIP-7702 transaction with empty auth list (sender {sender})")
@@ -222,7 +223,9 @@ fn intrinsic_gas_is_that_of_execution() {
             ))
         };
         let mut least = 21_000;
-        while let Err(error) = with(least, 0).check_static(&chain.spec, Rules::Osaka) {
+        while let Err(error) =
+            with(least, 0).check_static(&chain.spec, Rules::Osaka, &chain.spec.genesis_params())
+        {
             least = match error {
                 TransactionError::IntrinsicGas { want, .. }
                 | TransactionError::FloorDataGas { want, .. } => want,

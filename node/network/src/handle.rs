@@ -30,6 +30,11 @@ use super::{
 
 /// Room that CBOR takes in a direct message with transactions, beyond what gossip takes.
 const CBOR_ROOM_BYTES: usize = 16 << 10;
+const _: () = assert!(
+    axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES as usize + 2 * CBOR_ROOM_BYTES
+        <= MAX_TRANSACTIONS_MESSAGE_BYTES,
+    "the largest transaction of any chain can be relayed"
+);
 
 /// Settings of the network.
 #[derive(Clone, Debug)]

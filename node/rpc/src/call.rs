@@ -49,6 +49,10 @@ impl TimeLimit for RpcCall {
     fn left(&self) -> Option<Duration> {
         Some(self.call_deadline.left())
     }
+
+    fn is_optional(&self) -> bool {
+        true
+    }
 }
 
 impl RpcCall {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use alloy_primitives::{U64, keccak256};
 use axolotl_common::{Approval, Epoch, Hash, Member, QuorumRule, authority::MAX_OFFLINE_KEYS};
-use axolotl_ledger::block::beneficiary_of;
+use axolotl_ledger::block::miner_of;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -35,7 +35,8 @@ pub(super) fn peer_count(rpc: &RpcCall) -> Answer {
 
 /// `eth_coinbase`: the account that receives the tips of blocks that this node builds.
 pub(super) fn coinbase(rpc: &RpcCall) -> Answer {
-    rpc.json(&beneficiary_of(&rpc.context.node.status().public_key))
+    let key = rpc.context.node.status().public_key;
+    rpc.json(&miner_of(&rpc.chain().next_params(), &key))
 }
 
 /// `eth_syncing`: `false`, or the progress of the sync.

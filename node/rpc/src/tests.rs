@@ -212,7 +212,7 @@ impl Fixture {
         let sender = |address: Address| {
             let account = state.account(&account_key(&address)).unwrap();
             SenderState {
-                role: Role::of(chain.spec(), &*state, address).unwrap(),
+                role: Role::of(&chain.next_params(), &*state, address).unwrap(),
                 nonce: account.as_ref().map_or(0, |a| a.nonce),
                 balance: account.map_or(U256::ZERO, |a| a.balance),
             }

@@ -72,6 +72,10 @@ impl Yielding {
 }
 
 impl TimeLimit for Yielding {
+    fn is_optional(&self) -> bool {
+        true
+    }
+
     fn left(&self) -> Option<Duration> {
         let (share, now) = (self.share.get(), Instant::now());
         if share.is_due(now) {

@@ -283,7 +283,8 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
             chain: spec.chain,
             listen: p2p,
             advertise: vec![me.address.clone()],
-            max_block_bytes: spec.max_block_bytes,
+            // Gossip cannot change its bound while it runs; consensus applies the limit of each height.
+            max_block_bytes: axolotl_ledger::params::bytes(spec.block_bytes_ceiling()),
             book: Some(data.peers_path()),
             agent: release::agent(),
         },

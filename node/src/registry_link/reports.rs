@@ -151,7 +151,10 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let evidence = engine.borrow().evidence.values().cloned().collect();
     let pool = node.txpool.stats();
     let history = node.history.report(status.damaged_blocks > 0);
+    let first = node.chain.spec().genesis_params().into();
+    let params = node.chain.params().ok().filter(|params| *params != first);
     Heartbeat {
+        params: params.map(Box::new),
         node_id: node.label(),
         incarnation: node.incarnation,
         seq,

@@ -31,14 +31,14 @@ mod tests;
 use std::{
     path::Path,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
 use alloy_primitives::{Address, B256, keccak256};
-use axolotl_common::Fork;
+use axolotl_common::{ChainParams, Fork};
 use axolotl_ledger::{ChainSpec, Rules, Transaction, TransactionError, Tx, transaction::FeeCaps};
 use tokio::sync::{Notify, broadcast};
 
@@ -70,6 +70,8 @@ pub struct TxPool {
     has_work: Arc<AtomicBool>,
     /// Number of the fork that the next block follows, as far as records say.
     fork: Arc<AtomicU64>,
+    /// Parameters of the next block.
+    params: Arc<RwLock<ChainParams>>,
     counters: PoolCounters,
     journal: Option<Journal>,
     created: Instant,
@@ -80,6 +82,7 @@ impl TxPool {
     pub fn new(spec: Arc<ChainSpec>, limits: TxPoolLimits) -> Self {
         let pool = Pool::new(limits, spec.base_fee_floor);
         Self {
+            params: Arc::new(RwLock::new(spec.genesis_params())),
             spec,
             pool: Arc::new(Mutex::new(pool)),
             decoded: Arc::default(),
@@ -151,19 +154,52 @@ impl TxPool {
         Err(TxPoolError::AlreadyKnown)
     }
 
+    fn params(&self) -> ChainParams {
+        *self.params.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks the length of an encoded transaction, before its signatures are.
+    ///
+    /// # Errors
+    /// See [`Transaction::check_size`].
+    pub fn check_size(&self, raw: &[u8]) -> Result<(), TransactionError> {
+        Transaction::check_size(raw, self.params().max_transaction_bytes)
+    }
+
     /// Checks a transaction against the chain and the rules of the next block, which is built now.
     ///
     /// # Errors
     /// The reason why no block at these rules can hold it.
-    fn check(&self, tx: &Transaction) -> Result<(), TransactionError> {
+    fn check(&self, tx: &Transaction) -> Result<(), TxPoolError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.map_or(0, |since| since.as_secs());
         let by_time = self.spec.rules_at(now);
         let by_record = Rules::of_fork(Fork(self.fork.load(Relaxed)));
-        tx.check_static(
-            &self.spec,
+        let (rules, params) = (
             by_record.map_or(by_time, |rules| rules.max(by_time)),
-        )
+            self.params(),
+        );
+        tx.check_static(&self.spec, rules, &params)?;
+        let (fee_cap, floor) = (tx.max_fee_per_gas(), params.base_fee_floor);
+        match fee_cap < floor.into() {
+            true => Err(TxPoolError::Underpriced { fee_cap, floor }),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks transactions against these parameters from now on, and drops those in the pool that they exclude.
+    pub fn follow_params(&self, params: ChainParams) {
+        if self.params() == params {
+            return;
+        }
+        *self.params.write().unwrap_or_else(PoisonError::into_inner) = params;
+        self.change(|pool| {
+            for tx in pool.by_arrival() {
+                if self.check(&tx).is_err() {
+                    pool.remove(&tx.hash());
+                }
+            }
+        });
     }
 
     /// Checks new transactions against the rules of this fork, or of a later one whose time has come.
@@ -188,10 +224,6 @@ impl TxPool {
             return Err(TxPoolError::AlreadyKnown);
         }
         self.check(&tx)?;
-        let (fee_cap, floor) = (tx.max_fee_per_gas(), self.spec.base_fee_floor);
-        if fee_cap < floor.into() {
-            return Err(TxPoolError::Underpriced { fee_cap, floor });
-        }
         if origin == Origin::Local
             && let Some(journal) = &self.journal
         {

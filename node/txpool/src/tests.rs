@@ -596,3 +596,31 @@ fn transactions_of_an_account_that_lost_its_role_leave_the_pool() {
     assert!(pool.is_empty());
     assert_eq!(pool.dropped(&hash), Some(DropReason::NotPermitted));
 }
+
+#[test]
+fn new_parameters_drop_what_they_exclude() {
+    let pool = txpool(limits(100));
+    let first = spec(1_000).0.genesis_params();
+    let (cheap, dear) = (tx(0, 0, 2 * GWEI, GWEI), tx(1, 0, 10 * GWEI, GWEI));
+    for tx in [&cheap, &dear] {
+        add(&pool, tx).unwrap();
+    }
+    let base_fee_floor = 5 * GWEI as u64;
+    pool.follow_params(ChainParams {
+        base_fee_floor,
+        ..first
+    });
+    assert_eq!(pool.dropped(&cheap.hash()), Some(DropReason::Invalid));
+    assert_eq!(add(&pool, &cheap).unwrap_err().code(), "underpriced");
+    assert!(pool.contains(&dear.hash()));
+    pool.follow_params(ChainParams {
+        gas_limit: 20_999,
+        ..first
+    });
+    assert!(pool.is_empty());
+    pool.follow_params(ChainParams {
+        base_fee_floor: 0,
+        ..first
+    });
+    add(&pool, &tx(2, 0, 0, 0)).unwrap();
+}

@@ -1,8 +1,9 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
 use axolotl_common::{
-    Epoch, ForkChange, Member, NodeId, ProcessId, PublicKey, Signature,
+    Epoch, ForkChange, Member, NodeId, ParamsChange, ProcessId, PublicKey, Signature,
     genesis::GenesisError,
+    params::ParamsRequest,
     recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
         BackupSource, BackupSuccess, Coded, ConsensusFailure, ControlAnswer, DiscoverResponse,
@@ -844,13 +845,42 @@ impl Core {
         at: Moment,
         change: ForkChange,
     ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.change_rules(at, SeatChange::Fork { change })
+    }
+
+    /// `POST /params`: signs a record with new parameters.
+    pub fn set_params(
+        &mut self,
+        at: Moment,
+        request: ParamsRequest,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        let change = ParamsChange::Set(Box::new(request));
+        self.change_rules(at, SeatChange::Params { change })
+    }
+
+    /// `DELETE /params`: signs a record that withdraws the one that waits for a block, or else cancels what is scheduled.
+    pub fn cancel_params(&mut self, at: Moment) -> Outcome<Result<PlanResponse, CallError>> {
+        let chain = self.state.membership.chain();
+        let pending = chain.and_then(|chain| chain.pending.as_ref()?.record.kind.params());
+        let change = match pending {
+            Some(ParamsChange::Set(_)) => ParamsChange::Withdraw,
+            _ => ParamsChange::Cancel,
+        };
+        self.change_rules(at, SeatChange::Params { change })
+    }
+
+    fn change_rules(
+        &mut self,
+        at: Moment,
+        why: SeatChange,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
         self.turn(at, |core, out| {
             if fences::fence(&core.state, &core.recovery, at.now).is_some()
                 || core.state.provenance.is_unconfirmed()
             {
                 return Err(Refusal::ValidatorsChange.into());
             }
-            let decided = core.records(out).change_forks(change)?;
+            let decided = core.records(out).change_rules(why)?;
             Ok(core.operator(out).plan_response(&decided))
         })
     }

@@ -438,10 +438,9 @@ fn change(
         }
     }
     let proposes = |action: &Action| matches!(action, Action::Propose { .. });
-    if let Some(change) = observed.displaced_fork
+    if let Some(why) = observed.displaced_rules.clone()
         && !plan.actions.iter().any(proposes)
     {
-        let why = SeatChange::Fork { change };
         propose(observed, members().cloned().collect(), why, plan);
     }
 }

@@ -147,14 +147,16 @@ impl State {
     }
 
     /// Whether the release of a node has a version of the protocol in common with that of each validator, and knows the
-    /// forks of the chain.
+    /// forks and parameter records of the chain.
     pub(crate) fn speaks_with_validators(&self, record: &NodeRecord) -> bool {
         let chain = self.membership.chain().into_iter();
         let members = chain.flat_map(|chain| chain.validators.members());
         let mut nodes = members.filter_map(|member| self.nodes.by_key(&member.public_key));
         let versions = &record.versions;
-        let knows_forks = |chain: &Chain| chain.newest_fork() <= versions.fork;
-        self.membership.chain().is_none_or(knows_forks)
+        let knows_rules = |chain: &Chain| {
+            chain.newest_fork() <= versions.fork && chain.params_version() <= versions.params
+        };
+        self.membership.chain().is_none_or(knows_rules)
             && nodes.all(|node| node.record.versions.speaks_with(versions))
     }
 

@@ -354,6 +354,10 @@ impl From<Refusal> for ApiError {
             | Refusal::ForkUnknown { .. }
             | Refusal::ForkTooSoon { .. }
             | Refusal::ForkRefused { .. }
+            | Refusal::ParamsBetween
+            | Refusal::ParamsUnknown { .. }
+            | Refusal::ParamsTooSoon { .. }
+            | Refusal::ParamsRefused { .. }
             | Refusal::ValidatorsChange => (StatusCode::CONFLICT, BLANK),
             Refusal::Recovery(Refused::OneThing) => (StatusCode::UNPROCESSABLE_ENTITY, BLANK),
             Refusal::Recovery(Refused::NoChain) => (StatusCode::CONFLICT, problem::FORMING),

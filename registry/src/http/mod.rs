@@ -25,6 +25,7 @@ mod live;
 mod monitoring;
 mod nodes;
 mod operator;
+mod params;
 mod probes;
 mod reader;
 mod router;

@@ -2,6 +2,7 @@
 
 use axolotl_common::{
     ForkChange, NodeId,
+    params::ParamsRequest,
     recovery::StartId,
     registry_api::{
         MAX_TOKEN_LIFETIME_S, Notice, PlanResponse, RecoverRequest, TokenIssued, TokenRequest,
@@ -57,6 +58,17 @@ impl Registry {
     pub async fn change_forks(&self, change: ForkChange) -> Result<PlanResponse, ServiceError> {
         self.call(move |core, at| core.change_forks(at, change))
             .await
+    }
+
+    /// `POST /params`.
+    pub async fn set_params(&self, request: ParamsRequest) -> Result<PlanResponse, ServiceError> {
+        self.call(move |core, at| core.set_params(at, request))
+            .await
+    }
+
+    /// `DELETE /params`.
+    pub async fn cancel_params(&self) -> Result<PlanResponse, ServiceError> {
+        self.call(|core, at| core.cancel_params(at)).await
     }
 
     /// Takes a node out of the validators and then stops it.

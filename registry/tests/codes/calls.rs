@@ -105,6 +105,17 @@ pub(crate) fn refusals() -> Vec<Notice> {
         Refusal::ForkRefused {
             fault: ForkChangeFault::NothingScheduled,
         },
+        Refusal::ParamsBetween,
+        Refusal::ParamsUnknown {
+            nodes: vec![self::node(3)],
+        },
+        Refusal::ParamsTooSoon {
+            height: Height(95),
+            earliest: Height(100),
+        },
+        Refusal::ParamsRefused {
+            fault: ParamsFault::Scheduled(Height(120_000)),
+        },
         Refusal::ValidatorsChange,
         Refusal::TooMany,
     ])

@@ -207,6 +207,9 @@ pub(crate) fn changes() -> Vec<Notice> {
                 height: Height(120_000),
             }),
         },
+        SeatChange::Params {
+            change: ParamsChange::Cancel,
+        },
     ])
 }
 

@@ -10,6 +10,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use axolotl_common::{
     ChainId, Epoch, Fork, ForkActivation, ForkChange, Hash, Height, NodeId, PublicKey, Round,
     forks::ForkChangeFault,
+    params::{ParamsChange, ParamsFault, ParamsWarning},
     recovery::{Ballot, Obstacle, RegistryStart, StartId},
     registry_api::{Notice, RuntimeInfo, Symptom, SymptomCode, ZoneLoss},
     tokens::TokenId,
@@ -126,6 +127,20 @@ fn tables() -> Vec<Table> {
             "`warnings` in `GET /status`, beside what keeps the registry from doing its job.",
             Warning::VARIANTS,
             warnings(),
+        ),
+        table(
+            "Warnings about parameters",
+            "`params.warnings` in `GET /status`.",
+            ParamsWarning::VARIANTS,
+            notices([
+                ParamsWarning::SlowBlocks {
+                    gas_limit: 30_000_000,
+                    slowest_ms: 1_765,
+                    round_ms: 1_200,
+                    gas_limit_max: 20_400_000,
+                },
+                ParamsWarning::RewardUnspendable,
+            ]),
         ),
         table(
             "Why nothing is signed for the authority",

@@ -58,5 +58,6 @@ pub(crate) fn setbacks() -> Vec<Notice> {
             fork: Fork::OSAKA,
             known: Fork::PRAGUE,
         },
+        Setback::ParamsChanged,
     ])
 }

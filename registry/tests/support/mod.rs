@@ -326,6 +326,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         tx_pool_queued: 0,
         data_lost: false,
         archive: false,
+        params: None,
         history: None,
         peers: 3,
         reachable: Vec::new(),

@@ -15,6 +15,7 @@ use axolotl_common::{
     ValidatorSet, VolumeId, VoteKind,
     genesis::{AxolotlGenesis, DEV_CHAIN_ID, GenesisDocument, dev_genesis},
     membership::RecordKind,
+    params::{AccountAddress, ParamsChange, ParamsRequest, ParamsUpdate, Wei},
     recovery::{
         Acknowledgement, Ballot, Handover, Promises, RegistryStart, SignedStatement, StartId,
         StatedLock, Statement,
@@ -185,6 +186,16 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
         RecordKind::Restart,
         RecordKind::Fork(ForkChange::Activate(activation)),
         RecordKind::Fork(ForkChange::Cancel),
+        RecordKind::Params(ParamsChange::Set(Box::new(ParamsRequest {
+            values: ParamsUpdate {
+                gas_limit: Some(30_000_000),
+                fee_recipient: Some(AccountAddress([7; 20])),
+                block_reward: Some(Wei(1)),
+                ..ParamsUpdate::default()
+            },
+            height: Some(Height(100)),
+        }))),
+        RecordKind::Params(ParamsChange::Withdraw),
     ];
     let signed = kinds.map(|kind| {
         let mut record = draft();

@@ -404,6 +404,12 @@ fn a_seat_goes_to_nodes_that_accept_it() {
 }
 
 #[test]
+fn a_reward_needs_the_offline_keys() {
+    let setup = |seed| schedules::params(seed, true, 1);
+    finds(Mutant::WaitingApprovesParams, "approval", 3, setup);
+}
+
+#[test]
 fn a_fork_needs_a_quorum_that_knows_it() {
     let setup = schedules::fork_without_quorum;
     finds(Mutant::UnknownForkActivated, "progress", 5, setup);

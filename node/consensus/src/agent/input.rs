@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Approval, Epoch, ForkSchedule, Hash, Height, PublicKey, SignedRecord, ValidatorSet,
+    Approval, Epoch, ForkSchedule, Hash, Height, ParamsSchedule, PublicKey, SignedRecord,
+    ValidatorSet,
     recovery::{Misplaced, Promises},
     registry_api::{Directive, StagedDraft},
 };
@@ -50,6 +51,8 @@ pub struct Situation {
     pub data_lost: bool,
     /// The forks that the chain follows and activates.
     pub forks: ForkSchedule,
+    /// The parameters that the chain follows and has scheduled.
+    pub params: ParamsSchedule,
     /// Connected peers whose status is known.
     pub peers: Vec<PeerSeen>,
     /// Peers that closed a working connection and have not been reached again despite redials, each with the time since the close.

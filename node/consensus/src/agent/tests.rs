@@ -48,6 +48,7 @@ fn height_start(height: u64) -> HeightStart {
     HeightStart {
         height: Height(height),
         validators: Arc::new(set(EPOCH.0, &[1, 2, 3, 4])),
+        limits: None,
         last_builder: None,
         successor: None,
         previous_validators: None,
@@ -86,6 +87,7 @@ impl Bench {
                 change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
                 newest_fork: Fork::NEWEST,
+                ..SeatRules::default()
             },
             carries: |_| None,
         };
@@ -113,6 +115,7 @@ impl Bench {
             unfit: None,
             data_lost: false,
             forks: ForkSchedule::default(),
+            params: axolotl_common::ParamsSchedule::default(),
             peers: Vec::new(),
             closed: Vec::new(),
             running: MINUTE,

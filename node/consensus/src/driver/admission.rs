@@ -161,6 +161,10 @@ impl Driver {
         {
             return Admission::Accept;
         }
+        if standing != Standing::Current && bytes.len() > self.config.max_block_bytes {
+            // A record may have raised the limit by then.
+            return Admission::Ignore("larger than the limit of this node's height");
+        }
         let is_needed = standing == Standing::Current
             && (proposal.round == round || current.core.is_backed(&proposal.block));
         let mut hashed = match current.hashed.get(&proposal.proposer) {

@@ -37,6 +37,7 @@ fn start(
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
+        limits: None,
         last_builder: Some(key(builder).public()),
         successor: None,
         previous_validators: previous.cloned(),

@@ -96,6 +96,11 @@ impl Driver {
         start: HeightStart,
         records: Vec<LogRecord>,
     ) -> Result<(), FatalError> {
+        if let Some(limits) = start.limits {
+            self.config.timing.min_block_interval_ms = limits.min_block_interval_ms;
+            self.config.timing.empty_block_interval_ms = limits.empty_block_interval_ms;
+            self.config.max_block_bytes = limits.max_block_bytes;
+        }
         self.cancel_timers(|_| true);
         self.signer.next_height();
         self.highest

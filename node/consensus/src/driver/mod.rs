@@ -375,6 +375,11 @@ impl Driver {
         self.attendance.last_signed()
     }
 
+    /// Returns the configuration, with the limits of the height being decided.
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
     /// Returns the volume of this node.
     pub(crate) fn volume(&self) -> VolumeId {
         self.config.volume

@@ -51,6 +51,7 @@ fn start(height: u64, validators: &Arc<ValidatorSet>, builder: Option<PublicKey>
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
+        limits: None,
         last_builder: builder,
         successor: None,
         previous_validators: None,
@@ -353,6 +354,36 @@ fn blocks_keep_their_distance() {
             if id.kind == TimerKind::EmptyBlock && *after == Duration::from_millis(4_900))
     });
     assert!(empty, "{effects:?}");
+}
+
+#[test]
+fn a_height_brings_its_own_limits() {
+    let (mut driver, set) = at_height_five();
+    let large = |height| {
+        let (mut message, ..) = proposal(0, 2, 2, height);
+        if let Payload::Proposal { block, .. } = &mut message.payload {
+            *block = vec![0; 1_001].into();
+        }
+        message
+    };
+    // A peer that is ahead may have another limit.
+    assert!(matches!(driver.judge(&large(6)), Admission::Ignore(_)));
+    let limits = Some(crate::HeightLimits {
+        min_block_interval_ms: 700,
+        empty_block_interval_ms: 1_000,
+        max_block_bytes: 2_000,
+    });
+    let next = HeightStart {
+        limits,
+        ..start(6, &set, None)
+    };
+    let effects = driver.step(Now::ZERO, Input::Begin(next));
+    let pause = Effect::SetTimer {
+        id: driver.timer_id(TimerKind::NextBlock, Round(0)),
+        after: Duration::from_millis(700),
+    };
+    assert!(effects.contains(&pause), "{effects:?}");
+    assert_eq!(driver.config.max_block_bytes, 2_000);
 }
 
 #[test]

@@ -34,6 +34,7 @@ fn idle_validator() -> (Heartbeats, Driver) {
     let start = HeightStart {
         height: Height(5),
         validators: Arc::new(set(0, &[1, 2, 3, 4])),
+        limits: None,
         last_builder: None,
         successor: None,
         previous_validators: None,

@@ -27,6 +27,8 @@ fn with<T>(validators: &ValidatorSet, height: u64, then: impl FnOnce(&Standing<'
         height: Height(height),
         forks: ForkSchedule::default(),
         genesis_fork: Fork::PRAGUE,
+        params: &ParamsSchedule::default(),
+        fixed_params: &FixedParams::default(),
     })
 }
 
@@ -267,4 +269,40 @@ fn records_of_a_replaced_authority_make_room_whatever_their_numbers() {
         }
     });
     assert_eq!(numbers(&pending), [1, 1_003, 1_004, 1_005]);
+}
+
+#[test]
+fn only_the_last_parameter_record_that_a_block_may_carry_waits() {
+    use axolotl_common::params::{ParamsChange, ParamsRequest, ParamsUpdate};
+    let in_force = set(0, &[1, 2, 3, 4]);
+    let params = |number, change| {
+        signed(EpochRecord {
+            kind: RecordKind::Params(change),
+            members: in_force.members().to_vec(),
+            ..record(&in_force, number, None)
+        })
+    };
+    let gas = |number, limit| {
+        let values = ParamsUpdate {
+            gas_limit: Some(limit),
+            ..ParamsUpdate::default()
+        };
+        params(
+            number,
+            ParamsChange::Set(Box::new(ParamsRequest {
+                values,
+                height: None,
+            })),
+        )
+    };
+    with(&in_force, 10, |at| {
+        let mut pending = PendingRecords::default();
+        let mut code = |signed| offer(&mut pending, at, &signed).map_err(|why| why.code());
+        assert_eq!(code(signed(record(&in_force, 1, None))), Ok(Kept::New));
+        assert_eq!(code(gas(2, 30_000_000)), Ok(Kept::New));
+        assert_eq!(code(params(3, ParamsChange::Withdraw)), Ok(Kept::New));
+        assert_eq!(code(gas(2, 30_000_000)), Err("params_superseded"));
+        assert_eq!(code(gas(4, 600_000_000)), Err("params_change"));
+        assert_eq!(numbers(&pending), [1, 3]);
+    });
 }

@@ -67,6 +67,7 @@ fn judge(
             change_delay: DELAY,
             genesis_fork: Fork::PRAGUE,
             newest_fork: Fork::OSAKA,
+            ..SeatRules::default()
         },
         generation,
         validators: &set(0, &[1, 2, 3, 4]),
@@ -198,4 +199,69 @@ fn a_padded_record_gets_no_prevote() {
         judge(&approved_by(&[5; 300]), &[4], DELAY, 0),
         Some("padded")
     );
+}
+
+#[test]
+fn waiting_never_justifies_a_change_of_money_or_permissions() {
+    use axolotl_common::params::{AccountAddress, ParamsRequest, ParamsUpdate, Wei};
+    let signed = |change| {
+        let record = EpochRecord {
+            kind: RecordKind::Params(change),
+            ..self::change(members(&[1, 2, 3, 4]), &[]).record
+        };
+        record.sign(&chain(), &key(99))
+    };
+    let set = |values| {
+        signed(ParamsChange::Set(Box::new(ParamsRequest {
+            values,
+            height: None,
+        })))
+    };
+    let (none, account) = (ParamsUpdate::default(), Some(AccountAddress([1; 20])));
+    let (early, unapproved) = (Some("change_delay"), Some("approval_needed"));
+    // (record, fault at once, fault after the delay)
+    let table = [
+        (
+            set(ParamsUpdate {
+                gas_limit: Some(30_000),
+                ..none
+            }),
+            early,
+            None,
+        ),
+        (
+            set(ParamsUpdate {
+                block_reward: Some(Wei(1)),
+                ..none
+            }),
+            unapproved,
+            unapproved,
+        ),
+        (
+            set(ParamsUpdate {
+                fee_recipient: account,
+                ..none
+            }),
+            unapproved,
+            unapproved,
+        ),
+        (
+            set(ParamsUpdate {
+                permissions_administrator: account,
+                ..none
+            }),
+            unapproved,
+            unapproved,
+        ),
+        (signed(ParamsChange::Withdraw), early, None),
+        (signed(ParamsChange::Cancel), None, None),
+    ];
+    for (record, at_once, later) in table {
+        let judged =
+            |approving: &[u8], known| judge(&approved(record.clone(), approving), &[], known, 0);
+        // Neither the validators nor one holder are enough.
+        let found = [Duration::ZERO, DELAY].map(|known| judged(&[1, 2, 3, 4, 91], known));
+        assert_eq!(found, [at_once, later], "{:?}", record.record.kind);
+        assert_eq!(judged(&[91, 93], Duration::ZERO), None);
+    }
 }

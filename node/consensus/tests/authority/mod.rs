@@ -31,3 +31,24 @@ fn an_old_store_catches_up_although_a_validator_lies() {
     let (runs, tally) = run_all(20, thefts::misreported);
     assert_eq!(tally.get("epoch learned"), Some(&runs), "{tally:?}");
 }
+
+#[test]
+fn waiting_changes_a_gas_limit_and_only_approval_a_reward() {
+    for (reward, holders, changes) in [
+        (false, 0, true),
+        (true, 2, true),
+        (true, 1, false),
+        (true, 0, false),
+    ] {
+        for seed in 0..3 {
+            let outcome = crate::sim::run(schedules::params(seed, reward, holders));
+            let outcome = outcome
+                .unwrap_or_else(|(violation, trace)| panic!("{trace}\nseed {seed}: {violation:?}"));
+            let changed = outcome.tally.contains_key("parameters changed");
+            assert_eq!(
+                changed, changes,
+                "seed {seed}: reward {reward}, {holders} holders"
+            );
+        }
+    }
+}

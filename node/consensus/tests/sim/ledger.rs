@@ -7,9 +7,11 @@ use std::{
 
 use axolotl_common::{
     Authorities, BlockProof, ChainRef, EpochRecord, Fork, ForkSchedule, Hash, Height, KeyPair,
-    KeyPrefix, Member, NodeId, PublicKey, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
+    KeyPrefix, Member, NodeId, ParamsSchedule, PublicKey, QuorumRule, SignedRecord, ValidatorSet,
+    VolumeId,
     genesis::GenesisDocument,
     membership::{PlannedFault, RecordKind, check_planned},
+    params::FixedParams,
     recovery::{Sets, with_set},
 };
 use axolotl_consensus::{BlockSummary, HeightStart};
@@ -175,6 +177,8 @@ pub(crate) struct Chain {
     pub(crate) newest: Option<Arc<SignedRecord>>,
     /// The forks that records have activated.
     pub(crate) forks: ForkSchedule,
+    /// The parameters that records have set.
+    pub(crate) params: ParamsSchedule,
 }
 
 impl Chain {
@@ -194,6 +198,7 @@ impl Chain {
             ahead: Vec::new(),
             newest: None,
             forks: ForkSchedule::default(),
+            params: ParamsSchedule::default(),
         }
     }
 
@@ -302,6 +307,9 @@ impl Chain {
 
     fn check_planned(&self, record: &SignedRecord) -> Result<(), PlannedFault> {
         let height = self.height().next();
+        if let Some(change) = record.record.kind.params() {
+            self.params.with(change, height, &FixedParams::default())?;
+        }
         check_planned(&chain_ref(), authorities(), &self.set, height, record)
     }
 
@@ -319,6 +327,9 @@ impl Chain {
         self.due = None;
         if let Some(signed) = &block.record {
             self.forks = self.forks_above(signed)?;
+            if let Some(change) = signed.record.kind.params() {
+                self.params = self.params.after(change, block.height);
+            }
             self.govern(signed.record.clone());
         }
         self.blocks.push(Some(Stored {
@@ -355,6 +366,7 @@ impl Chain {
         HeightStart {
             height: self.height().next(),
             validators: Arc::clone(&self.set),
+            limits: None,
             last_builder: last.map(|b| b.block.builder),
             successor: last.and_then(|b| b.block.successor),
             previous_validators: self.previous.clone(),

@@ -97,6 +97,14 @@ pub(crate) fn fork_with_quorum(seed: u64) -> Setup {
     }
 }
 
+/// The authority's key changes parameters on a chain with offline keys, of which so many approve.
+pub(crate) fn params(seed: u64, reward: bool, holders: usize) -> Setup {
+    let mut setup = fork(seed, 0);
+    setup.plan.events = vec![(SECOND, Fault::Params { reward, holders })];
+    setup.guarded = true;
+    setup
+}
+
 /// Four zones: the first one is the farthest, and the second one is in the middle.
 const ZONES: [Micros; 4] = [90_000, 0, 60_000, 60_000];
 /// The zone from which a quorum is reached first.

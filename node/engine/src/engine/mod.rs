@@ -576,7 +576,13 @@ fn since(start: Instant) -> Duration {
 /// Returns the height at which consensus continues: above the head.
 fn next_start(chain: &Chain) -> HeightStart {
     let head = chain.head();
+    let params = chain.params_above(&head);
     HeightStart {
+        limits: Some(axolotl_consensus::HeightLimits {
+            min_block_interval_ms: params.min_block_interval_ms,
+            empty_block_interval_ms: params.empty_block_interval_ms,
+            max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
+        }),
         height: head.height().next(),
         validators: Arc::clone(&head.validators),
         last_builder: head.last_builder,

@@ -5,11 +5,11 @@
 //! only once.
 
 use axolotl_common::SignedRecord;
-use axolotl_ledger::block::{FORK_REQUEST_TYPE, decode_record, encode_record};
+use axolotl_ledger::block::{PARAMS_REQUEST_TYPE, decode_record, encode_record};
 use axolotl_network::limits::MAX_RECORD_BYTES;
 
 /// Types of requests with records of newer releases; other types are garbage.
-const NEWER_TYPES: std::ops::RangeInclusive<u8> = FORK_REQUEST_TYPE + 1..=0xaf;
+const NEWER_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST_TYPE + 1..=0xaf;
 
 #[derive(Clone, Debug, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
 struct RecordMessage {
@@ -60,11 +60,12 @@ mod tests {
             let request = request.to_vec();
             borsh::to_vec(&RecordMessage { copy: 1, request }).unwrap()
         };
-        let table: [(&[u8], bool); 4] = [
+        let table: [(&[u8], bool); 5] = [
             (b"request", false),
             (&[0xa1, 1], false),
             (&[0xa2, 1], false),
-            (&[0xa3], true),
+            (&[0xa3, 1], false),
+            (&[0xaf], true),
         ];
         for (request, is_newer) in table {
             let message = with(request);

@@ -22,7 +22,7 @@ use axolotl_consensus::{
     message::Payload,
     seats::SeatRules,
 };
-use axolotl_ledger::base_fee::lowest_reachable;
+use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
 use axolotl_network::{MessageToken, Network};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::TxPool;
@@ -130,7 +130,7 @@ impl Runner {
             volume: parts.volume,
             timing: axolotl.timing.clone(),
             terms: Terms::from(axolotl),
-            max_block_bytes: spec.max_encoded_bytes(),
+            max_block_bytes: max_encoded_bytes(spec.max_block_bytes as u64),
             incarnation: parts.incarnation,
             summary,
         };
@@ -564,7 +564,9 @@ impl Runner {
     }
 
     fn on_message(&mut self, from: PublicKey, bytes: &[u8], token: MessageToken, turn: &mut Turn) {
-        let message = match Message::decode(bytes, self.chain.spec().max_encoded_bytes()) {
+        // The driver applies the limit of the height.
+        let ceiling = max_encoded_bytes(self.chain.spec().block_bytes_ceiling());
+        let message = match Message::decode(bytes, ceiling) {
             Ok(message) => message,
             Err(_) if Message::is_of_newer_release(bytes) => {
                 tracing::debug!(%from, "a message of consensus is of a newer release");
@@ -620,7 +622,7 @@ impl Runner {
     /// Notifies consensus whether there is work for a block.
     async fn check_work(&mut self) -> Result<(), EngineError> {
         // A transaction that waits only for a lower base fee counts: it is blocks that lower the fee.
-        let floor = self.chain.spec().base_fee_floor;
+        let floor = self.chain.next_params().base_fee_floor;
         let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), floor);
         let is_pending = self.txpool.has_executable(lowest_base_fee);
         self.commits.set_pending(Instant::now(), is_pending);

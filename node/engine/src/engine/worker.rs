@@ -18,13 +18,13 @@ use std::{
 use alloy_primitives::{Address, B256, keccak256};
 use axolotl_chain::{Activated, Chain, Head, StateCopy};
 use axolotl_common::{
-    CommitCertificate, EpochRecord, Hash, Height, PublicKey, Round, SignedRecord,
+    ChainParams, CommitCertificate, EpochRecord, Hash, Height, PublicKey, Round, SignedRecord,
     recovery::{Ballot, Misplaced},
 };
 use axolotl_consensus::Verdict;
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, Role, StateError,
-    TimeLimit, Tx, Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
+    Block, BlockAttributes, ExecutedBlock, ExecutionError, FlatState, Role, StateError, TimeLimit,
+    Tx, Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
 };
 use axolotl_metrics::spans::BlockTimes;
 use axolotl_network::SyncBlock;
@@ -610,10 +610,12 @@ impl Worker {
             .state(head.height())
             .map_err(EngineError::NoState)?;
         self.txpool.follow_fork(self.chain.forks()?.in_force);
-        let (spec, base_fee) = (self.chain.spec(), base_fee_above(&self.chain));
-        let account = |address| sender_state(spec, &*state, address);
+        let params = self.chain.params()?.at(head.height().next());
+        let base_fee = base_fee_above(&self.chain);
+        let account = |address| sender_state(&params, &*state, address);
         self.txpool.on_block(mined, &account, base_fee);
-        let roles = roles_hash(spec, &*state);
+        self.txpool.follow_params(params);
+        let roles = roles_hash(&params, &*state);
         if roles != self.roles {
             // An account that lost its role may have transactions in the pool.
             self.txpool.on_jump(&account, base_fee);
@@ -626,13 +628,14 @@ impl Worker {
 
 /// Base fee of the block above the head, wei.
 pub(crate) fn base_fee_above(chain: &Chain) -> u64 {
-    next_base_fee(&chain.head().header, chain.spec().base_fee_floor)
+    let head = chain.head();
+    next_base_fee(&head.header, chain.params_above(&head).base_fee_floor)
 }
 
 /// Nonce, balance and role of an account, for the pool. An account that cannot be read is treated as
 /// empty; the failing store ends the process elsewhere.
 pub(crate) fn sender_state(
-    spec: &ChainSpec,
+    params: &ChainParams,
     state: &dyn FlatState,
     address: Address,
 ) -> SenderState {
@@ -641,7 +644,7 @@ pub(crate) fn sender_state(
         Ok::<_, StateError>(SenderState {
             nonce: account.nonce,
             balance: account.balance,
-            role: Role::of(spec, state, address)?,
+            role: Role::of(params, state, address)?,
         })
     };
     read().unwrap_or_else(|error| {
@@ -651,8 +654,8 @@ pub(crate) fn sender_state(
 }
 
 /// Returns the hash of the storage that holds the roles of accounts, where the chain has them. It changes when a role does.
-fn roles_hash(spec: &ChainSpec, state: &dyn FlatState) -> Option<B256> {
-    if !spec.has_permissions {
+fn roles_hash(params: &ChainParams, state: &dyn FlatState) -> Option<B256> {
+    if !params.permissions {
         return None;
     }
     let contract = state.account(&keccak256(PERMISSIONS_ADDRESS)).ok()?;

@@ -122,7 +122,7 @@ fn the_journal_is_admitted_by_the_rules_of_the_next_block() {
     .sign();
     let aside = call(6, 0).sign();
     let sender = sender_state(
-        chain.spec(),
+        &chain.next_params(),
         &*chain.state(chain.head().height()).unwrap(),
         aside.sender(),
     );

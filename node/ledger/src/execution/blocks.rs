@@ -7,7 +7,7 @@ use alloy_eips::{eip2935::HISTORY_STORAGE_ADDRESS, eip4788::BEACON_ROOTS_ADDRESS
 use alloy_primitives::{Address, B64, B256, Bytes, U256, keccak256};
 use alloy_rlp::Encodable;
 use alloy_trie::EMPTY_ROOT_HASH;
-use axolotl_common::{ForkSchedule, PublicKey, limits::MIN_TRANSACTION_GAS};
+use axolotl_common::{ChainParams, Height, PublicKey, limits::MIN_TRANSACTION_GAS};
 use axolotl_cores::Cores;
 use revm::{ExecuteCommitEvm, ExecuteEvm, SystemCallCommitEvm, state::EvmState};
 
@@ -15,16 +15,16 @@ use super::{
     BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
     database::BlockState,
     deadline::{Evm, MAX_ROOT_TIME_PER_KEY, TimeLimit},
-    evm::{Refusal, block_env, cfg, evm, permit, refusal, tx_env},
-    records::{Governance, check_requests, requests_of},
+    evm::{Refusal, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
+    records::{Governance, RequestFault, check_requests, requests_of},
+    schedules::{BlockRules, Schedules, SystemWrite},
 };
 use crate::{
     base_fee::next_base_fee,
-    block::{Block, beneficiary_of, builder_of, requests_hash},
-    forks::{fork_schedule, schedule_above, write_schedule},
+    block::{Block, builder_of, miner_of, requests_hash},
     genesis::ChainSpec,
+    params::{bytes, max_transactions_bytes},
     receipts::{Receipt, log_bytes, receipts_root_and_bloom},
-    rules::Rules,
     state::{FlatState, StateError, update_tries},
     transaction::{Transaction, TransactionError, Tx},
 };
@@ -61,16 +61,16 @@ pub fn build_block(
         builder,
         requests,
     } = attributes;
-    let mut header = header_after(spec, parent, parent_hash, timestamp, &builder)?;
-    let schedule = fork_schedule(state)?;
-    let rules = spec.rules_of(&header, &schedule)?;
+    let schedules = Schedules::read(spec, state)?;
+    let mut header = header_after(&schedules, parent, parent_hash, timestamp, &builder)?;
+    let rules = schedules.rules_of(spec, &header)?;
     let mut requests = requests_of(spec, governance, header.number, requests);
-    let above = schedule_above(spec, &schedule, header.number, &requests);
-    let above = above.unwrap_or_else(|_| {
+    let writes = schedules.writes(spec, header.number, &requests);
+    let writes = writes.unwrap_or_else(|_| {
         requests.clear();
-        None
+        Vec::new()
     });
-    let mut room = spec.max_transactions_bytes();
+    let mut room = max_transactions_bytes(&rules.params);
     let mut run = Run::start(spec, (&header, rules), state, limit)?;
     let mut transactions = Vec::new();
     run.reserved = Some(BTreeSet::default());
@@ -105,7 +105,7 @@ pub fn build_block(
     header.requests_hash = Some(requests_hash(&requests));
     let draft = Block::new(header, transactions, requests);
     txs.closed(&draft);
-    finish(draft, run, state, above, cores)
+    finish(draft, run, state, writes, cores)
 }
 
 /// Executes a block on top of `parent` and compares all that follows with its header: `state` is
@@ -172,9 +172,9 @@ pub fn complete_block(
         found: found.extra_data.to_string(),
         expected: "the 32 bytes of a validator's key".into(),
     })?;
-    let mut header = header_after(spec, parent, parent_hash, found.timestamp, &builder)?;
-    let schedule = fork_schedule(state)?;
-    let rules = spec.rules_of(&header, &schedule)?;
+    let schedules = Schedules::read(spec, state)?;
+    let mut header = header_after(&schedules, parent, parent_hash, found.timestamp, &builder)?;
+    let rules = schedules.rules_of(spec, &header)?;
     if spec.genesis.axolotl().min_term_blocks.is_some() {
         // The name of a successor, whichever: one that no validator has changes nothing.
         header.nonce = found.nonce;
@@ -191,8 +191,8 @@ pub fn complete_block(
     };
     compare(&found, &expected)?;
     check_requests(spec, governance, header.number, &requests).map_err(InvalidBlock::from)?;
-    let above = schedule_above(spec, &schedule, header.number, &requests);
-    let above = above.map_err(InvalidBlock::from)?;
+    let writes = schedules.writes(spec, header.number, &requests);
+    let writes = writes.map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
     let draft = Block::new(header, transactions, requests);
     let records: usize = draft
         .requests
@@ -201,7 +201,7 @@ pub fn complete_block(
         .sum();
     let body = draft.encode().len() - draft.header.length() - records;
     let check_size = |header: &Header| {
-        let (size, limit) = (body + header.length(), spec.max_block_bytes);
+        let (size, limit) = (body + header.length(), bytes(rules.params.max_block_bytes));
         match size > limit {
             true => Err(InvalidBlock::TooLong { size, limit }),
             false => Ok(()),
@@ -233,7 +233,7 @@ pub fn complete_block(
     if limit.left() == Some(Duration::ZERO) {
         return Err(ExecutionError::Interrupted);
     }
-    let executed = finish(draft, run, state, above, cores)?;
+    let executed = finish(draft, run, state, writes, cores)?;
     // The gas used has lengthened the header.
     check_size(&executed.block.header)?;
     Ok(executed)
@@ -241,7 +241,7 @@ pub fn complete_block(
 
 /// The header of the block after `parent`, but for what follows from its contents.
 fn header_after(
-    spec: &ChainSpec,
+    schedules: &Schedules,
     parent: &Header,
     parent_hash: B256,
     timestamp: u64,
@@ -255,18 +255,19 @@ fn header_after(
         });
     }
     let number = parent.number + 1;
+    let params = schedules.params.at(Height(number));
     Ok(Header {
         parent_hash,
         ommers_hash: EMPTY_OMMER_ROOT_HASH,
-        beneficiary: beneficiary_of(builder),
+        beneficiary: miner_of(&params, builder),
         difficulty: U256::ZERO,
         number,
-        gas_limit: spec.gas_limit,
+        gas_limit: params.gas_limit,
         timestamp,
         extra_data: Bytes::copy_from_slice(&builder.0),
         mix_hash: mix_hash(&parent_hash, number),
         nonce: B64::ZERO,
-        base_fee_per_gas: Some(next_base_fee(parent, spec.base_fee_floor)),
+        base_fee_per_gas: Some(next_base_fee(parent, params.base_fee_floor)),
         withdrawals_root: Some(EMPTY_ROOT_HASH),
         blob_gas_used: Some(0),
         excess_blob_gas: Some(0),
@@ -339,8 +340,7 @@ struct Run<'a> {
     max_log_bytes: Option<u64>,
     /// Whether a transaction may lack a chain id.
     allows_unprotected: bool,
-    /// Whether senders and deployers need a role.
-    has_permissions: bool,
+    params: ChainParams,
     log_bytes: u64,
     receipts: Vec<Receipt>,
     /// The keys for whose part of the state root time is reserved; `None` unless a block is built.
@@ -362,13 +362,13 @@ fn changed_keys(state: &EvmState) -> impl Iterator<Item = Key> {
 impl<'a> Run<'a> {
     fn start(
         spec: &ChainSpec,
-        (header, rules): (&Header, Rules),
+        (header, rules): (&Header, BlockRules),
         state: &'a dyn FlatState,
         limit: &'a dyn TimeLimit,
     ) -> Result<Self, ExecutionError> {
         let base_fee = header.base_fee_per_gas.unwrap_or_default();
         let db = BlockState::new(state);
-        let mut evm = evm(cfg(spec, rules), block_env(header), db, limit);
+        let mut evm = evm(cfg(spec, &rules), block_env(header), db, limit);
         begin_block(&mut evm, header)?;
         Ok(Self {
             evm,
@@ -377,7 +377,7 @@ impl<'a> Run<'a> {
             gas_used: 0,
             max_log_bytes: spec.max_log_bytes,
             allows_unprotected: spec.allows_unprotected,
-            has_permissions: spec.has_permissions,
+            params: rules.params,
             log_bytes: 0,
             receipts: Vec::new(),
             reserved: None,
@@ -393,10 +393,12 @@ impl<'a> Run<'a> {
         if !self.allows_unprotected && !tx.is_protected() {
             return Err(Refusal::Transaction(TransactionError::NotReplayProtected));
         }
-        if self.has_permissions {
+        Transaction::check_size(tx.raw(), self.params.max_transaction_bytes)
+            .map_err(Refusal::Transaction)?;
+        if self.params.permissions {
             permit(&mut self.evm, tx.sender(), tx.is_create())?;
         }
-        self.evm.ctx.chain.restart();
+        begin_transaction(&mut self.evm);
         let executed = self
             .evm
             .transact(tx_env(tx))
@@ -422,6 +424,16 @@ impl<'a> Run<'a> {
         self.receipts.push(receipt);
         self.gas_used += gas_used;
         Ok(Included::Yes)
+    }
+
+    /// Pays the block's reward to its miner, and the base fees if that is a fee recipient. The EVM has paid the tips.
+    fn pay(&mut self, miner: Address) -> Result<(), StateError> {
+        let base_fees = match self.params.fee_recipient {
+            Some(_) => U256::from(self.base_fee) * U256::from(self.gas_used),
+            None => U256::ZERO,
+        };
+        let amount = base_fees + U256::from(self.params.block_reward.0);
+        self.evm.ctx.journaled_state.database.credit(miner, amount)
     }
 
     /// Reserves time for the part of the roots that a transaction causes. A key costs once, however often the block changes it.
@@ -468,18 +480,21 @@ pub(super) fn begin_block<I>(evm: &mut Evm<'_, I>, header: &Header) -> Result<()
     Ok(())
 }
 
-/// Completes the header of a block that was executed. `schedule` is that of the forks, if the block changes it.
+/// Completes the header of a block that was executed. `writes` are those of its record.
 fn finish(
     draft: Block,
-    run: Run<'_>,
+    mut run: Run<'_>,
     state: &dyn FlatState,
-    schedule: Option<ForkSchedule>,
+    writes: Vec<SystemWrite>,
     cores: Cores,
 ) -> Result<ExecutedBlock, ExecutionError> {
+    run.pay(draft.header.beneficiary)?;
     let (gas_used, receipts) = (run.gas_used, run.receipts);
     let (mut diff, mut reverse) = run.evm.ctx.journaled_state.database.diff_and_reverse();
-    if let Some(schedule) = schedule {
-        write_schedule(&schedule, state, &mut diff)?;
+    if !writes.is_empty() {
+        for write in writes {
+            write.apply(state, &mut diff)?;
+        }
         reverse = diff.inverse(state)?;
     }
     let (tries, (transactions_root, (receipts_root, logs_bloom))) =

@@ -17,11 +17,11 @@ use super::{
     CallError, CallOutcome, CallRequest, StateOverrides,
     database::BlockState,
     deadline::{Evm, EvmContext, TimeLimit},
-    evm::{OUT_OF_GAS, Refusal, block_env, cfg, evm, halt_reason, permit, refusal, rules_of},
+    evm::{OUT_OF_GAS, Refusal, block_env, cfg, evm, halt_reason, permit, refusal},
+    schedules::BlockRules,
 };
 use crate::{
     genesis::ChainSpec,
-    rules::Rules,
     state::{FlatState, StateError},
     transaction::TransactionError,
 };
@@ -78,7 +78,7 @@ pub fn estimate_gas(
         _ => header.gas_limit,
     };
     // A transaction with more gas could be in no block.
-    if let Some(cap) = session.rules.transaction_gas_cap() {
+    if let Some(cap) = session.rules.fork.transaction_gas_cap() {
         high = high.min(cap);
     }
     let fee_cap = session.tx.gas_price;
@@ -91,7 +91,7 @@ pub fn estimate_gas(
     }
     high = high.min(gas_cap);
     // The transaction would be refused, or fail. A caller that names no account does not know yet who will send.
-    if spec.has_permissions && !request.from.is_zero() {
+    if session.rules.params.permissions && !request.from.is_zero() {
         permit(&mut session.evm, request.from, request.to.is_none())
             .map_err(|refusal| refused(refusal, high))?;
     }
@@ -227,7 +227,7 @@ pub(super) struct Session<'a> {
     /// The call, without a gas limit.
     pub(super) tx: TxEnv,
     pub(super) base_fee: u64,
-    rules: Rules,
+    rules: BlockRules,
 }
 
 impl<'a> Session<'a> {
@@ -244,8 +244,8 @@ impl<'a> Session<'a> {
         if tx.gas_price == 0 && tx.gas_priority_fee.unwrap_or_default() == 0 {
             block.basefee = 0;
         }
-        let rules = rules_of(spec, header, state)?;
-        let mut cfg = cfg(spec, rules);
+        let rules = BlockRules::of(spec, header, state)?;
+        let mut cfg = cfg(spec, &rules);
         cfg.disable_nonce_check = true;
         // As in geth, a call is not bound by EIP-7825; the node's own cap is.
         cfg.tx_gas_limit_cap = Some(u64::MAX);

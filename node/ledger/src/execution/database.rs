@@ -24,6 +24,10 @@ use crate::state::{
 /// some hundred bytes until then.
 const MAX_REPLACED_SLOTS: u64 = 100_000;
 
+/// Code that earlier transactions loaded is forgotten beyond so many bytes. Each transaction pays for its own loads, so
+/// loading it again costs no more time for the gas.
+const MAX_CACHED_CODE_BYTES: usize = 16 << 20;
+
 impl DBErrorMarker for StateError {}
 
 /// A state with what the transactions so far changed in it.
@@ -35,7 +39,21 @@ impl DBErrorMarker for StateError {}
 pub(super) struct BlockState<'a> {
     base: &'a dyn FlatState,
     accounts: AddressMap<CachedAccount>,
+    /// Code that is not in the base, or may not be.
     code: B256Map<Bytecode>,
+    loaded: LoadedCode,
+}
+
+/// Code that was read from the base, and analysed.
+#[derive(Default)]
+struct LoadedCode {
+    /// Each code, with the last transaction that used it.
+    by_hash: B256Map<(Bytecode, u64)>,
+    bytes: usize,
+    /// Counts the transactions.
+    transaction: u64,
+    /// Bytes that the present transaction has used, cached or not: the number is the same on every node.
+    transaction_bytes: usize,
 }
 
 /// An account that was read.
@@ -63,7 +81,34 @@ impl<'a> BlockState<'a> {
             base,
             accounts: AddressMap::default(),
             code: B256Map::default(),
+            loaded: LoadedCode::default(),
         }
+    }
+
+    /// Starts to count the code of another transaction.
+    pub(super) fn begin_transaction(&mut self) {
+        let loaded = &mut self.loaded;
+        loaded.transaction += 1;
+        loaded.transaction_bytes = 0;
+        if loaded.bytes > MAX_CACHED_CODE_BYTES {
+            loaded.by_hash.clear();
+            loaded.bytes = 0;
+        }
+    }
+
+    /// Returns the bytes of code that the present transaction has loaded.
+    pub(super) fn loaded_code_bytes(&self) -> usize {
+        self.loaded.transaction_bytes
+    }
+
+    /// Adds to the balance of an account, up to the largest number. Nothing at all creates no account.
+    pub(super) fn credit(&mut self, address: Address, amount: U256) -> Result<(), StateError> {
+        if !amount.is_zero() {
+            let info = &mut self.account(address)?.info;
+            let info = info.get_or_insert_with(|| AccountInfo::default().without_code());
+            info.balance = info.balance.saturating_add(amount);
+        }
+        Ok(())
     }
 
     fn account(&mut self, address: Address) -> Result<&mut CachedAccount, StateError> {
@@ -270,7 +315,19 @@ impl Database for BlockState<'_> {
             return Ok(Bytecode::default());
         }
         let code = self.code_by_hash_ref(hash)?;
-        Ok(self.code.entry(hash).or_insert(code).clone())
+        if !self.code.contains_key(&hash) {
+            let loaded = &mut self.loaded;
+            let used = loaded
+                .by_hash
+                .insert(hash, (code.clone(), loaded.transaction));
+            if used.is_none() {
+                loaded.bytes += code.len();
+            }
+            if used.is_none_or(|(_, last)| last != loaded.transaction) {
+                loaded.transaction_bytes += code.len();
+            }
+        }
+        Ok(code)
     }
 
     fn storage(&mut self, address: Address, slot: U256) -> Result<U256, StateError> {
@@ -315,7 +372,8 @@ impl DatabaseRef for BlockState<'_> {
         if hash == KECCAK_EMPTY {
             return Ok(Bytecode::default());
         }
-        if let Some(code) = self.code.get(&hash) {
+        let loaded = || self.loaded.by_hash.get(&hash).map(|(code, _)| code);
+        if let Some(code) = self.code.get(&hash).or_else(loaded) {
             return Ok(code.clone());
         }
         let code = self.base.code(&hash)?;
@@ -372,7 +430,9 @@ impl DatabaseCommit for BlockState<'_> {
                 }
             }
             let mut info = account.info;
+            let hash_before = cached.info.as_ref().map(|info| info.code_hash);
             if let Some(code) = info.take_bytecode()
+                && hash_before != Some(info.code_hash)
                 && !info.is_empty_code_hash()
             {
                 self.code.entry(info.code_hash).or_insert(code);

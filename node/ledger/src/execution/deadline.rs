@@ -5,6 +5,8 @@
 //! and expensive work consist of are wrapped, and precompiled contracts, which cannot be stopped
 //! once they run, are given no more gas than they can burn in the time that is left.
 //!
+//! The same instructions stop a transaction that has loaded more than [`MAX_LOADED_CODE_BYTES`] of code.
+//!
 //! The crate has no clock. The caller provides the time that is left ([`TimeLimit`]). An
 //! interrupted execution has no effects, and is neither valid nor invalid.
 
@@ -36,6 +38,10 @@ use super::database::BlockState;
 /// the store.
 pub const MAX_ROOT_TIME_PER_KEY: Duration = Duration::from_micros(80);
 
+/// Most code that a transaction may load while its execution is optional: a thousand contracts of the largest size. A load
+/// costs 2,600 gas whatever the size, and the EVM holds the code until the transaction ends, so gas alone would allow 400 MiB.
+pub const MAX_LOADED_CODE_BYTES: usize = 64 << 20;
+
 /// The time that is left for an execution.
 pub trait TimeLimit {
     /// Time left; zero when the execution is to stop now, `None` when there is no limit. Asked often,
@@ -44,6 +50,11 @@ pub trait TimeLimit {
 
     /// Reserves time for so many more keys in the roots of a block that is built.
     fn reserve(&self, _keys: u32) {}
+
+    /// Returns whether the execution may be stopped for its memory, too. That of a block with a quorum behind it may not.
+    fn is_optional(&self) -> bool {
+        false
+    }
 }
 
 /// No limit: what is final, locked or adopted is executed to its end, however long that takes.
@@ -217,7 +228,22 @@ fn wrap<'a>(instructions: &mut EthInstructions<EthInterpreter, EvmContext<'a>>) 
 fn limited<'a, const OP: u8, const WEIGHT: u32>(
     context: InstructionContext<'_, EvmContext<'a>, EthInterpreter>,
 ) -> InstructionExecResult {
-    if context.host.chain.spend(WEIGHT) {
+    let loads_code = const {
+        matches!(
+            OP,
+            opcode::EXTCODESIZE
+                | opcode::EXTCODECOPY
+                | opcode::CALL
+                | opcode::CALLCODE
+                | opcode::DELEGATECALL
+                | opcode::STATICCALL
+        )
+    };
+    let loaded = || context.host.journaled_state.database.loaded_code_bytes();
+    let is_too_large =
+        loads_code && loaded() > MAX_LOADED_CODE_BYTES && context.host.chain.limit.is_optional();
+    if is_too_large || context.host.chain.spend(WEIGHT) {
+        context.host.chain.interrupted = true;
         // Without an error in the context revm takes the result for a failing database.
         context.host.error = Err(ContextError::Custom(String::new()));
         return Err(InstructionResult::FatalExternalError);

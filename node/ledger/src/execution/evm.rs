@@ -11,7 +11,7 @@ use revm::{
         BlockEnv, CfgEnv, Context, Journal, TxEnv,
         result::{EVMError, HaltReason, InvalidTransaction},
     },
-    context_interface::{block::BlobExcessGasAndPrice, cfg::GasParams, either::Either},
+    context_interface::{Cfg, block::BlobExcessGasAndPrice, cfg::GasParams, either::Either},
     precompile::{PrecompileSpecId, Precompiles},
     primitives::{
         eip4844::BLOB_BASE_FEE_UPDATE_FRACTION_PRAGUE, eip7825::TX_GAS_LIMIT_CAP, hardfork::SpecId,
@@ -21,17 +21,17 @@ use revm::{
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
 
 use super::{
-    ExecutionError,
     database::BlockState,
     deadline::{Evm, EvmContext, Meter, TimeLimit, limited_evm},
+    schedules::BlockRules,
 };
 use crate::{
-    forks::fork_schedule,
     genesis::ChainSpec,
+    params::bytes,
     permissions::{PERMISSIONS_ADDRESS, Role},
     rules::Rules,
-    state::{FlatState, StateError},
-    transaction::{MAX_INITCODE_BYTES, Transaction, TransactionError},
+    state::StateError,
+    transaction::{Transaction, TransactionError},
 };
 
 const _: () = assert!(TRANSACTION_GAS_CAP == TX_GAS_LIMIT_CAP);
@@ -55,18 +55,18 @@ pub(super) fn evm<'a>(
     )
 }
 
-/// Returns the rules of the block with this header; `state` is the one below it, or its own.
-pub(super) fn rules_of(
-    spec: &ChainSpec,
-    header: &Header,
-    state: &dyn FlatState,
-) -> Result<Rules, ExecutionError> {
-    Ok(spec.rules_of(header, &fork_schedule(state)?)?)
+/// The configuration of a block with these rules.
+pub(super) fn cfg(spec: &ChainSpec, rules: &BlockRules) -> CfgEnv {
+    let mut cfg = CfgEnv::new_with_spec(spec_id(rules.fork)).with_chain_id(spec.chain_id());
+    // revm allows init code of twice this length.
+    cfg.limit_contract_code_size = Some(bytes(rules.params.max_code_bytes));
+    cfg
 }
 
-/// The configuration of a block with these rules.
-pub(super) fn cfg(spec: &ChainSpec, rules: Rules) -> CfgEnv {
-    CfgEnv::new_with_spec(spec_id(rules)).with_chain_id(spec.chain_id())
+/// Resets what is counted for each transaction.
+pub(super) fn begin_transaction<I>(evm: &mut Evm<'_, I>) {
+    evm.ctx.chain.restart();
+    evm.ctx.journaled_state.database.begin_transaction();
 }
 
 /// The precompiled contracts of these rules: their names (EIP-7910) and addresses, by name.
@@ -171,10 +171,11 @@ pub(super) fn refusal(
     if context.chain.interrupted {
         return Refusal::Interrupted;
     }
-    let tx = &context.tx;
     match error {
         EVMError::Database(error) => Refusal::State(error),
-        EVMError::Transaction(error) => Refusal::Transaction(in_geths_words(error, tx, base_fee)),
+        EVMError::Transaction(error) => {
+            Refusal::Transaction(in_geths_words(error, context, base_fee))
+        }
         // Nothing in the environment or in the store can cause these: it is the transaction.
         other => Refusal::Transaction(TransactionError::Other {
             detail: other.to_string(),
@@ -182,9 +183,13 @@ pub(super) fn refusal(
     }
 }
 
-fn in_geths_words(error: InvalidTransaction, tx: &TxEnv, base_fee: u64) -> TransactionError {
+fn in_geths_words(
+    error: InvalidTransaction,
+    context: &EvmContext<'_>,
+    base_fee: u64,
+) -> TransactionError {
     use InvalidTransaction as Revm;
-    let sender = tx.caller;
+    let (tx, sender) = (&context.tx, context.tx.caller);
     match error {
         Revm::PriorityFeeGreaterThanMaxFee => TransactionError::TipAboveFeeCap {
             sender,
@@ -229,7 +234,7 @@ fn in_geths_words(error: InvalidTransaction, tx: &TxEnv, base_fee: u64) -> Trans
         Revm::NonceTooLow { tx, state } => TransactionError::NonceTooLow { sender, tx, state },
         Revm::CreateInitCodeSizeLimit => TransactionError::InitCodeTooLarge {
             size: tx.data.len(),
-            limit: MAX_INITCODE_BYTES,
+            limit: context.cfg.max_initcode_size(),
         },
         Revm::EmptyAuthorizationList => TransactionError::EmptyAuthorizationList { sender },
         other => TransactionError::Other {

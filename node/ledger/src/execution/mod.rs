@@ -11,6 +11,7 @@ mod database;
 mod deadline;
 mod evm;
 mod records;
+mod schedules;
 mod simulate;
 mod struct_logs;
 mod traces;
@@ -31,7 +32,7 @@ use crate::{
 
 pub use blocks::{build_block, complete_block, execute_block};
 pub use calls::{call, create_access_list, estimate_gas};
-pub use deadline::{MAX_ROOT_TIME_PER_KEY, TimeLimit, Unlimited};
+pub use deadline::{MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, TimeLimit, Unlimited};
 pub use evm::precompiles;
 pub use records::{DueRecord, Governance, RequestFault, check_request};
 pub use simulate::{

@@ -24,7 +24,8 @@ use super::{
     calls::{outcome, override_state, tx_env},
     database::BlockState,
     deadline::EvmContext,
-    evm::{Refusal, block_env, cfg, evm, refusal, rules_of},
+    evm::{Refusal, begin_transaction, block_env, cfg, evm, refusal},
+    schedules::BlockRules,
 };
 use crate::{
     base_fee::next_base_fee,
@@ -169,8 +170,9 @@ fn simulate_block<'a>(
     limits: TraceLimits<'a>,
 ) -> Result<(Simulated, BlockState<'a>), SimulationError> {
     let spec = simulation.spec;
+    let rules = BlockRules::of(spec, &block.header, simulation.state).map_err(CallError::from)?;
     let base_fee = block.header.base_fee_per_gas.unwrap_or_else(|| {
-        let follows = next_base_fee(parent, spec.base_fee_floor);
+        let follows = next_base_fee(parent, rules.params.base_fee_floor);
         if simulation.validates { follows } else { 0 }
     });
     let mut header = Header {
@@ -178,8 +180,7 @@ fn simulate_block<'a>(
         base_fee_per_gas: Some(base_fee),
         ..block.header
     };
-    let rules = rules_of(spec, &header, simulation.state).map_err(CallError::from)?;
-    let mut cfg = cfg(spec, rules);
+    let mut cfg = cfg(spec, &rules);
     cfg.disable_nonce_check = !simulation.validates;
     cfg.tx_gas_limit_cap = Some(u64::MAX);
     cfg.disable_block_gas_limit = true;
@@ -216,7 +217,7 @@ fn simulate_block<'a>(
         // As for other calls, one that pays nothing sees no base fee.
         let is_free = !simulation.validates && tx.gas_price == 0;
         evm.ctx.block.basefee = if is_free { 0 } else { base_fee };
-        evm.ctx.chain.restart();
+        begin_transaction(&mut evm);
         evm.inspector.open.clear();
         let done = evm.inspect_tx(tx);
         let mut done = done.map_err(|error| match refusal(error, &evm.ctx, base_fee) {

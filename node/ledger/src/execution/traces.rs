@@ -34,7 +34,8 @@ use super::{
     calls::Session,
     database::BlockState,
     deadline::{Evm, EvmContext, TimeLimit},
-    evm::{Refusal, block_env, cfg, evm, permit, refusal, rules_of, tx_env},
+    evm::{Refusal, begin_transaction, block_env, cfg, evm, permit, refusal, tx_env},
+    schedules::BlockRules,
     struct_logs::{StepSink, StructLogger},
 };
 use crate::{
@@ -277,7 +278,7 @@ fn traced(
     place: TransactionContext,
     base_fee: u64,
 ) -> Result<(GethTrace, EvmState), TraceError> {
-    evm.ctx.chain.restart();
+    begin_transaction(evm);
     evm.inspector.0.exceeded = false;
     evm.inspector.0.slots.clear();
     if let Some(logger) = &mut evm.inspector.0.logger {
@@ -340,15 +341,15 @@ impl<'a> Replay<'a> {
         limits: TraceLimits<'a>,
     ) -> Result<Self, TraceError> {
         let watched = watch(options, limits.memory)?;
-        let rules = rules_of(spec, header, state)?;
-        let (cfg, block) = (cfg(spec, rules), block_env(header));
+        let rules = BlockRules::of(spec, header, state)?;
+        let (cfg, block) = (cfg(spec, &rules), block_env(header));
         let mut evm = evm(cfg, block, BlockState::new(state), limits.time).with_inspector(watched);
         begin_block(&mut evm, header)?;
         Ok(Self {
             evm,
             base_fee: header.base_fee_per_gas.unwrap_or_default(),
             block_hash,
-            has_permissions: spec.has_permissions,
+            has_permissions: rules.params.permissions,
             next: 0,
         })
     }
@@ -367,7 +368,7 @@ impl<'a> Replay<'a> {
     /// When it is not valid at its place, the state cannot be read, or the time is over.
     pub fn skip(&mut self, tx: &Transaction) -> Result<(), TraceError> {
         self.permit(tx)?;
-        self.evm.ctx.chain.restart();
+        begin_transaction(&mut self.evm);
         let executed = self.evm.transact(tx_env(tx));
         let executed = executed.map_err(|error| refusal(error, &self.evm.ctx, self.base_fee))?;
         self.evm.commit(executed.state);

@@ -6,10 +6,13 @@
 
 use alloy_eips::eip7702::{Authorization, SignedAuthorization};
 use alloy_primitives::{Address, Signature, U256, hex, keccak256};
+use axolotl_common::limits::MAX_MAX_CODE_BYTES;
 use serde_json::{Map, Value, json};
 
 /// Contracts with large storage.
 pub const LARGE_CONTRACTS: usize = 10;
+/// Address of the first contract of the largest size, as a number.
+const LONG_CODE_FROM: u64 = 1 << 32;
 /// Gas that a set-code transaction pays for each authorisation, and for being a transaction.
 const AUTHORIZATION_GAS: u64 = 25_000;
 const TRANSACTION_GAS: u64 = 21_000;
@@ -76,6 +79,45 @@ pub fn alloc(rows: &[Row], slots: u64) -> Map<String, Value> {
     alloc
 }
 
+/// Returns so many contracts of the largest size. All differ, and their jump destinations are the slowest to find.
+pub fn long_contracts(count: u64) -> Map<String, Value> {
+    let mut noise = keccak256("noise");
+    let mut code: Vec<u8> = Vec::new();
+    while code.len() < MAX_MAX_CODE_BYTES as usize {
+        noise = keccak256(noise);
+        code.extend(
+            noise
+                .iter()
+                .map(|byte| [op::JUMPDEST, op::PUSH0, op::PUSH0 + 1][usize::from(byte % 3)]),
+        );
+    }
+    let contract = |n: u64| {
+        code[..8].copy_from_slice(&n.to_be_bytes());
+        let address = Address::from_word(U256::from(LONG_CODE_FROM + n).into());
+        (
+            address.to_string(),
+            json!({"balance": "0x0", "nonce": 1, "code": hex::encode_prefixed(&code)}),
+        )
+    };
+    (0..count).map(contract).collect()
+}
+
+/// Rows for a chain with the largest `maxCodeBytes`, and with `count` of [`long_contracts`].
+pub fn long_code_rows(gas: u64, count: u64) -> Vec<Row> {
+    let mut load = Code::default();
+    for n in 0..count {
+        load = load
+            .push(LONG_CODE_FROM + n)
+            .ops(&[op::EXTCODESIZE, op::POP]);
+    }
+    let rows = [
+        Row::new("EXTCODESIZE of cold contracts of 64 KiB", load, &[]),
+        creating("CREATE of 128 KiB", 2 * MAX_MAX_CODE_BYTES, false),
+        creating("CREATE2 of 128 KiB", 2 * MAX_MAX_CODE_BYTES, true),
+    ];
+    rows.map(|row| Row { gas, ..row }).into()
+}
+
 mod op {
     pub(super) const STOP: u8 = 0x00;
     pub(super) const ADD: u8 = 0x01;
@@ -90,6 +132,7 @@ mod op {
     pub(super) const CALLDATASIZE: u8 = 0x36;
     pub(super) const CALLDATACOPY: u8 = 0x37;
     pub(super) const CODECOPY: u8 = 0x39;
+    pub(super) const EXTCODESIZE: u8 = 0x3b;
     pub(super) const BLOCKHASH: u8 = 0x40;
     pub(super) const NUMBER: u8 = 0x43;
     pub(super) const POP: u8 = 0x50;
@@ -400,35 +443,35 @@ fn precompiles() -> Vec<Row> {
     ]
 }
 
+/// Creates contracts from init code of so many bytes.
+fn creating(name: &'static str, bytes: u64, salted: bool) -> Row {
+    let create = |code: Code| {
+        let code = if salted {
+            code.counter().ops(&[op::GAS, op::ADD])
+        } else {
+            code
+        };
+        let create = if salted { op::CREATE2 } else { op::CREATE };
+        code.push(bytes).push(0).push(0).ops(&[create, op::POP])
+    };
+    // Jump destinations without end after a STOP: the slowest to look through, nothing to run.
+    let program = |at: u64| {
+        Code::default()
+            .push(bytes)
+            .push_bytes(&(at as u16).to_be_bytes())
+            .push(0)
+            .op(op::CODECOPY)
+            .ops(&[op::PUSH0, op::PUSH0, op::MSTORE8])
+            .repeat(100_000, create)
+    };
+    let mut code = program(program(0).0.len() as u64);
+    code.0.resize(code.0.len() + bytes as usize, op::JUMPDEST);
+    Row::new(name, code, &[])
+}
+
 /// Instructions, each in a loop.
 fn instructions() -> Vec<Row> {
-    const INIT_CODE: u64 = 49_152;
     let start = Code::default;
-    let init = |name, salted: bool| {
-        let create = |code: Code| {
-            let code = if salted {
-                code.counter().ops(&[op::GAS, op::ADD])
-            } else {
-                code
-            };
-            let create = if salted { op::CREATE2 } else { op::CREATE };
-            code.push(INIT_CODE).push(0).push(0).ops(&[create, op::POP])
-        };
-        // Jump destinations without end after a STOP: the slowest to look through, nothing to run.
-        let program = |at: u64| {
-            start()
-                .push(INIT_CODE)
-                .push_bytes(&(at as u16).to_be_bytes())
-                .push(0)
-                .op(op::CODECOPY)
-                .ops(&[op::PUSH0, op::PUSH0, op::MSTORE8])
-                .repeat(100_000, create)
-        };
-        let mut code = program(program(0).0.len() as u64);
-        code.0
-            .resize(code.0.len() + INIT_CODE as usize, op::JUMPDEST);
-        Row::new(name, code, &[])
-    };
     vec![
         Row::new(
             "KECCAK256 of 4 KiB",
@@ -509,8 +552,8 @@ fn instructions() -> Vec<Row> {
             }),
             &[],
         ),
-        init("CREATE of 48 KiB", false),
-        init("CREATE2 of 48 KiB", true),
+        creating("CREATE of 48 KiB", 49_152, false),
+        creating("CREATE2 of 48 KiB", 49_152, true),
         Row::new(
             "calls as deep as the gas goes",
             start().repeat(5_000, |code| code.call(None, None, 0)),

@@ -7,11 +7,11 @@ use alloy_eips::{
     eip7910::{EthConfig, EthForkConfig, SystemContract},
 };
 use alloy_primitives::{B256, Bytes, U64};
-use axolotl_common::Height;
+use axolotl_common::{Height, ParamsSchedule};
 use axolotl_ledger::{Rules, precompiles};
 use serde::{Deserialize, Serialize};
 
-use crate::{Answer, Rpc, call::RpcCall};
+use crate::{Answer, Rpc, call::RpcCall, error::RpcError};
 
 /// The rules from `fork` on, or from block 0 on.
 fn fork(rpc: &Rpc, rules: Rules) -> EthForkConfig {
@@ -39,6 +39,16 @@ fn fork(rpc: &Rpc, rules: Rules) -> EthForkConfig {
     }
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Config {
+    #[serde(flatten)]
+    forks: EthConfig,
+    /// Absent until a record has changed the parameters of the genesis, or scheduled that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    axolotl_params: Option<ParamsSchedule>,
+}
+
 /// `eth_config` (EIP-7910).
 pub(crate) fn config(rpc: &RpcCall) -> Answer {
     let forks = rpc.chain().forks().unwrap_or_default();
@@ -46,10 +56,16 @@ pub(crate) fn config(rpc: &RpcCall) -> Answer {
     let now = Rules::of_fork(forks.in_force).unwrap_or(Rules::Osaka);
     let is_to_come = now < Rules::Osaka && rpc.chain().spec().osaka_time.is_some();
     let next = is_to_come.then(|| fork(rpc, Rules::Osaka));
-    rpc.json(&EthConfig {
-        current: fork(rpc, now),
-        last: next.clone(),
-        next,
+    let params = rpc.chain().params().map_err(RpcError::internal)?;
+    let params = params.seen_from(rpc.chain().head().height().next());
+    let first = ParamsSchedule::from(rpc.chain().spec().genesis_params());
+    rpc.json(&Config {
+        forks: EthConfig {
+            current: fork(rpc, now),
+            last: next.clone(),
+            next,
+        },
+        axolotl_params: (params != first).then_some(params),
     })
 }
 

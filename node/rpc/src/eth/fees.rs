@@ -38,7 +38,7 @@ pub(crate) struct TipCache {
 
 /// Base fee of the block after `head`, wei per gas.
 pub(crate) fn next_fee(rpc: &Rpc, head: &Head) -> u64 {
-    next_base_fee(&head.header, rpc.chain().spec().base_fee_floor)
+    next_base_fee(&head.header, rpc.chain().params_above(head).base_fee_floor)
 }
 
 /// `eth_gasPrice`: what a transaction without fee fields should offer.
@@ -65,7 +65,7 @@ pub(crate) fn blob_base_fee(rpc: &RpcCall) -> Answer {
 
 /// A tip that gets a transaction into the next blocks.
 pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
-    if rpc.chain().spec().base_fee_floor == 0 {
+    if rpc.chain().next_params().base_fee_floor == 0 {
         return Ok(0);
     }
     let head = rpc.chain().head();
@@ -165,6 +165,8 @@ impl History {
         }
         history.oldest_block = newest + 1 - count;
         let mut reward = Vec::new();
+        // Read before the block above the newest is looked for: if there is none, this is its floor.
+        let floor = rpc.chain().next_params().base_fee_floor;
         let mut next = 0;
         for height in history.oldest_block..=newest {
             rpc.call_deadline.check()?;
@@ -181,7 +183,11 @@ impl History {
             if let Some(percentiles) = &self.percentiles {
                 reward.push(at_percentiles(rewards(&stored), percentiles));
             }
-            next = next_base_fee(header, rpc.chain().spec().base_fee_floor);
+            next = next_base_fee(header, floor);
+        }
+        // The floor may have been another one then.
+        if let Some(above) = rpc.block_at(newest + 1)? {
+            next = above.block.header.base_fee_per_gas.unwrap_or_default();
         }
         history.base_fee_per_gas.push(next.into());
         history.base_fee_per_blob_gas.push(BLOB_BASE_FEE);

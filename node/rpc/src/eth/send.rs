@@ -122,6 +122,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
     if txpool.check_new(&hash).is_err() {
         return Ok(None);
     }
+    txpool.check_size(raw).map_err(refused)?;
     let tx = txpool.decode(&hash, raw).map_err(refused)?;
     let state = rpc.state(BlockParam::Latest)?;
     let account = account_in(&*state, &tx.sender())?;
@@ -168,7 +169,7 @@ fn sender_state(
     Ok(SenderState {
         nonce: account.as_ref().map_or(0, |account| account.nonce),
         balance: account.map_or(U256::ZERO, |account| account.balance),
-        role: Role::of(rpc.chain().spec(), state, sender).map_err(RpcError::internal)?,
+        role: Role::of(&rpc.chain().next_params(), state, sender).map_err(RpcError::internal)?,
     })
 }
 

@@ -27,7 +27,7 @@ const HEADER_BYTES: usize = MAGIC.len() + 2 * (SALT_BYTES + 4);
 const RECORD_HEADER_BYTES: usize = 12;
 // The pool's count of a transaction, overhead and twice its bytes, bounds twice its record.
 const _: () = assert!(TX_OVERHEAD_BYTES >= 2 * (RECORD_HEADER_BYTES + 1));
-/// A longer record is damage: the largest transaction has 128 KiB.
+/// A longer record is damage: the largest transaction has 480 KiB.
 const RECORD_MAX_BYTES: usize = 1 << 20;
 
 const KIND_TRANSACTION: u8 = 1;

@@ -1,10 +1,10 @@
 //! Signs planned records, and follows the epochs that nodes report.
 
-use axolotl_common::{ForkChange, Member, PublicKey, SignedRecord, registry_api::Directive};
+use axolotl_common::{Member, PublicKey, SignedRecord, registry_api::Directive};
 
 use crate::{
     membership::{Source, disruption::Budget},
-    observe::{budget, fences, forks},
+    observe::{budget, fences, rule_changes},
     state::State,
     types::{
         effect::{Effect, Output},
@@ -78,7 +78,8 @@ impl Records<'_> {
         }
     }
 
-    /// Signs a record with these members, unless the pending one names them. One that changes forks replaces no other.
+    /// Signs a record with these members, unless the pending one names them. See
+    /// [`Chain::sign_rules`](crate::membership::chain::Chain::sign_rules) for one that changes forks or parameters.
     pub(crate) fn propose(&mut self, members: Vec<Member>, why: SeatChange) {
         let now = self.out.at.now;
         // Earlier actions of the plan may have taken longer than the lease lasts.
@@ -89,10 +90,9 @@ impl Records<'_> {
         let Some(chain) = self.state.membership.chain() else {
             return;
         };
-        let signed = match why {
-            SeatChange::Fork { .. } if chain.pending.is_some() => None,
-            SeatChange::Fork { change } => Some(chain.sign_fork(change, head, self.settings)),
-            _ => chain.sign_next(members, head, self.settings),
+        let signed = match why.rules() {
+            Some(kind) => chain.sign_rules(kind, head, self.settings),
+            None => chain.sign_next(members, head, self.settings),
         };
         let Some(signed) = signed else {
             return;
@@ -102,19 +102,19 @@ impl Records<'_> {
         self.out.event(&Occurrence::EpochSigned { epoch, why });
     }
 
-    /// Signs a record that activates a fork, or cancels that. The caller reports the decision.
-    pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<Occurrence, Refusal> {
+    /// Signs a record that changes forks or parameters. The caller reports the decision.
+    pub(crate) fn change_rules(&mut self, why: SeatChange) -> Result<Occurrence, Refusal> {
         let now = self.out.at.now;
-        forks::check_forks(self.state, change, now)?;
+        rule_changes::check(self.state, &why, now)?;
         let chain = self.state.membership.chain();
-        let chain = chain.filter(|chain| chain.pending.is_none());
-        let Some(chain) = chain.filter(|_| self.state.recovering.is_none()) else {
-            return Err(Refusal::ValidatorsChange);
-        };
-        let signed = chain.sign_fork(change, self.state.head(now), self.settings);
+        let chain = chain.filter(|_| self.state.recovering.is_none());
+        let sign = |kind| chain?.sign_rules(kind, self.state.head(now), self.settings);
+        let signed = why
+            .rules()
+            .and_then(sign)
+            .ok_or(Refusal::ValidatorsChange)?;
         let epoch = signed.record.number;
         self.state.membership.add(signed, Source::Planner, self.out);
-        let why = SeatChange::Fork { change };
         Ok(Occurrence::EpochSigned { epoch, why })
     }
 }

@@ -130,8 +130,9 @@ impl Streams<'_> {
         let node = self.state.nodes.all().get(&stream.label);
         let node = node.filter(|node| node.live.stream == stream.number)?;
         let to = node.record.public_key;
-        // Earlier releases cannot read a record about a fork.
+        // Earlier releases cannot read a record about a fork, or about parameters.
         let reads_forks = node.record.versions.fork > Fork::PRAGUE;
+        let reads_params = node.record.versions.params > 0;
         let mut orders = Vec::new();
         // Sent first: the node judges by it whether it accepts the rest.
         let start = self.recovery.memory().starts.last().copied();
@@ -160,7 +161,11 @@ impl Streams<'_> {
         }
         let pending = chain.and_then(|chain| chain.pending.as_ref());
         let is_readable = |signed: &&SignedRecord| {
-            let is_known = reads_forks || !matches!(signed.record.kind, RecordKind::Fork(_));
+            let is_known = match signed.record.kind {
+                RecordKind::Fork(_) => reads_forks,
+                RecordKind::Params(_) => reads_params,
+                _ => true,
+            };
             is_known && !signed.signature.is_missing()
         };
         let pending = pending.filter(is_readable);

@@ -114,6 +114,10 @@ impl Upgrader<'_> {
             let (fork, known) = (rollout::fork_between(self.state, &upgrade)?, upgrade.fork);
             Some((node.clone(), Setback::ForkActivated { fork, known }))
         });
+        let barrier = barrier.or_else(|| {
+            rollout::params_between(self.state, &upgrade)
+                .then(|| (node.clone(), Setback::ParamsChanged))
+        });
         if is_back || barrier.is_some() {
             let (node, why) = barrier.unwrap_or((node, why));
             self.put(Upgrade {
@@ -218,6 +222,7 @@ impl Upgrader<'_> {
                 let versions: Vec<Versions> = versions.collect();
                 let formats = versions.iter().map(|versions| versions.data_format);
                 let forks = versions.iter().map(|versions| versions.fork);
+                let params = versions.iter().map(|versions| versions.params);
                 Upgrade {
                     release,
                     name: request.release.clone(),
@@ -231,6 +236,7 @@ impl Upgrader<'_> {
                         _ => formats.max().unwrap_or_default(),
                     },
                     fork: forks.max().unwrap_or_default(),
+                    params: params.max().unwrap_or_default(),
                     turn: None,
                     fault: None,
                 }
@@ -268,6 +274,9 @@ impl Upgrader<'_> {
                 if let Some(fork) = rollout::fork_between(self.state, &upgrade) {
                     let known = upgrade.fork;
                     return Err(Refusal::ForkBetween { fork, known }.into());
+                }
+                if rollout::params_between(self.state, &upgrade) {
+                    return Err(Refusal::ParamsBetween.into());
                 }
                 // The node whose turn it is goes back first, and has the whole time for it.
                 self.state.upgrades.reset_clock();

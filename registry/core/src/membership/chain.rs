@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    Authorities, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule, Hash, Height, Member, NodeId,
-    PublicKey, SignedRecord, ValidatorSet, VolumeId,
+    Authorities, ChainParams, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule, Hash, Height,
+    Member, NodeId, ParamsChange, ParamsSchedule, PublicKey, SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind},
+    params::PARAMS_VERSION,
     recovery::Sets,
 };
 
@@ -48,6 +49,10 @@ pub struct Chain {
     pub validators: ValidatorSet,
     /// Forks that the records up to the epoch in force activate.
     pub forks: ForkSchedule,
+    /// Parameters that the genesis and those records set.
+    pub params: ParamsSchedule,
+    /// The last parameter record among those records.
+    pub params_epoch: Option<Epoch>,
     /// The newest signed record, if it is not in force yet. Planned ones that it replaced may still be carried by a
     /// block: see [`Self::waiting`].
     pub pending: Option<SignedRecord>,
@@ -87,6 +92,8 @@ impl Chain {
             named: validators.members().iter().map(|m| m.public_key).collect(),
             bases: BTreeSet::new(),
             authorities: document.axolotl().authorities(),
+            params: ChainParams::of_genesis(&document).into(),
+            params_epoch: None,
             document,
             records: [(record.record.number, record)].into(),
             validators,
@@ -117,6 +124,7 @@ impl Chain {
         }
         self.pending = None;
         self.forks = self.forks_in_force();
+        (self.params, self.params_epoch) = self.params_in_force();
     }
 
     /// Returns the records from the one in force down to the genesis, without those that came to nothing.
@@ -151,20 +159,49 @@ impl Chain {
         forks
     }
 
-    /// Returns the last signed change of forks, if a block carried another record in its place. One that expired was
-    /// refused by the validators, and does not count.
-    pub fn displaced_fork(&self) -> Option<ForkChange> {
+    /// Returns the parameters that the records up to the one in force set, and the last of these records.
+    fn params_in_force(&self) -> (ParamsSchedule, Option<Epoch>) {
+        let changes = self
+            .succession()
+            .filter_map(|record| Some((record.number, record.kind.params()?)));
+        let changes: Vec<(Epoch, &ParamsChange)> = changes.collect();
+        let first = ParamsSchedule::from(ChainParams::of_genesis(&self.document));
+        // Values without a height came with their epoch, whichever block carried the record.
+        let apply = |schedule: ParamsSchedule, (_, change): &(Epoch, &ParamsChange)| {
+            schedule.after(change, Height(0))
+        };
+        let last = changes.first().map(|(epoch, _)| *epoch);
+        (changes.iter().rev().fold(first, apply), last)
+    }
+
+    /// Whether the records reach back to the genesis. After a restart from a snapshot they do not.
+    pub fn has_all_records(&self) -> bool {
+        self.succession()
+            .any(|record| record.kind == RecordKind::Genesis)
+    }
+
+    /// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
+    pub fn params_version(&self) -> u32 {
+        let is_signed = self
+            .waiting()
+            .any(|signed| signed.record.kind.params().is_some());
+        match self.params_epoch.is_some() || is_signed {
+            true => PARAMS_VERSION,
+            false => 0,
+        }
+    }
+
+    /// Returns the kind of the last signed record that `is_meant`, if a block carried another record in its place. One that
+    /// expired was refused by the validators, and does not count.
+    pub fn displaced(&self, is_meant: impl Fn(&RecordKind) -> bool) -> Option<&RecordKind> {
         let mut newest = self.records.values().rev().map(|signed| &signed.record);
-        let (displaced, change) = newest.find_map(|record| match record.kind {
-            RecordKind::Fork(change) => Some((record, change)),
-            _ => None,
-        })?;
+        let displaced = newest.find(|record| is_meant(&record.kind))?;
         let later = self.succession();
         let later = later.take_while(|record| record.number > displaced.number);
         let carried = later.last()?;
         let is_displaced = carried.succeeds == displaced.succeeds
             && displaced.expiry_height > Some(carried.base_height);
-        (is_displaced && self.pending.is_none()).then_some(change)
+        (is_displaced && self.pending.is_none()).then_some(&displaced.kind)
     }
 
     /// Returns the newest fork that a node must know to follow the chain, once every signed record is in force.
@@ -294,7 +331,10 @@ impl Chain {
         settings: &Settings,
     ) -> Option<SignedRecord> {
         let pending = self.pending.as_ref().map(|signed| &signed.record);
-        if pending.is_some_and(|record| record.kind.stands_alone() || record.members == members) {
+        // A parameter record may wait for an approval that never comes.
+        let has_them =
+            |record: &EpochRecord| record.members == members && record.kind.params().is_none();
+        if pending.is_some_and(|record| record.kind.stands_alone() || has_them(record)) {
             return None;
         }
         // Records expire in the order in which they were signed.
@@ -302,10 +342,39 @@ impl Chain {
         Some(self.sign(RecordKind::Planned, members, head, settings))
     }
 
-    /// Signs a record that changes the forks of the chain, and no validator.
-    pub fn sign_fork(&self, change: ForkChange, head: Height, settings: &Settings) -> SignedRecord {
+    /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` when another record
+    /// is pending: only a parameter record replaces one, which must be a parameter record that expires no later.
+    pub fn sign_rules(
+        &self,
+        kind: RecordKind,
+        head: Height,
+        settings: &Settings,
+    ) -> Option<SignedRecord> {
         let members = self.validators.members().to_vec();
-        self.sign(RecordKind::Fork(change), members, head, settings)
+        let Some(pending) = self.pending.as_ref().map(|signed| &signed.record) else {
+            return Some(self.sign(kind, members, head, settings));
+        };
+        let head = head.max(pending.base_height);
+        let replaces = kind.params().is_some()
+            && pending.kind.params().is_some()
+            && self.unsigned().is_none()
+            && pending.expiry_height <= Some(self.expiry(&kind, head));
+        replaces.then(|| self.sign(kind, members, head, settings))
+    }
+
+    /// Returns the height from which a record that is signed now is void.
+    fn expiry(&self, kind: &RecordKind, head: Height) -> Height {
+        let delay = self.document.axolotl().change_delay().as_secs();
+        let lifetime = RECORD_LIFETIME_BLOCKS + delay * MAX_BLOCKS_PER_SECOND;
+        // Once a height has come, no block may carry the record that names it, nor cancel that.
+        let void_from = match kind {
+            RecordKind::Fork(ForkChange::Activate(next)) => Some(next.height),
+            RecordKind::Fork(ForkChange::Cancel) => self.forks.next.map(|next| next.height),
+            RecordKind::Params(ParamsChange::Set(request)) => request.height,
+            RecordKind::Params(ParamsChange::Cancel) => self.params.next.map(|next| next.height),
+            _ => None,
+        };
+        Height(head.0 + lifetime).min(void_from.unwrap_or(Height(MAX_HEIGHT)))
     }
 
     fn sign(
@@ -315,23 +384,15 @@ impl Chain {
         head: Height,
         settings: &Settings,
     ) -> SignedRecord {
-        let delay = self.document.axolotl().change_delay().as_secs();
-        let lifetime = RECORD_LIFETIME_BLOCKS + delay * MAX_BLOCKS_PER_SECOND;
         let newest = self.records.keys().next_back().copied().unwrap_or_default();
-        // Once a fork has come, no block may carry its activation, nor cancel it.
-        let next = match kind {
-            RecordKind::Fork(ForkChange::Activate(next)) => Some(next),
-            RecordKind::Fork(ForkChange::Cancel) => self.forks.next,
-            _ => None,
-        };
-        let void_from = next.map_or(Height(MAX_HEIGHT), |next| next.height);
+        let expiry = self.expiry(&kind, head);
         let record = EpochRecord {
             number: Epoch(newest.0 + 1),
             kind,
             succeeds: self.validators.record_hash(),
             members,
             base_height: head,
-            expiry_height: Some(Height(head.0 + lifetime).min(void_from)),
+            expiry_height: Some(expiry),
             handover: None,
         };
         settings.sign(&self.document.chain(), record)

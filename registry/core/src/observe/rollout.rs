@@ -164,6 +164,12 @@ pub(crate) fn fork_between(state: &State, upgrade: &Upgrade) -> Option<Fork> {
     (fork > upgrade.fork).then_some(fork)
 }
 
+/// Returns whether the chain has a parameter record that the release before cannot follow.
+pub(crate) fn params_between(state: &State, upgrade: &Upgrade) -> bool {
+    let chain = state.membership.chain();
+    chain.is_some_and(|chain| chain.params_version() > upgrade.params)
+}
+
 /// Returns a node whose data the release before cannot read any more, with the format of the data.
 pub(crate) fn converted(state: &State, upgrade: &Upgrade) -> Option<(NodeId, u32)> {
     state.fleet.managed().values().find_map(|managed| {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{Height, NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, candidates, candidates::stage, exits, expiry, fences, forks, forming, history, load,
-    places, refusals, rollout, seats, spares,
+    archives, candidates, candidates::stage, exits, expiry, fences, forming, history, load, places,
+    refusals, rollout, rule_changes, seats, spares,
 };
 use crate::{
     Now,
@@ -88,7 +88,7 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
                 replaceable_at: chain.replaceable_at(),
             })
         }),
-        displaced_fork: forks::displaced_fork(state, now),
+        displaced_rules: rule_changes::displaced(state, now),
         recovering: state.recovering.clone(),
         candidates,
         places: state

@@ -118,6 +118,7 @@ fn beat_reaching(state: &mut State, now: Now, i: u8, height: u64, others: &[u8])
         tx_pool_queued: 0,
         data_lost: false,
         archive: false,
+        params: None,
         history: None,
         peers: 0,
         reachable: others.iter().map(|other| key(*other).public()).collect(),

@@ -3,9 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use axolotl_common::{
-    Epoch, ForkChange, Member, NodeId, QuorumRule, Zone, registry_api::UpgradePhase,
-};
+use axolotl_common::{Epoch, Member, NodeId, QuorumRule, Zone, registry_api::UpgradePhase};
 
 pub use crate::types::kept::KeptStep;
 use crate::{
@@ -202,8 +200,8 @@ pub struct Observed {
     pub seats: Vec<Seat>,
     /// The newest signed record, if no block carries it yet.
     pub pending: Option<PendingChange>,
-    /// The change of forks that is to be signed again, because another record was carried in its place.
-    pub displaced_fork: Option<ForkChange>,
+    /// The change of forks or parameters that is to be signed again, because another record was carried in its place.
+    pub displaced_rules: Option<crate::types::plan::SeatChange>,
     /// The recovery under way: it decides about the members, the planner prepares replacements.
     pub recovering: Option<Recovering>,
     /// Nodes that may become validators, in the order in which they are used.

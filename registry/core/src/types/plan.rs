@@ -3,7 +3,8 @@
 use std::fmt;
 
 use axolotl_common::{
-    Epoch, ForkChange, Member, NodeId, PublicKey,
+    Epoch, ForkChange, Member, NodeId, ParamsChange, PublicKey,
+    membership::RecordKind,
     registry_api::{Notice, RecoveryPhase},
 };
 use serde::Serialize;
@@ -118,6 +119,22 @@ pub enum SeatChange {
         /// What changes.
         change: ForkChange,
     },
+    /// The members stay the same: the record changes the parameters of the chain.
+    Params {
+        /// What changes.
+        change: ParamsChange,
+    },
+}
+
+impl SeatChange {
+    /// Returns the kind of the record, if it changes forks or parameters.
+    pub(crate) fn rules(&self) -> Option<RecordKind> {
+        match self {
+            Self::Fork { change } => Some(RecordKind::Fork(*change)),
+            Self::Params { change } => Some(RecordKind::Params(change.clone())),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for SeatChange {
@@ -141,6 +158,7 @@ impl fmt::Display for SeatChange {
             Self::Fork {
                 change: ForkChange::Cancel,
             } => f.write_str("the pending fork activation is cancelled"),
+            Self::Params { change } => change.fmt(f),
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use axolotl_common::{
-    ChainId, Epoch, Fork, Hash, Height, NodeId, forks::ForkChangeFault, tokens::TokenId,
+    ChainId, Epoch, Fork, Hash, Height, NodeId, forks::ForkChangeFault, params::ParamsFault,
+    tokens::TokenId,
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -300,6 +301,37 @@ pub enum Refusal {
     ForkRefused {
         /// Cause.
         fault: ForkChangeFault,
+    },
+    /// The chain has a parameter record that the earlier release cannot follow.
+    #[error(
+        "the chain has changed its parameters, which the previous release does not support: rollback is not possible; \
+         upgrade to a newer release"
+    )]
+    ParamsBetween,
+    /// Validators run a release that does not know parameter records.
+    #[error(
+        "{} would stop at a parameter change, which their release does not support; upgrade them first",
+        names(.nodes, ", ")
+    )]
+    ParamsUnknown {
+        /// The validators.
+        nodes: Vec<NodeId>,
+    },
+    /// The parameters would apply before a block can announce them.
+    #[error(
+        "height {height} is too soon; name {earliest} or later, or no height for the earliest possible one"
+    )]
+    ParamsTooSoon {
+        /// Height in the request.
+        height: Height,
+        /// Lowest height that can be named.
+        earliest: Height,
+    },
+    /// The chain cannot change its parameters like this.
+    #[error("{fault}")]
+    ParamsRefused {
+        /// Cause.
+        fault: ParamsFault,
     },
     /// Another record waits for a block, or the registry must sign none.
     #[error(

@@ -40,6 +40,9 @@ pub struct Upgrade {
     /// Newest fork of Ethereum that the release before can follow from a record on.
     #[serde(default)]
     pub fork: Fork,
+    /// Version of the parameter records that the release before can follow.
+    #[serde(default)]
+    pub params: u32,
     /// The managed node whose turn it is.
     pub turn: Option<NodeId>,
     /// The node that did not vote, and why.
@@ -117,6 +120,8 @@ pub enum Setback {
         /// Newest fork that the earlier release knows.
         known: Fork,
     },
+    /// The chain has a parameter record that the earlier release cannot follow.
+    ParamsChanged,
 }
 
 impl fmt::Display for Setback {
@@ -131,7 +136,7 @@ impl fmt::Display for Setback {
             }
             Self::ReleaseIncompatible => {
                 f.write_str(
-                    "it shares no protocol version with another validator, or does not support a fork that the chain has activated",
+                    "it shares no protocol version with another validator, or does not support a fork or parameter change of the chain",
                 )
             }
             Self::AnotherFailed { validator } => {
@@ -140,6 +145,9 @@ impl fmt::Display for Setback {
             Self::DataConverted { found, known } => write!(
                 f,
                 "its data now has format {found}, and the previous release supports up to {known}: it cannot be rolled back"
+            ),
+            Self::ParamsChanged => f.write_str(
+                "the chain has since changed its parameters, which the previous release does not support: rollback is not possible",
             ),
             Self::ForkActivated { fork, known } => write!(
                 f,

@@ -98,6 +98,44 @@ fn no_node_goes_back_across_a_fork() {
 }
 
 #[test]
+fn parameters_change_between_releases_that_know_them() {
+    let mut network = Network::new(4);
+    let (gas, signed) = (Some(30_000_000), "epoch_signed");
+    assert_eq!(code(network.set_gas_limit(gas, None)), "params_unknown");
+    network.upgrade("good", false).unwrap();
+    network.run(LONG, Network::knows_next_fork);
+    network.change(UpgradeChange::Pause).unwrap();
+    assert_eq!(code(network.set_gas_limit(gas, Some(1))), "params_too_soon");
+    assert_eq!(code(network.set_gas_limit(Some(1), None)), "params_refused");
+    assert_eq!(code(network.set_gas_limit(None, None)), "params_refused");
+    assert_eq!(code(network.set_gas_limit(gas, None)), signed);
+    assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
+    // A record must not expire before the one that it replaces.
+    let soon = Some(network.status().height.0 + 500);
+    assert_eq!(code(network.set_gas_limit(gas, soon)), "validators_change");
+    assert_eq!(code(network.set_gas_limit(None, None)), signed);
+    network.carry();
+    let first = network.status().params.unwrap().in_force;
+    assert_ne!(Some(first.gas_limit), gas);
+
+    assert_eq!(code(network.set_gas_limit(gas, Some(100_000))), signed);
+    network.carry();
+    assert_eq!(
+        network.status().params.unwrap().next.unwrap().height,
+        Height(100_000)
+    );
+    assert_eq!(code(network.set_gas_limit(None, None)), signed);
+    network.carry();
+    assert_eq!(code(network.set_gas_limit(gas, None)), signed);
+    network.carry();
+    network.restart_registry();
+    let params = network.status().params.unwrap();
+    assert_eq!((Some(params.in_force.gas_limit), params.next), (gas, None));
+    assert_eq!(params.warnings[0].code, "slow_blocks");
+    assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
+}
+
+#[test]
 fn no_record_that_cancels_a_fork_outlives_its_height() {
     let mut network = Network::new(4);
     network.upgrade("good", false).unwrap();

@@ -10,7 +10,7 @@ use axolotl_common::{
     },
 };
 
-use super::{discovery::first_address, zones};
+use super::{discovery::first_address, params::params, zones};
 use crate::{
     Now,
     fleet::lifecycle::Managed,
@@ -262,6 +262,8 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
                 .forks
                 .seen_from(next, Fork::of_genesis(&chain.document))
         }),
+        params: (state.membership.chain())
+            .map(|chain| Box::new(params(state, chain, state.head(now)))),
         height: nodes
             .values()
             .map(|node| node.height)

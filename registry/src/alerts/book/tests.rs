@@ -69,6 +69,7 @@ fn status(failed: u64) -> StatusResponse {
         quorum: 3,
         epoch: Epoch(1),
         forks: None,
+        params: None,
         height: Height(7),
         leader: None,
         recovery: None,

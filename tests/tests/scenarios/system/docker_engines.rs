@@ -102,7 +102,10 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     .await?;
     let ask = "curl --noproxy '*' -sSf http://127.0.0.1:9090/membership";
     let membership: MembershipResponse = serde_json::from_str(&machines.run(REGISTRY, ask).await?)?;
-    let mut kinds = membership.records.iter().map(|signed| signed.record.kind);
+    let mut kinds = membership
+        .records
+        .iter()
+        .map(|signed| signed.record.kind.clone());
     ensure!(
         kinds.any(|kind| kind == RecordKind::Recovery),
         "no recovery"

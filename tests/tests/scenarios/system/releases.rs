@@ -247,6 +247,32 @@ async fn the_chain_of_c010081_opens_and_heals() -> anyhow::Result<()> {
     isolated("c010081", opens_and_heals).await
 }
 
+#[tokio::test]
+async fn the_chain_of_c010081_changes_its_gas_limit() -> anyhow::Result<()> {
+    isolated("c010081", async |home: &Released| {
+        let gateway = home.start().await?;
+        check_validators(home, VALIDATORS).await?;
+        run(Command::new(binaries::axolotl()?)
+            .args([
+                "registry",
+                "params",
+                "set",
+                "gas-limit=30000000",
+                "--data-dir",
+            ])
+            .arg(home.path().join("registry")))
+        .await?;
+        load::transact(&gateway, 2, START).await?;
+        let head = gateway
+            .call("eth_getBlockByNumber", json!(["latest", false]))
+            .await?;
+        ensure!(head["gasLimit"] == format!("{:#x}", 30_000_000), "{head}");
+        home.check_answers(&gateway).await?;
+        home.stop().await
+    })
+    .await
+}
+
 /// All validators crashed after voting for the last block and before storing it. Had they forgotten their votes, they would now
 /// decide a block with a later timestamp.
 #[tokio::test]

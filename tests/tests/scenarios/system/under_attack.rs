@@ -92,11 +92,16 @@ async fn attack(chain: &mut Chain, rows: &[Row], deadline: Duration) -> anyhow::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn honest_transfers_are_final_beside_every_hostile_transaction() -> anyhow::Result<()> {
-    let rows = rows::rows(TRANSACTION_GAS_CAP);
+    // The long form has more code than a transaction may load.
+    let contracts = if soak() { 1_200 } else { 48 };
+    let mut rows = rows::rows(TRANSACTION_GAS_CAP);
+    rows.extend(rows::long_code_rows(TRANSACTION_GAS_CAP, contracts));
+    let mut alloc = rows::alloc(&rows, slots());
+    alloc.extend(rows::long_contracts(contracts));
     let mut chain = Chain::start(Rules {
         gas_limit: None,
         osaka: true,
-        alloc: rows::alloc(&rows, slots()),
+        alloc,
     })
     .await?;
     for row in alone(&rows) {

@@ -25,6 +25,8 @@ impl Turn<'_> {
             height: self.situation.head.height.next(),
             forks: self.situation.forks,
             genesis_fork: self.config.seats.genesis_fork,
+            params: &self.situation.params,
+            fixed_params: &self.config.seats.fixed_params,
         };
         let view = SeatView {
             chain,

@@ -56,6 +56,7 @@ pub(super) fn start(height: u64, validators: &Arc<ValidatorSet>) -> HeightStart 
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
+        limits: None,
         last_builder: Some(key(2).public()),
         successor: None,
         previous_validators: None,

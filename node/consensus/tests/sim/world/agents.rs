@@ -96,6 +96,7 @@ impl World {
             unfit: None,
             data_lost: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
+            params: chain.params,
             peers: self.peers(node),
             closed: closed.collect(),
             running: since(running.since),

@@ -134,6 +134,7 @@ impl World {
             self.invariants.stored(node, chain, &stored)?;
             Invariants::submitted(&self.submitted, &stored)?;
             self.check_seats(&stored)?;
+            self.check_params(&stored)?;
         }
         if let BlockProof::Certificate(certificate) = &proof
             && certificate.round.0 > 0

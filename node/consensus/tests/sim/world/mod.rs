@@ -19,6 +19,7 @@ mod lives;
 mod loss;
 mod offers;
 mod outages;
+mod params;
 mod phases;
 mod reads;
 mod registries;

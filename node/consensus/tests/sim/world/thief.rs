@@ -32,7 +32,7 @@ const DEAD: usize = 60;
 const HIGH_ATTEMPT: u64 = 1_000;
 
 /// Numbers of the offline keys.
-const OFFLINE: [usize; 3] = [210, 211, 212];
+pub(super) const OFFLINE: [usize; 3] = [210, 211, 212];
 /// Longer than any run: what must wait for its time never takes force.
 const CHANGE_DELAY: Duration = Duration::from_secs(86_400);
 /// A validator that has run for this long keeps its seat.
@@ -68,15 +68,17 @@ impl World {
                 change_delay: Duration::ZERO,
                 genesis_fork: Fork::PRAGUE,
                 newest_fork,
+                ..SeatRules::default()
             },
             true => SeatRules {
                 authorities: Authorities {
                     offline: Some(offline),
                     ..authorities().clone()
                 },
-                change_delay: CHANGE_DELAY,
+                change_delay: self.params_delay().unwrap_or(CHANGE_DELAY),
                 genesis_fork: Fork::PRAGUE,
                 newest_fork,
+                ..SeatRules::default()
             },
         }
     }
@@ -154,7 +156,7 @@ impl World {
             RecordKind::Planned,
         ];
         let record = EpochRecord {
-            kind: kinds[seed % 4],
+            kind: kinds[seed % 4].clone(),
             ..self.draft(node, [1, 1 << 60][seed / 4 % 2], vec![member(node)])
         };
         let answer = RecoveryAnswer {

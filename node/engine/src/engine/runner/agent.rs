@@ -146,6 +146,7 @@ impl Runner {
             data_lost: self.data.has_vanished(),
             // A store that fails ends the process elsewhere.
             forks: self.chain.forks().unwrap_or_default(),
+            params: self.chain.params().unwrap_or_default(),
             peers: peers.collect(),
             closed: closed.collect(),
             running: since(self.start),

@@ -84,7 +84,8 @@ impl Worker {
         self.executed.clear();
         let state = self.chain.state(self.chain.head().height());
         let state = state.map_err(EngineError::NoState)?;
-        let account = |address| sender_state(self.chain.spec(), &*state, address);
+        let params = self.chain.next_params();
+        let account = |address| sender_state(&params, &*state, address);
         self.txpool.on_jump(&account, base_fee_above(&self.chain));
         self.publish(&[], false)
     }

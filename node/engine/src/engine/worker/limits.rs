@@ -78,6 +78,10 @@ impl TimeLimit for CheckLimit {
             None => Some(Duration::MAX),
         }
     }
+
+    fn is_optional(&self) -> bool {
+        self.is_limited()
+    }
 }
 
 /// The limit of a build: that of the block, and within it that of each transaction.
@@ -129,6 +133,10 @@ impl TimeLimit for BuildLimit<'_> {
             Some(deadline) => deadline.saturating_duration_since(Instant::now()),
             None => Duration::MAX,
         })
+    }
+
+    fn is_optional(&self) -> bool {
+        self.transaction.get().is_some()
     }
 
     fn reserve(&self, keys: u32) {

@@ -305,7 +305,7 @@ impl World {
                 members: Vec::new(),
                 replaceable_at: Now::MAX,
             }),
-            displaced_fork: None,
+            displaced_rules: None,
             recovering: None,
             candidates,
             places: places.collect(),

@@ -233,6 +233,21 @@ impl Network {
         chain.pending.as_ref().unwrap().record.expiry_height
     }
 
+    /// Sets the gas limit from a height on, or cancels that.
+    pub(super) fn set_gas_limit(
+        &mut self,
+        gas: Option<u64>,
+        height: Option<u64>,
+    ) -> Result<String, CallError> {
+        let request = serde_json::json!({ "values": { "gas_limit": gas }, "height": height });
+        let request = serde_json::from_value(request).unwrap();
+        let answer = self.input(|core, at| match gas {
+            Some(_) => core.set_params(at, request),
+            None => core.cancel_params(at),
+        });
+        answer.map(|answer| answer.code)
+    }
+
     /// Whether the releases of all nodes know the next fork.
     pub(super) fn knows_next_fork(&self) -> bool {
         let mut nodes = self.core.state().nodes.all().values();
@@ -326,6 +341,7 @@ impl Network {
                     Some("good") => NEXT_FORK,
                     _ => Fork::OSAKA,
                 },
+                params: (release == Some("good")).into(),
             },
         };
         self.counter += 1;
@@ -364,6 +380,7 @@ impl Network {
             tx_pool_queued: 0,
             data_lost: false,
             archive: false,
+            params: None,
             history: None,
             peers: 3,
             reachable: Vec::new(),

@@ -141,7 +141,7 @@ fn after_an_adoption_the_pool_checks_every_sender() {
     // It waits for others of its sender, so that no block shows by itself that it is stale.
     let waiting = block_txs(6).remove(0);
     let genesis = worker.chain.state(Height(0)).unwrap();
-    let sender = sender_state(worker.chain.spec(), &*genesis, waiting.sender());
+    let sender = sender_state(&worker.chain.next_params(), &*genesis, waiting.sender());
     let added = worker.txpool.add(waiting, Origin::Peer, sender);
     assert!(added.is_ok() && worker.txpool.len() == 1, "{added:?}");
 

@@ -1,0 +1,301 @@
+//! Parameters of a chain that a record can change: its limits, block intervals, fees and permissions.
+//!
+//! The genesis gives their first values. A planned record with a [`ParamsChange`] names new ones, and a block carries it like
+//! any other record. The [`ParamsSchedule`] follows from the blocks alone, as that of the [forks](crate::forks) does.
+
+mod check;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use std::fmt;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+pub use self::{
+    check::{FixedParams, ParamsFault, ParamsWarning},
+    schedule::{ParamsChange, ParamsRequest, ParamsSchedule, ScheduledParams},
+    values::{AccountAddress, Wei},
+};
+use crate::{
+    genesis::{DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument, Timing},
+    limits::{DEFAULT_GAS_LIMIT, DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES},
+};
+
+/// Version of the parameter records that this release follows. Releases without them announce 0.
+pub const PARAMS_VERSION: u32 = 1;
+
+/// The parameters that one block follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChainParams {
+    /// Gas limit of a block.
+    pub gas_limit: u64,
+    /// Largest encoded block without its record, bytes.
+    pub max_block_bytes: u64,
+    /// Largest encoded transaction, bytes.
+    pub max_transaction_bytes: u64,
+    /// Largest contract that can be deployed, bytes. Init code may be twice as long.
+    pub max_code_bytes: u64,
+    /// Lowest base fee, wei. At 0 gas is free.
+    pub base_fee_floor: u64,
+    /// Minimum time between two blocks, milliseconds.
+    pub min_block_interval_ms: u64,
+    /// Interval at which an idle chain makes an empty block, milliseconds.
+    pub empty_block_interval_ms: u64,
+    /// Receives base fees, tips and the reward. Without one, base fees are burned.
+    pub fee_recipient: Option<AccountAddress>,
+    /// Ether that each block creates for its `miner`.
+    pub block_reward: Wei,
+    /// Whether senders and deployers need a role.
+    pub permissions: bool,
+}
+
+impl Default for ChainParams {
+    fn default() -> Self {
+        let timing = Timing::default();
+        Self {
+            gas_limit: DEFAULT_GAS_LIMIT,
+            max_block_bytes: DEFAULT_MAX_BLOCK_BYTES,
+            max_transaction_bytes: DEFAULT_MAX_TRANSACTION_BYTES,
+            max_code_bytes: DEFAULT_MAX_CODE_BYTES,
+            base_fee_floor: DEFAULT_BASE_FEE_FLOOR,
+            min_block_interval_ms: timing.min_block_interval_ms,
+            empty_block_interval_ms: timing.empty_block_interval_ms,
+            fee_recipient: None,
+            block_reward: Wei(0),
+            permissions: false,
+        }
+    }
+}
+
+impl ChainParams {
+    /// Returns the parameters that a chain begins with. The gas limit is 0 in a document that the ledger refuses.
+    pub fn of_genesis(document: &GenesisDocument) -> Self {
+        let (axolotl, default) = (document.axolotl(), Self::default());
+        let gas_limit = document.value().get("gasLimit");
+        let gas_limit = gas_limit.and_then(|value| values::Quantity::deserialize(value).ok());
+        Self {
+            gas_limit: gas_limit.map_or(0, |gas| u64::try_from(gas.0).unwrap_or(0)),
+            max_block_bytes: axolotl.max_block_bytes,
+            max_transaction_bytes: axolotl
+                .max_transaction_bytes
+                .unwrap_or(default.max_transaction_bytes),
+            max_code_bytes: axolotl.max_code_bytes.unwrap_or(default.max_code_bytes),
+            base_fee_floor: axolotl.base_fee_floor,
+            min_block_interval_ms: axolotl.timing.min_block_interval_ms,
+            empty_block_interval_ms: axolotl.timing.empty_block_interval_ms,
+            fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
+            block_reward: axolotl.block_reward.unwrap_or_default(),
+            permissions: axolotl.permissions,
+        }
+    }
+
+    /// Returns these parameters with the values that an update names.
+    #[must_use]
+    pub fn updated(&self, new: &ParamsUpdate) -> Self {
+        Self {
+            gas_limit: new.gas_limit.unwrap_or(self.gas_limit),
+            max_block_bytes: new.max_block_bytes.unwrap_or(self.max_block_bytes),
+            max_transaction_bytes: new
+                .max_transaction_bytes
+                .unwrap_or(self.max_transaction_bytes),
+            max_code_bytes: new.max_code_bytes.unwrap_or(self.max_code_bytes),
+            base_fee_floor: new.base_fee_floor.unwrap_or(self.base_fee_floor),
+            min_block_interval_ms: new
+                .min_block_interval_ms
+                .unwrap_or(self.min_block_interval_ms),
+            empty_block_interval_ms: new
+                .empty_block_interval_ms
+                .unwrap_or(self.empty_block_interval_ms),
+            fee_recipient: new
+                .fee_recipient
+                .map_or(self.fee_recipient, AccountAddress::non_zero),
+            block_reward: new.block_reward.unwrap_or(self.block_reward),
+            permissions: self.permissions || new.permissions_administrator.is_some(),
+        }
+    }
+
+    /// Returns the timing of a genesis with these block intervals.
+    pub fn timing(&self, of_genesis: &Timing) -> Timing {
+        Timing {
+            min_block_interval_ms: self.min_block_interval_ms,
+            empty_block_interval_ms: self.empty_block_interval_ms,
+            ..of_genesis.clone()
+        }
+    }
+
+    /// Returns each parameter's name and value as the command line writes them.
+    pub fn entries(&self) -> Vec<(Param, String)> {
+        let all = ParamsUpdate {
+            gas_limit: Some(self.gas_limit),
+            max_block_bytes: Some(self.max_block_bytes),
+            max_transaction_bytes: Some(self.max_transaction_bytes),
+            max_code_bytes: Some(self.max_code_bytes),
+            base_fee_floor: Some(self.base_fee_floor),
+            min_block_interval_ms: Some(self.min_block_interval_ms),
+            empty_block_interval_ms: Some(self.empty_block_interval_ms),
+            fee_recipient: Some(self.fee_recipient.unwrap_or(AccountAddress::ZERO)),
+            block_reward: Some(self.block_reward),
+            permissions_administrator: None,
+        };
+        let permissions = if self.permissions { "on" } else { "off" };
+        let mut entries = all.entries();
+        entries.push((Param::Permissions, permissions.to_owned()));
+        entries
+    }
+
+    /// Returns the values that differ from those of `before`: `gas-limit=30000000 permissions=on`.
+    pub fn changes_from(&self, before: &Self) -> String {
+        let (mut entries, before) = (self.entries(), before.entries());
+        entries.retain(|entry| !before.contains(entry));
+        assignments(&entries)
+    }
+}
+
+/// The name of a parameter.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    strum::Display,
+    strum::EnumString,
+    strum::VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum Param {
+    /// See [`ChainParams::gas_limit`].
+    GasLimit,
+    /// See [`ChainParams::max_block_bytes`].
+    MaxBlockBytes,
+    /// See [`ChainParams::max_transaction_bytes`].
+    MaxTransactionBytes,
+    /// See [`ChainParams::max_code_bytes`].
+    MaxCodeBytes,
+    /// See [`ChainParams::base_fee_floor`].
+    BaseFeeFloor,
+    /// See [`ChainParams::min_block_interval_ms`].
+    MinBlockInterval,
+    /// See [`ChainParams::empty_block_interval_ms`].
+    EmptyBlockInterval,
+    /// See [`ChainParams::fee_recipient`].
+    FeeRecipient,
+    /// See [`ChainParams::block_reward`].
+    BlockReward,
+    /// See [`ChainParams::permissions`].
+    Permissions,
+}
+
+/// New values for some parameters; the others keep theirs.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+)]
+#[serde(default, deny_unknown_fields)]
+pub struct ParamsUpdate {
+    /// Gas limit of a block.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gas_limit: Option<u64>,
+    /// Largest encoded block, bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_block_bytes: Option<u64>,
+    /// Largest encoded transaction, bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_transaction_bytes: Option<u64>,
+    /// Largest contract, bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_code_bytes: Option<u64>,
+    /// Lowest base fee, wei; 0 makes gas free.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base_fee_floor: Option<u64>,
+    /// Minimum time between two blocks, milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_block_interval_ms: Option<u64>,
+    /// Interval of empty blocks, milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub empty_block_interval_ms: Option<u64>,
+    /// Receives fees and the reward; the zero address removes the recipient.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fee_recipient: Option<AccountAddress>,
+    /// Ether that each block creates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub block_reward: Option<Wei>,
+    /// Switches permissions on, with this account as their administrator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub permissions_administrator: Option<AccountAddress>,
+}
+
+impl ParamsUpdate {
+    /// Returns whether the update decides who gets ether or who may transact. Where a chain has offline keys, only their
+    /// approval justifies that.
+    pub fn needs_approval(&self) -> bool {
+        self.fee_recipient.is_some()
+            || self.block_reward.is_some()
+            || self.permissions_administrator.is_some()
+    }
+
+    fn entries(&self) -> Vec<(Param, String)> {
+        let number = |value: Option<u64>, unit| value.map(|value| format!("{value}{unit}"));
+        let address = |address: AccountAddress| match address.non_zero() {
+            Some(address) => address.to_string(),
+            None => "none".to_owned(),
+        };
+        let reward = self.block_reward.map(|wei| format!("{wei}wei"));
+        let all = [
+            (Param::GasLimit, number(self.gas_limit, "")),
+            (Param::MaxBlockBytes, number(self.max_block_bytes, "")),
+            (
+                Param::MaxTransactionBytes,
+                number(self.max_transaction_bytes, ""),
+            ),
+            (Param::MaxCodeBytes, number(self.max_code_bytes, "")),
+            (Param::BaseFeeFloor, number(self.base_fee_floor, "wei")),
+            (
+                Param::MinBlockInterval,
+                number(self.min_block_interval_ms, "ms"),
+            ),
+            (
+                Param::EmptyBlockInterval,
+                number(self.empty_block_interval_ms, "ms"),
+            ),
+            (Param::FeeRecipient, self.fee_recipient.map(address)),
+            (Param::BlockReward, reward),
+            (
+                Param::Permissions,
+                self.permissions_administrator.map(address),
+            ),
+        ];
+        let named = all.into_iter();
+        named
+            .filter_map(|(param, value)| Some((param, value?)))
+            .collect()
+    }
+}
+
+impl fmt::Display for ParamsUpdate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&assignments(&self.entries()))
+    }
+}
+
+fn assignments(entries: &[(Param, String)]) -> String {
+    let all = entries
+        .iter()
+        .map(|(param, value)| format!("{param}={value}"));
+    all.collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,169 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::ids::Height;
+
+fn set(values: Value, height: Option<u64>) -> ParamsChange {
+    let request = json!({ "values": values, "height": height });
+    ParamsChange::Set(serde_json::from_value(request).unwrap())
+}
+
+fn carry(
+    schedule: &ParamsSchedule,
+    change: &ParamsChange,
+    height: u64,
+) -> Result<ParamsSchedule, ParamsFault> {
+    schedule.with(change, Height(height), &FixedParams::default())
+}
+
+#[test]
+fn values_apply_from_their_height_and_can_be_cancelled_until_then() {
+    let gas = |schedule: &ParamsSchedule, heights: [u64; 2]| {
+        heights.map(|height| schedule.at(Height(height)).gas_limit)
+    };
+    let first = ParamsSchedule::default();
+    let soon = carry(&first, &set(json!({ "gas_limit": 30_000 }), None), 5).unwrap();
+    assert_eq!(gas(&soon, [5, 6]), [DEFAULT_GAS_LIMIT, 30_000]);
+    assert_eq!(
+        carry(&soon, &ParamsChange::Cancel, 6),
+        Err(ParamsFault::NothingScheduled)
+    );
+
+    let raise = set(json!({ "gas_limit": 40_000 }), Some(20));
+    let later = carry(&soon, &raise, 6).unwrap();
+    assert_eq!(gas(&later, [19, 20]), [30_000, 40_000]);
+    assert_eq!(
+        carry(&later, &raise, 19),
+        Err(ParamsFault::Scheduled(Height(20)))
+    );
+    assert_eq!(
+        carry(&soon, &raise, 20),
+        Err(ParamsFault::Passed(Height(20)))
+    );
+    assert_eq!(carry(&later, &ParamsChange::Withdraw, 19), Ok(later));
+    let cancelled = carry(&later, &ParamsChange::Cancel, 19).unwrap();
+    assert_eq!(gas(&cancelled, [19, 20]), [30_000, 30_000]);
+}
+
+#[test]
+fn values_that_would_stop_a_chain_are_refused_with_the_arithmetic() {
+    let nobody = AccountAddress::ZERO;
+    let table = [
+        (
+            json!({ "gas_limit": 20_999 }),
+            "gas-limit=20999 is not within 21000 to",
+        ),
+        (
+            json!({ "gas_limit": 600_000_000 }),
+            "= 79194494 bytes > 67108864 bytes",
+        ),
+        (
+            json!({ "gas_limit": 503_000_000, "max_block_bytes": 8 << 20 }),
+            "at most 452983319",
+        ),
+        (
+            json!({ "max_block_bytes": (8 << 20) + 1 }),
+            "65536 to 8388608",
+        ),
+        (json!({ "max_transaction_bytes": 1 << 20 }), "to 491520"),
+        (json!({ "max_code_bytes": 65_537 }), "24576 to 65536"),
+        (json!({ "empty_block_interval_ms": 0 }), "1 to 60000"),
+        (json!({ "empty_block_interval_ms": 60_001 }), "1 to 60000"),
+        (
+            json!({ "min_block_interval_ms": 5_001 }),
+            "(5001 ms) is above",
+        ),
+        (
+            json!({ "permissions_administrator": nobody }),
+            "need an administrator",
+        ),
+        (json!({ "fee_recipient": nobody }), "already"),
+        (json!({}), "already"),
+    ];
+    for (values, expected) in table {
+        let fault = carry(&ParamsSchedule::default(), &set(values, None), 1).unwrap_err();
+        assert!(fault.to_string().contains(expected), "{fault}");
+    }
+}
+
+#[test]
+fn a_record_names_no_second_administrator() {
+    let on = set(
+        json!({ "permissions_administrator": AccountAddress([1; 20]) }),
+        None,
+    );
+    let schedule = carry(&ParamsSchedule::default(), &on, 1).unwrap();
+    assert_eq!(carry(&schedule, &on, 2), Err(ParamsFault::PermissionsOn));
+}
+
+#[test]
+fn a_high_gas_limit_only_warns() {
+    let change = set(
+        json!({ "gas_limit": 30_000_000, "block_reward": "0x10" }),
+        None,
+    );
+    let params = carry(&ParamsSchedule::default(), &change, 1)
+        .unwrap()
+        .newest();
+    let warnings = FixedParams::default().warnings(&params);
+    assert!(matches!(
+        warnings[..],
+        [
+            ParamsWarning::SlowBlocks {
+                slowest_ms: 1_765,
+                ..
+            },
+            ParamsWarning::RewardUnspendable
+        ]
+    ));
+    assert_eq!(
+        params.changes_from(&ChainParams::default()),
+        "gas-limit=30000000 block-reward=16wei"
+    );
+}
+
+#[test]
+fn amounts_are_read_as_geth_reads_them() {
+    let read = |value: Value| serde_json::from_value::<Wei>(value).ok();
+    for good in [json!("255"), json!("0xfF"), json!(255)] {
+        assert_eq!(read(good), Some(Wei(255)));
+    }
+    for bad in [
+        json!("+1"),
+        json!("0x"),
+        json!(""),
+        json!(-1),
+        json!(1.5),
+        json!("1e18"),
+        json!("9".repeat(39)),
+    ] {
+        assert_eq!(read(bad.clone()), None, "{bad}");
+    }
+}
+
+/// Records are signed in this form: it never changes.
+#[test]
+fn the_encoding_of_a_change_is_pinned() {
+    let values = json!({
+        "gas_limit": 1, "max_block_bytes": 2, "max_transaction_bytes": 3, "max_code_bytes": 4, "base_fee_floor": 5,
+        "min_block_interval_ms": 6, "empty_block_interval_ms": 7, "fee_recipient": AccountAddress([8; 20]),
+        "block_reward": "9", "permissions_administrator": AccountAddress([10; 20]),
+    });
+    let encode = |change| {
+        hex::encode(borsh::to_vec(&crate::membership::RecordKind::Params(change)).unwrap())
+    };
+    let expected = concat!(
+        "0600",
+        "010100000000000000010200000000000000010300000000000000010400000000000000",
+        "010500000000000000010600000000000000010700000000000000",
+        "010808080808080808080808080808080808080808",
+        "0109000000000000000000000000000000",
+        "010a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a",
+        "010b00000000000000",
+    );
+    assert_eq!(encode(set(values, Some(11))), expected);
+    assert_eq!(
+        [ParamsChange::Cancel, ParamsChange::Withdraw].map(encode),
+        ["0601", "0602"]
+    );
+}

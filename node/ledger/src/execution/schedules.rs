@@ -1,0 +1,156 @@
+//! The schedules of forks and parameters: what a block follows, and what its record writes.
+
+use alloy_consensus::Header;
+use alloy_primitives::{Address, Bytes, U256, keccak256};
+use axolotl_common::{
+    ChainParams, Fork, ForkSchedule, Height, ParamsSchedule,
+    membership::{PlannedFault, RecordKind},
+    params::FixedParams,
+};
+
+use super::ExecutionError;
+use crate::{
+    block::decode_record,
+    forks::{self, FORKS_ADDRESS, fork_schedule},
+    genesis::ChainSpec,
+    params::{self, params_schedule},
+    permissions::{PERMISSIONS_ADDRESS, Role, permissions_code},
+    rules::Rules,
+    state::{FlatState, StateDiff, StateError, account_key, slot_key},
+};
+
+/// All that the execution of one block follows.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct BlockRules {
+    /// Ethereum's rules.
+    pub(super) fork: Rules,
+    /// The chain's own parameters.
+    pub(super) params: ChainParams,
+}
+
+impl BlockRules {
+    /// Returns those of the block with this header; `state` is the one below it, or its own.
+    pub(super) fn of(
+        spec: &ChainSpec,
+        header: &Header,
+        state: &dyn FlatState,
+    ) -> Result<Self, ExecutionError> {
+        Schedules::read(spec, state)?.rules_of(spec, header)
+    }
+}
+
+/// The schedules in a state.
+pub(super) struct Schedules {
+    forks: ForkSchedule,
+    pub(super) params: ParamsSchedule,
+}
+
+impl Schedules {
+    pub(super) fn read(spec: &ChainSpec, state: &dyn FlatState) -> Result<Self, StateError> {
+        Ok(Self {
+            forks: fork_schedule(state)?,
+            params: params_schedule(spec, state)?,
+        })
+    }
+
+    pub(super) fn rules_of(
+        &self,
+        spec: &ChainSpec,
+        header: &Header,
+    ) -> Result<BlockRules, ExecutionError> {
+        Ok(BlockRules {
+            fork: spec.rules_of(header, &self.forks)?,
+            params: self.params.at(Height(header.number)),
+        })
+    }
+
+    /// Returns what the record among the requests of the block at `height` writes into the state.
+    ///
+    /// # Errors
+    /// When no block at this height may carry that record.
+    pub(super) fn writes(
+        &self,
+        spec: &ChainSpec,
+        height: u64,
+        requests: &[Bytes],
+    ) -> Result<Vec<SystemWrite>, PlannedFault> {
+        let record = requests.iter().find_map(|request| decode_record(request));
+        let height = Height(height);
+        Ok(match record.map(|signed| signed.record.kind) {
+            Some(RecordKind::Fork(change)) => {
+                let above = self
+                    .forks
+                    .with(change, height, Fork::of_genesis(&spec.genesis))?;
+                vec![SystemWrite::schedule(vec![forks::to_slot(&above)])]
+            }
+            Some(RecordKind::Params(change)) => {
+                let above = self
+                    .params
+                    .with(&change, height, &FixedParams::from(&spec.genesis))?;
+                let values = change.request().map(|request| request.values);
+                let administrator = values.and_then(|values| values.permissions_administrator);
+                let contract = administrator.map(|account| SystemWrite {
+                    address: PERMISSIONS_ADDRESS,
+                    code: Some(permissions_code()),
+                    slots: vec![(
+                        U256::from_be_slice(&account.0),
+                        U256::from(Role::Administrator as u8),
+                    )],
+                });
+                let schedule = SystemWrite::schedule(params::to_slots(&above).collect());
+                [schedule].into_iter().chain(contract).collect()
+            }
+            _ => Vec::new(),
+        })
+    }
+}
+
+/// What a block writes, after its last transaction, to an account that nobody has the key of.
+pub(super) struct SystemWrite {
+    address: Address,
+    code: Option<Bytes>,
+    slots: Vec<(U256, U256)>,
+}
+
+impl SystemWrite {
+    fn schedule(slots: Vec<(U256, U256)>) -> Self {
+        Self {
+            address: FORKS_ADDRESS,
+            code: None,
+            slots,
+        }
+    }
+
+    /// Adds this to what a block changes. `state` is the one before the block.
+    pub(super) fn apply(
+        self,
+        state: &dyn FlatState,
+        diff: &mut StateDiff,
+    ) -> Result<(), StateError> {
+        let key = account_key(&self.address);
+        let before = match diff.accounts.get(&key) {
+            // A transaction of this block changed it.
+            Some(changed) => *changed,
+            None => state.account(&key)?,
+        };
+        let mut account = before.unwrap_or_default();
+        // An account with neither code nor nonce has no storage (EIP-161).
+        account.nonce = account.nonce.max(1);
+        if let Some(code) = self.code {
+            account.code_hash = keccak256(&code);
+            diff.code.insert(account.code_hash, code);
+        }
+        diff.accounts.insert(key, Some(account));
+        for (slot, value) in self.slots {
+            let slot = slot_key(&slot);
+            let is_in_diff = diff
+                .storage
+                .get(&key)
+                .is_some_and(|slots| slots.contains_key(&slot));
+            if is_in_diff || state.storage(&key, &slot)? != value {
+                diff.storage.entry(key).or_default().insert(slot, value);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,168 @@
+//! Parameters that records change: their schedule is storage of the account that holds that of the [forks](crate::forks).
+//!
+//! Until the first parameter record the slots are empty, and the values of the genesis apply. Each word lists its 64-bit parts
+//! from the lowest:
+//!
+//! ```text
+//! slots 1 to 4 of FORKS_ADDRESS, the parameters in force:
+//!     gas limit | block bytes | transaction bytes | code bytes
+//!     base fee floor | minimum interval | interval of empty blocks | permissions
+//!     fee recipient
+//!     block reward
+//! slots 5 to 8: the next parameters, in the same form
+//! slot 9:       their first height, or 0
+//! ```
+
+use alloy_primitives::{Address, U256};
+use axolotl_common::{
+    ChainParams, Height, ParamsSchedule,
+    limits::RLP_HEAD_BYTES,
+    membership::MAX_RECORD_BYTES,
+    params::{AccountAddress, ScheduledParams, Wei},
+};
+
+use crate::{
+    block::MAX_FRAME_BYTES,
+    forks::FORKS_ADDRESS,
+    genesis::ChainSpec,
+    state::{FlatState, StateError, account_key, slot_key},
+};
+
+const IN_FORCE_SLOT: u64 = 1;
+const NEXT_SLOT: u64 = 5;
+const HEIGHT_SLOT: u64 = 9;
+
+fn to_words(params: &ChainParams) -> [U256; 4] {
+    let recipient = params.fee_recipient.unwrap_or(AccountAddress::ZERO);
+    [
+        U256::from_limbs([
+            params.gas_limit,
+            params.max_block_bytes,
+            params.max_transaction_bytes,
+            params.max_code_bytes,
+        ]),
+        U256::from_limbs([
+            params.base_fee_floor,
+            params.min_block_interval_ms,
+            params.empty_block_interval_ms,
+            params.permissions.into(),
+        ]),
+        U256::from_be_slice(&recipient.0),
+        U256::from(params.block_reward.0),
+    ]
+}
+
+fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
+    let [
+        gas_limit,
+        max_block_bytes,
+        max_transaction_bytes,
+        max_code_bytes,
+    ] = limits.into_limbs();
+    let [
+        base_fee_floor,
+        min_block_interval_ms,
+        empty_block_interval_ms,
+        permissions,
+    ] = pace.into_limbs();
+    let recipient = Address::from_word(recipient.into());
+    ChainParams {
+        gas_limit,
+        max_block_bytes,
+        max_transaction_bytes,
+        max_code_bytes,
+        base_fee_floor,
+        min_block_interval_ms,
+        empty_block_interval_ms,
+        fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
+        block_reward: Wei(reward.saturating_to()),
+        permissions: permissions != 0,
+    }
+}
+
+/// Returns the parameters of the blocks above this state, and of its own block.
+///
+/// # Errors
+/// When the store fails.
+pub fn params_schedule(
+    spec: &ChainSpec,
+    state: &dyn FlatState,
+) -> Result<ParamsSchedule, StateError> {
+    let account = account_key(&FORKS_ADDRESS);
+    let word = |slot: u64| state.storage(&account, &slot_key(&U256::from(slot)));
+    if word(IN_FORCE_SLOT)?.is_zero() {
+        return Ok(spec.genesis_params().into());
+    }
+    let read = |first: u64| {
+        let words = [
+            word(first)?,
+            word(first + 1)?,
+            word(first + 2)?,
+            word(first + 3)?,
+        ];
+        Ok::<_, StateError>(of_words(words))
+    };
+    let next = match Height(word(HEIGHT_SLOT)?.saturating_to()) {
+        Height(0) => None,
+        height => Some(ScheduledParams {
+            height,
+            params: read(NEXT_SLOT)?,
+        }),
+    };
+    let in_force = read(IN_FORCE_SLOT)?;
+    Ok(ParamsSchedule { in_force, next })
+}
+
+/// Returns the slots that hold a schedule, with their values.
+pub(crate) fn to_slots(schedule: &ParamsSchedule) -> impl Iterator<Item = (U256, U256)> + use<> {
+    let next = schedule.next.map(|next| to_words(&next.params));
+    let height = U256::from(schedule.next.map_or(0, |next| next.height.0));
+    let words = [to_words(&schedule.in_force), next.unwrap_or_default()];
+    let words = words.into_iter().flatten().chain([height]);
+    (IN_FORCE_SLOT..).map(U256::from).zip(words)
+}
+
+/// Returns the largest encoded block with the record that it may carry, where `max_block_bytes` is the limit without one.
+pub fn max_encoded_bytes(max_block_bytes: u64) -> usize {
+    bytes(max_block_bytes).saturating_add(MAX_RECORD_BYTES + RLP_HEAD_BYTES)
+}
+
+/// Returns the room for the encoded transactions of a block, bytes.
+pub fn max_transactions_bytes(params: &ChainParams) -> usize {
+    bytes(params.max_block_bytes).saturating_sub(MAX_FRAME_BYTES)
+}
+
+/// Returns the longest code that creates a contract, bytes (EIP-3860).
+pub(crate) fn max_initcode_bytes(params: &ChainParams) -> usize {
+    bytes(params.max_code_bytes).saturating_mul(2)
+}
+
+/// Returns a limit as a length.
+pub fn bytes(limit: u64) -> usize {
+    usize::try_from(limit).unwrap_or(usize::MAX)
+}
+
+/// Why a text is not an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressFault {
+    /// Other characters, or another length.
+    #[error("expected an address: 0x and 40 hexadecimal digits")]
+    Form,
+    /// The mix of upper and lower case is not that of EIP-55.
+    #[error("the address has a wrong checksum (EIP-55); check it for a typo")]
+    Checksum,
+}
+
+/// Reads an address that a person typed. One in mixed case must have its checksum.
+///
+/// # Errors
+/// When it is none.
+pub fn typed_address(text: &str) -> Result<AccountAddress, AddressFault> {
+    let address = crate::genesis::read_address(text).map_err(|_| AddressFault::Form)?;
+    let digits = &text[text.len() - 40..];
+    let is_mixed = digits != digits.to_lowercase() && digits != digits.to_uppercase();
+    match is_mixed && !address.to_checksum(None).ends_with(digits) {
+        true => Err(AddressFault::Checksum),
+        false => Ok(AccountAddress(address.into_array())),
+    }
+}

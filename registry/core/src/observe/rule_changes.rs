@@ -1,0 +1,131 @@
+//! Checks changes of forks and parameters against the validators and the head.
+
+use axolotl_common::{
+    Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, ParamsSchedule, Versions,
+    membership::RecordKind,
+    params::{FixedParams, PARAMS_VERSION},
+};
+
+use crate::{
+    Now,
+    membership::chain::Chain,
+    state::State,
+    types::{plan::SeatChange, refusal::Refusal},
+};
+
+/// Fewest blocks from the head to a height that a record names. A record is in one of the next blocks; a busy chain has
+/// made some more by then.
+const NOTICE_BLOCKS: u64 = 10;
+
+/// Returns the change of forks or parameters that is to be signed again, because another record was carried in its place.
+pub(crate) fn displaced(state: &State, now: Now) -> Option<SeatChange> {
+    let chain = state.membership.chain()?;
+    let forks = chain.displaced(|kind| matches!(kind, RecordKind::Fork(_)));
+    let params = chain.displaced(|kind| kind.params().is_some());
+    let mut changes = forks
+        .into_iter()
+        .chain(params)
+        .filter_map(|kind| match kind {
+            RecordKind::Fork(change) => Some(SeatChange::Fork { change: *change }),
+            // Whichever record was carried, it voided the one that was to be withdrawn.
+            RecordKind::Params(change) if *change != ParamsChange::Withdraw => {
+                Some(SeatChange::Params {
+                    change: change.clone(),
+                })
+            }
+            _ => None,
+        });
+    changes.find(|change| check(state, change, now).is_ok())
+}
+
+/// Checks that the forks or parameters of the chain may be changed like this.
+pub(crate) fn check(state: &State, change: &SeatChange, now: Now) -> Result<(), Refusal> {
+    let Some(chain) = state.membership.chain() else {
+        return Err(Refusal::StillForming);
+    };
+    let head = state.head(now);
+    match change {
+        SeatChange::Fork { change } => check_forks(state, chain, *change, head),
+        SeatChange::Params { change } => check_params(state, chain, change, head),
+        _ => Ok(()),
+    }
+}
+
+fn check_forks(
+    state: &State,
+    chain: &Chain,
+    change: ForkChange,
+    head: Height,
+) -> Result<(), Refusal> {
+    if let ForkChange::Activate(ForkActivation { fork, height }) = change {
+        let nodes = lacking(state, chain, |versions| versions.fork < fork);
+        if !nodes.is_empty() {
+            return Err(Refusal::ForkUnknown { fork, nodes });
+        }
+        if let Some(earliest) = too_soon(height, head) {
+            return Err(Refusal::ForkTooSoon { height, earliest });
+        }
+    }
+    let of_genesis = Fork::of_genesis(&chain.document);
+    let changed = chain.forks.with(change, head.next(), of_genesis);
+    changed.map_err(|fault| Refusal::ForkRefused { fault })?;
+    Ok(())
+}
+
+fn check_params(
+    state: &State,
+    chain: &Chain,
+    change: &ParamsChange,
+    head: Height,
+) -> Result<(), Refusal> {
+    if let Some(request) = change.request() {
+        let nodes = lacking(state, chain, |versions| versions.params < PARAMS_VERSION);
+        if !nodes.is_empty() {
+            return Err(Refusal::ParamsUnknown { nodes });
+        }
+        if let Some(height) = request.height
+            && let Some(earliest) = too_soon(height, head)
+        {
+            return Err(Refusal::ParamsTooSoon { height, earliest });
+        }
+    }
+    let changed =
+        params(state, chain).with(change, head.next(), &FixedParams::from(&chain.document));
+    changed.map_err(|fault| Refusal::ParamsRefused { fault })?;
+    Ok(())
+}
+
+/// Returns the parameters of the chain: by its records, or, where the store lacks older ones, as more validators report them
+/// than may lie.
+pub(crate) fn params(state: &State, chain: &Chain) -> ParamsSchedule {
+    if chain.has_all_records() {
+        return chain.params;
+    }
+    let set = &chain.validators;
+    let reported = set.members().iter().filter_map(|member| {
+        let (_, beat) = state.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
+        beat.params.as_deref().filter(|_| beat.epoch == set.epoch())
+    });
+    let liars = set.rule().byzantine_faults(set.len());
+    let is_true =
+        |one: &&ParamsSchedule| reported.clone().filter(|other| other == one).count() > liars;
+    reported
+        .clone()
+        .find(is_true)
+        .map_or(chain.params, |params| *params)
+}
+
+/// Returns the validators whose release is too old, or unknown.
+fn lacking(state: &State, chain: &Chain, is_old: impl Fn(&Versions) -> bool) -> Vec<NodeId> {
+    let members = chain.validators.members().iter();
+    let lack = members.filter(|member| {
+        let node = state.nodes.by_key(&member.public_key);
+        node.is_none_or(|node| is_old(&node.record.versions))
+    });
+    lack.map(|member| member.node_id.clone()).collect()
+}
+
+/// Returns the earliest height that a record can name, if this one is below it.
+fn too_soon(height: Height, head: Height) -> Option<Height> {
+    Some(Height(head.0 + NOTICE_BLOCKS)).filter(|earliest| height < *earliest)
+}

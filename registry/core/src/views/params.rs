@@ -1,0 +1,37 @@
+//! The parameters of the chain in `/status`.
+
+use axolotl_common::{
+    Height, ParamsChange,
+    params::FixedParams,
+    registry_api::{Notice, ParamsStatus, PendingParams},
+};
+
+use crate::{membership::chain::Chain, observe::rule_changes, state::State};
+
+/// Returns the parameters as they stand for the block above `head`.
+pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus {
+    let schedule = rule_changes::params(state, chain).seen_from(head.next());
+    let pending = chain.pending.as_ref().and_then(|signed| {
+        let change = signed.record.kind.params()?.clone();
+        let is_immediate = change == ParamsChange::Cancel;
+        let delay = chain.document.axolotl().change_delay();
+        Some(PendingParams {
+            epoch: signed.record.number,
+            needs_approval: change.needs_approval() && chain.authorities().offline.is_some(),
+            delay_s: if is_immediate { 0 } else { delay.as_secs() },
+            change,
+        })
+    });
+    let last = match &pending {
+        Some(pending) => schedule.after(&pending.change, head),
+        None => schedule,
+    };
+    let warnings = FixedParams::from(&chain.document).warnings(&last.newest());
+    ParamsStatus {
+        in_force: schedule.in_force,
+        next: schedule.next,
+        pending,
+        last_epoch: chain.params_epoch,
+        warnings: warnings.iter().map(Notice::from).collect(),
+    }
+}
