@@ -45,7 +45,7 @@ async fn samples_have_a_range_and_an_unknown_one_is_refused() {
         let samples: SamplesResponse = api.get(&format!("/samples{query}")).await.json();
         assert_eq!(samples.step_s, 10, "{query}: the registry is young");
     }
-    let refused = api.get("/samples?range=2d").await.problem(400);
+    let refused = api.get("/samples?range=2d").await.problem(422);
     assert!(refused.detail.contains("`24h`"), "{refused:?}");
     registry.stop().await;
 }

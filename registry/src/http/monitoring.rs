@@ -33,7 +33,7 @@ pub(super) struct SamplesQuery {
     get, path = "/samples", tag = "network", params(SamplesQuery),
     responses(
         (status = 200, body = SamplesResponse),
-        (status = 400, body = Problem, description = "unknown range"),
+        (status = 422, body = Problem, description = "unknown range"),
         (status = 401, body = Problem, description = "a read token is needed"),
     )
 )]
