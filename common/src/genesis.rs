@@ -283,6 +283,10 @@ pub struct AxolotlGenesis {
     /// Ether that each block creates for its `miner`, wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub block_reward: Option<Wei>,
+    /// Whether nodes index addresses and keep state for a day, unless their settings say otherwise. No rule of the chain
+    /// depends on it. Release c010081 refuses a genesis with this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub development: bool,
 }
 
 fn default_leader_term_blocks() -> u64 {

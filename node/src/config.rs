@@ -36,7 +36,7 @@ use axolotl_service::{
 use clap::Args;
 
 pub use fault::{SettingFault, ValueFault};
-pub use history::Retention;
+pub use history::{Lookups, Retention};
 pub use line::{Line, unknown_variables};
 pub use traces::TraceSettings;
 
@@ -183,11 +183,11 @@ pub struct NodeArgs {
     #[arg(long, env = "DATA_BUDGET")]
     data_budget: Option<Given<BytesKept>>,
     /// Retention of historical state for calls, balances and proofs: a duration such as `30m`, a number of blocks, or
-    /// `all` (archive node). The minimum is 128 blocks.
-    #[arg(long, env = "STATE_HISTORY", default_value = "30m")]
-    state_history: Given<StateKept>,
-    /// Index transactions by address (`axolotl_getTransactionsByAddress`): `true` or `false`; if unset, only observers
-    /// do. If enabled later, indexing starts at the current block.
+    /// `all` (archive node). The minimum is 128 blocks. If unset, `30m`, or a day on a development chain.
+    #[arg(long, env = "STATE_HISTORY")]
+    state_history: Option<Given<StateKept>>,
+    /// Index transactions by address, for explorers: `true` or `false`; if unset, observers and the nodes of a development
+    /// chain do. If enabled later, indexing starts at the current block.
     #[arg(long, env = "ADDRESS_INDEX")]
     address_index: Option<Given<bool>>,
     /// Memory that the node plans for, such as `2g`; caches of a large state use what exceeds 320 MiB. If unset, the limit
@@ -320,10 +320,8 @@ pub struct Config {
     pub trusted_block: Option<TrustedBlock>,
     /// Which blocks are kept.
     pub retention: Retention,
-    /// How far back the state of blocks is kept.
-    pub state_history: StateHistory,
-    /// Whether transactions are found by address.
-    pub address_index: bool,
+    /// Which old state and indexes are kept.
+    pub lookups: Lookups,
     /// Memory that the node plans for, bytes.
     pub memory_budget: u64,
     /// Most transactions in the pool.
@@ -422,7 +420,10 @@ impl NodeArgs {
             let keeps_all = history_blocks.is_none_or(|blocks| blocks.0.is_none());
             faults.check(keeps_all, || SettingFault::TwoRetentions);
         }
-        let state_history = faults.take("STATE_HISTORY", &self.state_history);
+        let state_history = self.state_history.as_ref();
+        let state_history = state_history.filter(|given| !given.text.is_empty());
+        let state_history = state_history.and_then(|given| faults.take("STATE_HISTORY", given));
+        let state_history = state_history.map(|StateKept(kept)| kept);
         let address_index = self.address_index.as_ref();
         let address_index = address_index
             .filter(|given| !given.text.is_empty())
@@ -565,17 +566,19 @@ impl NodeArgs {
                 data_dir: self.data_dir.into(),
                 consensus_timeout: consensus_timeout?.0,
                 scrub_interval: scrub_interval?.0,
-                sync: match (sync?.0, state_history?.0, history_blocks?.0) {
+                sync: match (sync?.0, state_history, history_blocks?.0) {
                     // State sync would leave an archive without the earlier states.
-                    (SyncMode::Auto, StateHistory::All, None) => SyncMode::Full,
+                    (SyncMode::Auto, Some(StateHistory::All), None) => SyncMode::Full,
                     (mode, ..) => mode,
                 },
                 trusted_block,
-                retention: Retention::of(history_blocks?, data_budget, state_history?),
-                state_history: state_history?.0,
-                address_index: match address_index {
-                    Some(given) => given?,
-                    None => role?.0 == Role::Observer,
+                retention: Retention::of(history_blocks?, data_budget, state_history),
+                lookups: Lookups {
+                    state_history,
+                    address_index: match address_index {
+                        Some(given) => Some(given?),
+                        None => (role?.0 == Role::Observer).then_some(true),
+                    },
                 },
                 memory_budget: memory_budget?.0,
                 mempool_max_transactions: pool_max?,

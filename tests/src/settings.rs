@@ -118,6 +118,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         "TLS_KEY_FILE" => secrets.path("key.pem"),
         _ if name.ends_with("_FILE") => secrets.path("token"),
         "ADDRESS_INDEX" => "true".to_owned(),
+        "STATE_HISTORY" => "30m".to_owned(),
         "BACKUP_MAX_AGE" => "off".to_owned(),
         "HTTPS_PROXY" => "http://127.0.0.1:1".to_owned(),
         "NO_PROXY" | "REGISTRY_HOSTS" | "ZONE" => "example".to_owned(),

@@ -120,6 +120,7 @@ impl GenesisTemplate {
         let mut axolotl = Map::new();
         axolotl.insert("timing".to_owned(), json!(timing));
         axolotl.insert("unprotectedTransactions".to_owned(), true.into());
+        axolotl.insert("development".to_owned(), true.into());
         Self { document, axolotl }
     }
 
@@ -359,6 +360,7 @@ mod tests {
     fn a_development_chain_has_the_ten_accounts() {
         let formed = form(&GenesisTemplate::development(&Timing::default())).unwrap();
         assert_eq!(formed.chain().id.0, DEV_CHAIN_ID);
+        assert!(formed.axolotl().development);
         let timing = Timing {
             exit_veto_ms: Some(DEFAULT_EXIT_VETO_MS),
             ..Timing::default()

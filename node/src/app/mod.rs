@@ -398,7 +398,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         sync: sync.clone(),
         trust,
         history,
-        keeps_all_state: config.state_history == axolotl_chain::StateHistory::All,
+        keeps_all_state: config.lookups.is_archive(),
         data: Arc::clone(&data),
         pace: Pace::default(),
         resources: ResourceMeter::new(data.path().to_owned(), finality, reads),

@@ -60,10 +60,11 @@ pub(super) async fn open_chain(
 ) -> anyhow::Result<Option<Chain>> {
     let (dir, spec, readiness) = (config.data_dir.clone(), Arc::clone(spec), readiness.clone());
     let genesis = GenesisState::File(data.genesis_path());
+    let is_development = spec.genesis.axolotl().development;
     let options = StorageOptions {
         awaits_state_from: awaits_state_from(config, &spec, data),
-        state_history: config.state_history,
-        address_index: Some(config.address_index),
+        state_history: config.lookups.state_history(is_development),
+        address_index: Some(config.lookups.address_index(is_development)),
         segment_bytes: config.retention.segment_bytes(),
         ..StorageOptions::within(config.memory_budget)
     };

@@ -1,6 +1,6 @@
 //! How much of the chain's history a node keeps.
 
-use std::str::FromStr;
+use std::{str::FromStr, time::Duration};
 
 use axolotl_chain::{MIN_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
 use axolotl_service::user_file;
@@ -10,6 +10,38 @@ use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 const MIN_BUDGET_BYTES: u64 = 16 << 20;
 /// Blocks are pruned in whole segments, so a budget spans at least this many.
 const SEGMENTS_PER_BUDGET: u64 = 16;
+/// Default of `STATE_HISTORY`.
+const STATE_TTL: Duration = Duration::from_secs(30 * 60);
+/// The same on a development chain, where yesterday's transaction should still have a trace.
+const DEVELOPMENT_STATE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// What a node keeps for clients' lookups. The genesis, which is read later, decides what the settings leave open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lookups {
+    pub(super) state_history: Option<StateHistory>,
+    pub(super) address_index: Option<bool>,
+}
+
+impl Lookups {
+    /// Returns how far back the state of blocks is kept.
+    pub(crate) fn state_history(self, is_development: bool) -> StateHistory {
+        let default = match is_development {
+            true => DEVELOPMENT_STATE_TTL,
+            false => STATE_TTL,
+        };
+        self.state_history.unwrap_or(StateHistory::Time(default))
+    }
+
+    /// Returns whether every state is kept.
+    pub(crate) fn is_archive(self) -> bool {
+        self.state_history == Some(StateHistory::All)
+    }
+
+    /// Returns whether transactions are indexed by address.
+    pub(crate) fn address_index(self, is_development: bool) -> bool {
+        self.address_index.unwrap_or(is_development)
+    }
+}
 
 /// Which blocks a node keeps by its settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,11 +55,17 @@ pub enum Retention {
 }
 
 impl Retention {
-    pub(super) fn of(blocks: BlocksKept, budget: Option<BytesKept>, state: StateKept) -> Self {
+    pub(super) fn of(
+        blocks: BlocksKept,
+        budget: Option<BytesKept>,
+        state: Option<StateHistory>,
+    ) -> Self {
         match (blocks.0, budget) {
             (Some(blocks), _) => Self::Blocks(blocks),
             // The successor of an archive node replays its blocks.
-            (None, Some(BytesKept(bytes))) if state.0 != StateHistory::All => Self::Bytes(bytes),
+            (None, Some(BytesKept(bytes))) if state != Some(StateHistory::All) => {
+                Self::Bytes(bytes)
+            }
             (None, _) => Self::All,
         }
     }
@@ -98,8 +136,6 @@ impl FromStr for BlocksKept {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]

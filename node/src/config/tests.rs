@@ -29,9 +29,12 @@ fn defaults_need_only_a_name_or_a_registry() {
         (config.p2p.port(), config.http.port(), config.rpc.port()),
         (50051, 8080, 8545)
     );
-    assert!(!config.address_index, "validators have enough to do");
+    assert!(
+        !config.lookups.address_index(false),
+        "validators have enough to do"
+    );
     let observer = ["--registry-url=http://registry:9090", "--role=observer"];
-    assert!(read(&observer).unwrap().address_index);
+    assert!(read(&observer).unwrap().lookups.address_index(false));
     let error = read(&["--data-dir", "/nowhere"]).unwrap_err();
     assert_eq!(error.0.len(), 2, "{error}");
     assert_eq!(error.0, [SettingFault::NoLabel, SettingFault::NoGenesis]);
@@ -183,4 +186,22 @@ fn only_a_setting_limits_the_blocks() {
         no_unit.starts_with("DATA_BUDGET=100: expected a size"),
         "{no_unit}"
     );
+}
+
+#[test]
+fn a_development_chain_keeps_more_unless_the_settings_say_otherwise() {
+    let kept = |flags: &[&str], is_development| {
+        let line = [&["--registry-url=http://registry:9090"], flags].concat();
+        let lookups = read(&line).unwrap().lookups;
+        (
+            lookups.state_history(is_development),
+            lookups.address_index(is_development),
+        )
+    };
+    let minutes = |count: u64| StateHistory::Time(Duration::from_secs(60 * count));
+    assert_eq!(kept(&[], false), (minutes(30), false));
+    assert_eq!(kept(&[], true), (minutes(24 * 60), true));
+    assert_eq!(kept(&["--state-history="], true), kept(&[], true));
+    let explicit = ["--state-history=30m", "--address-index=false"];
+    assert_eq!(kept(&explicit, true), (minutes(30), false));
 }
