@@ -34,7 +34,7 @@ pub(crate) struct Sent {
 pub(crate) enum Kind {
     /// Any node may answer it, and another one if the first does not.
     Read,
-    /// `axolotl_getTransactionsByAddress`: not every node can answer it.
+    /// A search by address: not every node has the index.
     ByAddress,
     /// `eth_sendRawTransaction`, readable.
     Send(Sent),

@@ -156,9 +156,12 @@ impl Relay {
                         if *route == Route::Read {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
-                        // A node that is behind says less than any other.
-                        let is_silent = |(reply, _): &(Reply, Arc<Node>)| is_behind(reply);
-                        if refused.as_ref().is_none_or(is_silent) {
+                        // A node that is behind says less than any other, and one without the index less than one with it.
+                        let says_less = |(earlier, _): &(Reply, Arc<Node>)| {
+                            let lacks_index = is_refused_for(earlier, &[NO_ADDRESS_INDEX]);
+                            is_behind(earlier) || (lacks_index && !is_behind(&reply))
+                        };
+                        if refused.as_ref().is_none_or(says_less) {
                             refused = Some((reply, node));
                         }
                     }
@@ -416,13 +419,13 @@ pub(crate) fn is_send_left_to_others(reply: &Reply) -> bool {
 
 /// Whether another node may give a better answer.
 fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
-    let reasons = match route {
+    let reasons: &[&str] = match route {
         Route::Send { .. } => return is_send_left_to_others(reply),
-        Route::ByAddress => [NO_ADDRESS_INDEX, BLOCK_NOT_HELD],
-        Route::Read | Route::Account(_) => [BLOCK_NOT_HELD, STATE_NOT_HELD],
+        Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
+        Route::Read | Route::Account(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
         Route::Batch | Route::Once => return is_behind(reply),
     };
-    is_behind(reply) || is_refused_for(reply, &reasons)
+    is_behind(reply) || is_refused_for(reply, reasons)
 }
 
 fn is_refused_for(reply: &Reply, reasons: &[&str]) -> bool {

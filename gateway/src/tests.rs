@@ -238,10 +238,12 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
             chain.receipt_reads += 1;
             json!((chain.height >= chain.receipts_from).then_some("a receipt"))
         }
-        "axolotl_getTransactionsByAddress" => {
+        "axolotl_getTransactionsByAddress" | "ots_getContractCreator" => {
+            let refusal = |reason| json!({ "code": -32000, "message": "not kept", "data": { "reason": reason } });
             if !chain.has_address_index {
-                let data = json!({ "reason": "no_address_index" });
-                error = json!({ "code": -32000, "message": "not kept", "data": data });
+                error = refusal("no_address_index");
+            } else if chain.lacks_blocks {
+                error = refusal("state_not_held");
             }
             json!("a page")
         }
@@ -521,6 +523,25 @@ async fn an_address_is_looked_up_where_the_index_is() {
     assert_eq!(answer["error"]["data"]["reason"], "no_address_index");
     nodes[1].chain().has_address_index = true;
     // Whichever node is asked first.
+    for _ in 0..6 {
+        assert_eq!(client.post(&call).await["result"], "a page");
+    }
+}
+
+#[tokio::test]
+async fn a_creator_is_looked_up_where_index_and_state_are() {
+    let nodes = [Node::start(1), Node::start(1), Node::start(1)];
+    let client = Client::before(&[&nodes[0], &nodes[1], &nodes[2]]).await;
+    let call =
+        json!({ "jsonrpc": "2.0", "id": 7, "method": "ots_getContractCreator", "params": [] });
+    nodes[1].chain().has_address_index = true;
+    nodes[1].chain().lacks_blocks = true;
+    // Whichever node is asked first.
+    for _ in 0..6 {
+        let answer = client.post(&call).await;
+        assert_eq!(answer["error"]["data"]["reason"], "state_not_held");
+    }
+    nodes[2].chain().has_address_index = true;
     for _ in 0..6 {
         assert_eq!(client.post(&call).await["result"], "a page");
     }

@@ -28,12 +28,14 @@ SIMULATED_CALL = record(
 SIMULATED = record(block(HASH)["properties"] | {"calls": many(SIMULATED_CALL)})
 POOL = lambda schema: record(named("pending queued", schema))
 TRACE = one_of(STEPS, ref("call"), record(named("pre post", ACCOUNTS)), ACCOUNTS, FLAT, FLAT_CALL)
+OTS_BLOCK = {name: schema for name, schema in block(HASH)["properties"].items() if name != "transactions"}
+OTS_BLOCK |= {"logsBloom": NULL, "transactionCount": COUNT}
 
 # Methods by the schema of their results.
 SCHEMAS = {
     **named("web3_clientVersion", text("^Axolotl/")),
     **named("net_version", DECIMAL),
-    **named("net_listening eth_mining eth_uninstallFilter axolotl_approveChange", BOOL),
+    **named("net_listening eth_mining eth_uninstallFilter axolotl_approveChange ots_hasCode", BOOL),
     **named("rpc_modules", by_name(TEXT, TEXT)),
     **named("eth_accounts", many(ADDRESS)),
     **named("eth_coinbase", ADDRESS),
@@ -71,7 +73,7 @@ SCHEMAS = {
     **named("eth_getTransactionByHash", one_of(TRANSACTION, PENDING)),
     **named("eth_getTransactionByBlockNumberAndIndex eth_getTransactionByBlockHashAndIndex", TRANSACTION),
     **named("eth_getBlockByNumber eth_getBlockByHash", one_of(block(HASH), block(TRANSACTION))),
-    **named("eth_getHeaderByNumber eth_getHeaderByHash", record(HEADER)),
+    **named("eth_getHeaderByNumber eth_getHeaderByHash erigon_getHeaderByNumber", record(HEADER)),
     **named("eth_getUncleByBlockNumberAndIndex eth_getUncleByBlockHashAndIndex", NULL),
     **named("eth_getLogs eth_getFilterLogs", many(LOG_)),
     **named("eth_getFilterChanges", one_of(many(LOG_), many(HASH))),
@@ -93,6 +95,29 @@ SCHEMAS = {
         )),
     }, {"next": HASH})),
     **named("debug_getBadBlocks", {"type": "array", "maxItems": 0}),
+    **named("axolotl_poolTransactions", record({"total": QUANTITY, "transactions": many(record(
+        {"transaction": PENDING, "status": {"enum": ["pending", "queued"]}, "reason": TEXT}, {"expectedNonce": QUANTITY},
+    ))})),
+    **named("axolotl_getTransactionsByAddress", record({"completeFrom": QUANTITY, "transactions": many(TRANSACTION)})),
+    **named("ots_getApiLevel", {"const": 8}),
+    **named("ots_getBlockDetails ots_getBlockDetailsByHash", record({
+        "block": record(OTS_BLOCK), "issuance": record(named("blockReward uncleReward issuance", QUANTITY)), "totalFees": QUANTITY,
+    })),
+    **named("ots_getBlockTransactions", record({
+        "fullblock": record(OTS_BLOCK | {"transactions": many(TRANSACTION)}),
+        "receipts": many(record(RECEIPT["properties"] | named("logs logsBloom", NULL))),
+    })),
+    **named("ots_searchTransactionsBefore ots_searchTransactionsAfter", record({
+        "txs": many(TRANSACTION, minItems=1), "receipts": many(record(RECEIPT["properties"] | {"timestamp": COUNT})),
+        **named("firstPage lastPage", BOOL),
+    })),
+    **named("ots_getTransactionBySenderAndNonce", HASH),
+    **named("ots_getContractCreator", record({"hash": HASH, "creator": ADDRESS})),
+    **named("ots_getTransactionError", DATA),
+    **named("ots_getInternalOperations", many(record({"type": COUNT, "value": QUANTITY, **named("from to", ADDRESS)}))),
+    **named("ots_traceTransaction", many(record({
+        "type": TEXT, "depth": COUNT, "value": one_of(QUANTITY, NULL), **named("from to", ADDRESS), **named("input output", DATA),
+    }), minItems=1)),
 }
 
 
@@ -164,6 +189,16 @@ def calls(chain):
         "debug_getRawTransaction": mined,
         "debug_storageRangeAt": [[block, 0, chain.emitter, "0x", 9] for block in hashes],
         "debug_accountRange": [["latest", "0x", 2, False, True], ["latest"]],
+        "axolotl_getTransactionsByAddress": [[chain.sender], [chain.emitter, {"limit": 2}]],
+        "erigon_getHeaderByNumber": [["latest"], [int(heights[0], 16)]],
+        "ots_hasCode": [[account, "latest"] for account in accounts],
+        "ots_getBlockDetails": [[0], [int(heights[0], 16)], Null([2**32])],
+        "ots_getBlockDetailsByHash": [hashes[:1], Null([UNKNOWN])],
+        "ots_getBlockTransactions": [[int(block, 16), 0, 25] for block, _ in blocks],
+        "ots_getTransactionBySenderAndNonce": [[chain.sender, 0], Null([STRANGER, 0])],
+        "ots_getContractCreator": [[chain.emitter], Null([chain.authority])],
+        **named("ots_searchTransactionsBefore ots_searchTransactionsAfter", [[chain.sender, 0, 25], [chain.emitter, 0, 1]]),
+        **named("ots_getTransactionError ots_getInternalOperations ots_traceTransaction", mined),
     }
     for name, some in by_place.items():
         for kind in ("eth_getTransactionBy", "eth_getRawTransactionBy"):

@@ -13,8 +13,6 @@ from node import Refused, call
 PAGE = Path(__file__).parents[2] / "docs/json-rpc.md"
 # Answered over WebSocket only, by test_notifications.py.
 SUBSCRIPTIONS = {"eth_subscribe", "eth_unsubscribe"}
-# Validators have no index of addresses: a test of the interface itself covers the method.
-INDEXED = {"axolotl_getTransactionsByAddress"}
 
 
 def listed():
@@ -24,7 +22,7 @@ def listed():
 
 
 def test_each_listed_method_has_a_schema():
-    assert listed() - SUBSCRIPTIONS - INDEXED == set(SCHEMAS)
+    assert listed() - SUBSCRIPTIONS == set(SCHEMAS)
 
 
 def test_every_answer_has_its_form():

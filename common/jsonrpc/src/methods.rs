@@ -14,7 +14,7 @@ pub enum Routing {
     },
     /// The state before a past block, which is executed again.
     Replay,
-    /// The optional index of transactions by address.
+    /// The optional index of transactions by address, and perhaps old state.
     AddressIndex,
     /// Adds a transaction to the pool.
     Send,
@@ -70,22 +70,32 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "eth_estimateGas"
         | "eth_createAccessList"
         | "eth_simulateV1"
-        | "debug_traceCall" => Routing::State { block: 1 },
+        | "debug_traceCall"
+        | "ots_hasCode" => Routing::State { block: 1 },
         "eth_getStorageAt" | "eth_getProof" => Routing::State { block: 2 },
         "debug_storageRangeAt"
         | "debug_traceTransaction"
         | "debug_traceBlockByNumber"
         | "debug_traceBlockByHash"
+        | "ots_getInternalOperations"
+        | "ots_getTransactionError"
+        | "ots_traceTransaction"
         | "trace_transaction"
         | "trace_block"
         | "trace_filter" => Routing::Replay,
-        "axolotl_getTransactionsByAddress" => Routing::AddressIndex,
+        "axolotl_getTransactionsByAddress"
+        | "ots_getContractCreator"
+        | "ots_getTransactionBySenderAndNonce"
+        | "ots_searchTransactionsAfter"
+        | "ots_searchTransactionsBefore" => Routing::AddressIndex,
         "eth_sendRawTransaction" => Routing::Send,
         "eth_sendRawTransactionSync" => Routing::SendAndWait,
         "eth_getTransactionCount" => Routing::Nonce,
         "eth_fillTransaction" => Routing::Fill,
         "txpool_contentFrom" => Routing::PoolOfAccount,
-        "txpool_status" | "txpool_content" | "txpool_inspect" => Routing::Pool,
+        "axolotl_poolTransactions" | "txpool_status" | "txpool_content" | "txpool_inspect" => {
+            Routing::Pool
+        }
         "eth_getTransactionByHash"
         | "eth_getRawTransactionByHash"
         | "debug_getRawTransaction"
@@ -115,6 +125,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "debug_getRawBlock"
         | "debug_getRawHeader"
         | "debug_getRawReceipts"
+        | "erigon_getHeaderByNumber"
         | "eth_baseFee"
         | "eth_blobBaseFee"
         | "eth_blockNumber"
@@ -147,6 +158,10 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "net_listening"
         | "net_peerCount"
         | "net_version"
+        | "ots_getApiLevel"
+        | "ots_getBlockDetails"
+        | "ots_getBlockDetailsByHash"
+        | "ots_getBlockTransactions"
         | "rpc_modules"
         | "web3_clientVersion"
         | "web3_sha3" => Routing::Any,

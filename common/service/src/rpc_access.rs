@@ -168,11 +168,13 @@ fn part<T: DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 /// The prefixes of all methods.
-const GROUPS: [&str; 9] = [
+const GROUPS: [&str; 11] = [
     "axolotl_",
     "debug_",
+    "erigon_",
     "eth_",
     "net_",
+    "ots_",
     "personal_",
     "rpc_",
     "trace_",

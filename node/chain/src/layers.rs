@@ -23,7 +23,8 @@ use axolotl_ledger::{
     state::{Branch, BranchKey},
 };
 use axolotl_storage::state_store::{
-    Base, Changed, LogTerm, Past, Pending, Reverse, StateStore, StoreError, TxPlace, diff_bytes,
+    Base, Changed, LogTerm, Order, Past, Pending, Reverse, StateStore, StoreError, TxPlace,
+    diff_bytes,
 };
 
 use super::trie_cache::CachedBase;
@@ -352,23 +353,29 @@ impl Layers {
     }
 
     /// Returns the lowest height from which on the index by address is complete, and the places of an address's transactions
-    /// within a range, newest first, at most so many; `None` where the node keeps no such index.
+    /// within a range, at most so many; `None` where the node keeps no such index.
     pub(super) fn transactions_of(
         &self,
         address: &Address,
         places: Range<TxPlace>,
+        order: Order,
         most: usize,
     ) -> Result<Option<(u64, Vec<TxPlace>)>, StoreError> {
         let inner = self.read();
         let Some(from) = inner.base().addresses_from() else {
             return Ok(None);
         };
-        let above = inner.layers();
+        let above = inner.layers().rev();
         let above = above.flat_map(|layer| layer.transactions_of(address, places.clone()));
-        let mut found: Vec<TxPlace> = above.take(most).collect();
+        let above = order.take(above, most);
         let base = Arc::clone(inner.base());
         drop(inner);
-        found.append(&mut base.transactions_of(address, places, most - found.len())?);
+        let stored = |most| base.transactions_of(address, places, order, most);
+        let mut found = match order {
+            Order::NewestFirst => [above.as_slice(), &stored(most - above.len())?].concat(),
+            Order::OldestFirst => [stored(most)?, above].concat(),
+        };
+        found.truncate(most);
         Ok(Some((from, found)))
     }
 

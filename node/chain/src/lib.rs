@@ -97,7 +97,9 @@ pub use snapshot_file::{
 };
 pub use types::{ChainStats, GenesisState, Head, RawBlock, Replay, StorageOptions, StoredBlock};
 
-pub use axolotl_storage::state_store::{LogTerm, MIN_STATE_BLOCKS, ScrubCursor, StateHistory};
+pub use axolotl_storage::state_store::{
+    LogTerm, MIN_STATE_BLOCKS, Order, ScrubCursor, StateHistory,
+};
 
 use self::{
     cache::BlockCache,

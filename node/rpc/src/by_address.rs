@@ -1,12 +1,15 @@
 //! `axolotl_getTransactionsByAddress`: the latest transactions of an address, a page at a time.
 
+use std::ops::Range;
+
 use alloy_primitives::{Address, B256, U64};
+use axolotl_chain::{AddressTransactions, Order};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::NO_ADDRESS_INDEX;
 use serde::Deserialize;
 
 use super::{
-    Answer,
+    Answer, Rpc,
     call::RpcCall,
     convert,
     error::RpcError,
@@ -17,6 +20,45 @@ use super::{
 const DEFAULT_LIMIT: u64 = 25;
 /// Most transactions in an answer: each may lie in a block of its own, which has to be read.
 const MAX_LIMIT: u64 = 100;
+
+/// Checks the size of a page of transactions, which the parameter at `index` gives.
+pub(super) fn page_size(size: Option<Count>, index: usize) -> Result<usize, RpcError> {
+    page_size_up_to(size, index, MAX_LIMIT)
+}
+
+/// As [`page_size`], with another bound.
+pub(super) fn page_size_up_to(
+    size: Option<Count>,
+    index: usize,
+    most: u64,
+) -> Result<usize, RpcError> {
+    let limit = size.map_or(DEFAULT_LIMIT, |Count(limit)| limit);
+    if !(1..=most).contains(&limit) {
+        return Err(RpcError::invalid_params(format!(
+            "invalid argument {index}: limit {limit}, expected 1 to {most}"
+        )));
+    }
+    Ok(usize::try_from(limit).unwrap_or_default())
+}
+
+/// Reads the index by address.
+///
+/// # Errors
+/// When this node keeps none.
+pub(super) fn indexed(
+    rpc: &Rpc,
+    address: &Address,
+    places: Range<(Height, usize)>,
+    order: Order,
+    most: usize,
+) -> Result<AddressTransactions, RpcError> {
+    let found = rpc.chain().transactions_of(address, places, order, most);
+    found.map_err(RpcError::internal)?.ok_or_else(|| {
+        let message =
+            "address index: not kept by this node; ask an observer, or set ADDRESS_INDEX=true";
+        RpcError::server(message.into()).because(NO_ADDRESS_INDEX)
+    })
+}
 
 #[derive(Default, Deserialize)]
 struct Page {
@@ -38,39 +80,26 @@ impl Request {
         params.at_most(2)?;
         let AddressParam(address) = params.required(0)?;
         let page: Page = params.optional_object(1)?.unwrap_or_default();
-        let limit = page.limit.map_or(DEFAULT_LIMIT, |Count(limit)| limit);
-        if !(1..=MAX_LIMIT).contains(&limit) {
-            return Err(RpcError::invalid_params(format!(
-                "invalid argument 1: limit {limit}, expected 1 to {MAX_LIMIT}"
-            )));
-        }
         Ok(Self {
             address,
             before: page.before.map(|HashParam(hash)| hash),
-            limit: usize::try_from(limit).unwrap_or_default(),
+            limit: page_size(page.limit, 1)?,
         })
     }
 
     /// Reads the transactions.
     pub(super) fn answer(&self, rpc: &RpcCall) -> Answer {
         let before = match &self.before {
-            None => None,
+            None => (Height(u64::MAX), 0),
             Some(hash) => {
                 let place = rpc.find_transaction(hash)?;
                 let unknown = || RpcError::invalid_params(format!("no transaction {hash}"));
                 let (height, index) = place.ok_or_else(unknown)?;
-                Some((Height(height), index))
+                (Height(height), index)
             }
         };
-        let found = rpc
-            .chain()
-            .transactions_of(&self.address, before, self.limit)
-            .map_err(RpcError::internal)?;
-        let found = found.ok_or_else(|| {
-            let message =
-                "address index: not kept by this node; ask an observer, or set ADDRESS_INDEX=true";
-            RpcError::server(message.into()).because(NO_ADDRESS_INDEX)
-        })?;
+        let places = (Height(0), 0)..before;
+        let found = indexed(rpc, &self.address, places, Order::NewestFirst, self.limit)?;
         let mut answer = rpc.answer();
         answer.push(b"{\"completeFrom\":")?;
         answer.push_json(&U64::from(found.complete_from.0))?;

@@ -22,6 +22,15 @@ pub(super) fn header(stored: &StoredBlock) -> RpcHeader {
     }
 }
 
+/// The header of a block, with the block's size.
+pub(super) fn sized_header(stored: &StoredBlock) -> RpcHeader {
+    let size = ethereum_size(&stored.block.header, stored.block.raw_transactions());
+    RpcHeader {
+        size: Some(U256::from(size)),
+        ..header(stored)
+    }
+}
+
 /// A block, with whole transactions or their hashes.
 pub(super) fn block(stored: &StoredBlock, full: bool) -> Block {
     let transactions = &stored.block.transactions;
@@ -35,13 +44,7 @@ pub(super) fn block(stored: &StoredBlock, full: bool) -> Block {
         BlockTransactions::Hashes(transactions.iter().map(|tx| tx.hash()).collect())
     };
     Block {
-        header: RpcHeader {
-            size: Some(U256::from(ethereum_size(
-                &stored.block.header,
-                stored.block.raw_transactions(),
-            ))),
-            ..header(stored)
-        },
+        header: sized_header(stored),
         uncles: Vec::new(),
         transactions,
         withdrawals: Some(alloy_eips::eip4895::Withdrawals::default()),
@@ -142,7 +145,12 @@ impl Serialize for Receipts<'_> {
     }
 }
 
-fn one_receipt(stored: &StoredBlock, index: usize, first_log: u64) -> Option<TransactionReceipt> {
+/// As [`receipt`]; `first_log` counts the logs of the earlier transactions of the block.
+pub(super) fn one_receipt(
+    stored: &StoredBlock,
+    index: usize,
+    first_log: u64,
+) -> Option<TransactionReceipt> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
     let place = Place::new(&stored.block.header, stored.hash, index, tx);
@@ -152,12 +160,23 @@ fn one_receipt(stored: &StoredBlock, index: usize, first_log: u64) -> Option<Tra
         log_index += 1;
         log
     });
+    receipt_around(stored, index, inner)
+}
+
+/// Adds what the block says about a transaction to the consensus part of its receipt.
+pub(super) fn receipt_around<T>(
+    stored: &StoredBlock,
+    index: usize,
+    inner: T,
+) -> Option<TransactionReceipt<T>> {
+    let tx = stored.block.transactions.get(index)?;
+    let receipt = stored.receipts.get(index)?;
     Some(TransactionReceipt {
         inner,
-        transaction_hash: place.transaction_hash,
-        transaction_index: Some(place.transaction_index),
-        block_hash: Some(place.block_hash),
-        block_number: Some(place.block_number),
+        transaction_hash: tx.hash(),
+        transaction_index: Some(index as u64),
+        block_hash: Some(stored.hash),
+        block_number: Some(stored.block.header.number),
         gas_used: receipt.gas_used,
         effective_gas_price: receipt.effective_gas_price,
         blob_gas_used: None,

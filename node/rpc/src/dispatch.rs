@@ -6,6 +6,7 @@
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 
 use alloy_primitives::{B256, U64, U256};
+use axolotl_chain::Order;
 use axolotl_jsonrpc::{
     log_query::LogQuery,
     methods::{FilterCall, routing},
@@ -20,8 +21,9 @@ use super::{
     envelope,
     error::RpcError,
     eth::{accounts, blocks, calls, config, fees, logs, pool, send, simulate},
+    otterscan::{self, history::Search, origins},
     own,
-    params::{AddressParam, BlockParam, Data, HashParam, Params, Quantity},
+    params::{AddressParam, BlockParam, Count, Data, HashParam, Params, Quantity},
 };
 
 /// Executes one call.
@@ -31,6 +33,7 @@ pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> An
     match method.split_once('_') {
         Some(("eth", _)) => eth(rpc, method, params).await,
         Some(("debug" | "trace", _)) => traced(rpc, method, params).await,
+        Some(("ots" | "erigon", _)) => explored(rpc, method, params).await,
         _ => node(rpc, method, params).await,
     }
 }
@@ -45,6 +48,7 @@ async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "rpc_modules" => own::modules,
         "axolotl_status" => own::status,
         "axolotl_getMembership" => own::membership,
+        "ots_getApiLevel" => |rpc| rpc.json(&otterscan::API_LEVEL),
         "txpool_status" => pool::status,
         "txpool_content" => |rpc| pool::content(rpc, pool::Form::Whole),
         "txpool_inspect" => |rpc| pool::content(rpc, pool::Form::Line),
@@ -88,6 +92,12 @@ async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "axolotl_getTransactionsByAddress" => {
             let request = by_address::Request::read(params)?;
             rpc.read(move |rpc| request.answer(rpc)).await
+        }
+        "axolotl_poolTransactions" => {
+            params.at_most(2)?;
+            let Count(offset) = params.optional(0)?.unwrap_or(Count(0));
+            let limit = by_address::page_size(params.optional(1)?, 1)?;
+            rpc.read(move |rpc| pool::page(rpc, offset, limit)).await
         }
         "txpool_contentFrom" => {
             params.at_most(1)?;
@@ -296,6 +306,69 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "trace_filter" => {
             let filter = flat::Filter::read(params)?;
             rpc.trace(move |rpc| filter.answer(rpc)).await
+        }
+        _ => plain(rpc, method, params).await,
+    }
+}
+
+/// Otterscan's API.
+async fn explored(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
+    match method {
+        "erigon_getHeaderByNumber" => {
+            params.at_most(1)?;
+            let block = otterscan::block_number(params, 0)?;
+            rpc.read(move |rpc| blocks::header(rpc, block)).await
+        }
+        "ots_getBlockDetails" | "ots_getBlockDetailsByHash" => {
+            params.at_most(1)?;
+            let block = match method {
+                "ots_getBlockDetails" => otterscan::block_number(params, 0)?,
+                _ => blocks::by_hash(params, 0)?,
+            };
+            rpc.read(move |rpc| otterscan::blocks::details(rpc, block))
+                .await
+        }
+        "ots_getBlockTransactions" => {
+            let page = otterscan::blocks::Page::read(params)?;
+            rpc.read(move |rpc| page.answer(rpc)).await
+        }
+        "ots_hasCode" => otterscan::has_code(rpc, params),
+
+        "ots_searchTransactionsBefore" => {
+            let search = Search::read(params, Order::NewestFirst)?;
+            rpc.heavy(move |rpc| search.answer(rpc)).await
+        }
+        "ots_searchTransactionsAfter" => {
+            let search = Search::read(params, Order::OldestFirst)?;
+            rpc.heavy(move |rpc| search.answer(rpc)).await
+        }
+        "ots_getTransactionBySenderAndNonce" => {
+            params.at_most(2)?;
+            let (AddressParam(sender), Count(nonce)) = (params.required(0)?, params.required(1)?);
+            rpc.heavy(move |rpc| rpc.json(&origins::sent(rpc, sender, nonce)?))
+                .await
+        }
+        "ots_getContractCreator" => {
+            params.at_most(1)?;
+            let AddressParam(contract) = params.required(0)?;
+            rpc.trace(move |rpc| rpc.json(&origins::creator(rpc, contract)?))
+                .await
+        }
+
+        "ots_traceTransaction" => {
+            let hash = one_hash(params)?;
+            rpc.trace(move |rpc| otterscan::calls::all(rpc, &hash))
+                .await
+        }
+        "ots_getInternalOperations" => {
+            let hash = one_hash(params)?;
+            rpc.trace(move |rpc| otterscan::calls::operations(rpc, &hash))
+                .await
+        }
+        "ots_getTransactionError" => {
+            let hash = one_hash(params)?;
+            rpc.trace(move |rpc| otterscan::calls::revert_data(rpc, &hash))
+                .await
         }
         _ => plain(rpc, method, params).await,
     }

@@ -30,6 +30,7 @@ mod groups;
 mod heads;
 mod http;
 mod metrics;
+mod otterscan;
 mod own;
 mod params_budget;
 mod places;

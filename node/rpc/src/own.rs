@@ -108,7 +108,7 @@ pub(super) fn approve_change(rpc: &RpcCall, params: &Params<'_>) -> Answer {
 pub(super) fn modules(rpc: &RpcCall) -> Answer {
     let version = Value::from("1.0");
     let names = [
-        "axolotl", "debug", "eth", "net", "rpc", "trace", "txpool", "web3",
+        "axolotl", "debug", "erigon", "eth", "net", "ots", "rpc", "trace", "txpool", "web3",
     ];
     rpc.json(
         &names

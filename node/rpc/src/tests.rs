@@ -7,6 +7,8 @@ mod history;
 mod hostile;
 mod http;
 mod methods;
+mod otterscan;
+mod pool;
 mod snapshot;
 mod traces;
 mod websocket;

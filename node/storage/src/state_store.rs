@@ -38,7 +38,7 @@ use super::{
 };
 
 pub use self::{
-    addresses::{AddressKey, TxPlace},
+    addresses::{AddressKey, Order, TxPlace},
     base::Base,
     history::{Changed, MIN_STATE_BLOCKS, Past, Reverse, StateHistory},
     logs::LogTerm,

@@ -27,6 +27,7 @@ mod room;
 mod test_chain;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::{
     path::Path,
@@ -50,6 +51,7 @@ pub use interrupted::{InterruptReason, Interrupted, Interruption, Standing};
 pub use journal::{JournalFailure, JournalOptions, Recovered};
 pub use limits::{Origin, SenderState, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
+pub use waiting::{WaitReason, WaitingPage};
 
 use best::lock;
 use decoded::Decoded;
@@ -406,6 +408,11 @@ impl TxPool {
     /// Everything in the pool, by sender.
     pub fn content(&self) -> Vec<SenderContent> {
         lock(&self.pool).content()
+    }
+
+    /// Returns a part of the pool, with why each transaction waits: see [`Pool::waiting`].
+    pub fn waiting(&self, offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
+        lock(&self.pool).waiting(offset, limit, base_fee)
     }
 
     /// Transactions in the pool.

@@ -27,6 +27,7 @@ use super::{
     limits::{Origin, SenderState, TxPoolError, TxPoolLimits},
     queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
+    waiting::{self, WaitingPage},
 };
 
 /// Senders whose account is checked again with the next block; further ones are not recorded.
@@ -181,6 +182,26 @@ impl Pool {
         senders
             .map(|(sender, queue)| SenderContent::new(*sender, queue))
             .collect()
+    }
+
+    /// Returns `limit` transactions from `offset` on, by sender and nonce, with why each waits for a block with this base fee.
+    pub fn waiting(&self, mut offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
+        let mut transactions = Vec::new();
+        for queue in self.senders.values() {
+            if transactions.len() == limit {
+                break;
+            }
+            if offset < queue.txs.len() {
+                let all = waiting::reasons(queue, &self.interrupted, base_fee);
+                let wanted = all.skip(offset).take(limit - transactions.len());
+                transactions.extend(wanted.map(|(tx, reason)| (tx.clone(), reason)));
+            }
+            offset = offset.saturating_sub(queue.txs.len());
+        }
+        WaitingPage {
+            total: self.len(),
+            transactions,
+        }
     }
 
     /// Adds a transaction; `state` is its sender's account at the head.

@@ -380,11 +380,23 @@ fn a_backfill_ends_when_another_state_is_adopted() {
     check_all(&chain, &peer);
 }
 
+/// Returns all indexed transactions of an account.
+fn indexed(
+    chain: &Chain,
+    account: &Address,
+    order: crate::Order,
+) -> Option<crate::AddressTransactions> {
+    let all = (Height(0), 0)..(Height(u64::MAX), 0);
+    chain
+        .transactions_of(account, all, order, usize::MAX)
+        .unwrap()
+}
+
 /// Checks that an account has the transactions that are in the blocks, and returns from where on the index is complete.
 fn check_index(chain: &Chain) -> u64 {
     let newest = chain.block(Height(HEAD)).unwrap().unwrap();
     let account = newest.block.transactions[0].sender();
-    let found = chain.transactions_of(&account, None, usize::MAX).unwrap();
+    let found = indexed(chain, &account, crate::Order::NewestFirst);
     let found = found.expect("this node keeps the index");
     let mut expected = Vec::new();
     for height in (found.complete_from.0..=HEAD).rev().map(Height) {
@@ -397,6 +409,9 @@ fn check_index(chain: &Chain) -> u64 {
         );
     }
     assert_eq!(found.places, expected);
+    expected.reverse();
+    let ascending = indexed(chain, &account, crate::Order::OldestFirst);
+    assert_eq!(ascending.unwrap().places, expected);
     found.complete_from.0
 }
 
@@ -428,9 +443,9 @@ fn the_index_by_address_grows_with_the_older_blocks() {
 
     let chain = open_four(dir.path(), with(Some(false)));
     let nobody = Address::ZERO;
-    assert_eq!(chain.transactions_of(&nobody, None, 1).unwrap(), None);
+    assert_eq!(indexed(&chain, &nobody, crate::Order::NewestFirst), None);
     drop(chain);
     let chain = open_four(dir.path(), with(Some(true)));
-    let begun = chain.transactions_of(&nobody, None, 1).unwrap().unwrap();
+    let begun = indexed(&chain, &nobody, crate::Order::NewestFirst).unwrap();
     assert_eq!(begun.complete_from, Height(HEAD + 1), "from now on");
 }

@@ -68,7 +68,7 @@ pub(crate) struct Options {
 
 impl Options {
     /// A trace with this tracer.
-    pub(super) fn of(tracer: GethDebugTracingOptions) -> Self {
+    pub(crate) fn of(tracer: GethDebugTracingOptions) -> Self {
         Self {
             tracer,
             ..Self::default()
@@ -87,7 +87,7 @@ impl Options {
     }
 
     /// Returns the time limit of a trace that starts now. Other threads may take half of its timeout.
-    pub(super) fn deadline(&self, rpc: &RpcCall) -> Yielding {
+    pub(crate) fn deadline(&self, rpc: &RpcCall) -> Yielding {
         let most = rpc.limits().call_timeout;
         let timeout = self.timeout.map_or(most, |timeout| timeout.min(most));
         Yielding::new(rpc.call_deadline.within(timeout), timeout / 2)
@@ -95,8 +95,8 @@ impl Options {
 }
 
 /// A tracer's result, and the struct logs that were streamed beside it.
-pub(super) struct Trace {
-    pub(super) result: GethTrace,
+pub(crate) struct Trace {
+    pub(crate) result: GethTrace,
     steps: AnswerBuffer,
 }
 
@@ -120,7 +120,7 @@ impl Trace {
 }
 
 /// A block, and the state before it.
-pub(super) struct Before {
+pub(crate) struct Before {
     stored: Arc<StoredBlock>,
     /// The block below.
     pub(super) view: View,
@@ -128,7 +128,7 @@ pub(super) struct Before {
 
 impl Before {
     /// Reads the state before a block.
-    pub(super) fn of(
+    pub(crate) fn of(
         rpc: &Rpc,
         stored: &Arc<StoredBlock>,
         reexec: Option<&Count>,
@@ -156,7 +156,7 @@ impl Before {
     }
 
     /// Executes the block, and passes the trace of each transaction from `from` on to `each` until that returns `false`.
-    pub(super) fn trace(
+    pub(crate) fn trace(
         &self,
         rpc: &RpcCall,
         options: &Options,
@@ -223,11 +223,16 @@ fn failed(rpc: &Rpc, view: &View, memory: &GrowingMemory, error: TraceError) -> 
     }
 }
 
-/// `debug_traceTransaction`.
-pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answer {
+/// Returns the block of a transaction that is to be traced, and its index there.
+pub(crate) fn locate(rpc: &Rpc, hash: &B256) -> Result<(Arc<StoredBlock>, usize), RpcError> {
     let found = rpc.find_transaction(hash)?;
     let (height, index) = found.ok_or_else(|| rpc.not_found("transaction not found".into()))?;
-    let stored = raw::block(rpc, BlockParam::Number(height))?;
+    Ok((raw::block(rpc, BlockParam::Number(height))?, index))
+}
+
+/// `debug_traceTransaction`.
+pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answer {
+    let (stored, index) = locate(rpc, hash)?;
     let before = Before::of(rpc, &stored, options.more.reexec.as_ref())?;
     let mut answer = rpc.answer();
     before.trace(rpc, options, &options.deadline(rpc), index, |_, trace| {

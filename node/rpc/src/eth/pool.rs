@@ -1,13 +1,15 @@
-//! The transaction pool (`txpool_*`).
+//! The transaction pool (`txpool_*`, `axolotl_poolTransactions`).
 
 use std::collections::BTreeMap;
 
 use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, B256, U64};
+use alloy_rpc_types_eth::Transaction;
 use axolotl_ledger::Tx;
 use axolotl_txpool::SenderContent;
 use serde::{Serialize, Serializer};
 
+use super::fees::next_fee;
 use crate::{Answer, call::RpcCall, convert};
 
 /// The two parts of the pool in geth's form.
@@ -107,5 +109,42 @@ pub(crate) fn status(rpc: &RpcCall) -> Answer {
     rpc.json(&Parts {
         pending: U64::from(stats.executable),
         queued: U64::from(stats.count - stats.executable),
+    })
+}
+
+/// A page of the pool.
+#[derive(Serialize)]
+struct Page {
+    total: U64,
+    transactions: Vec<Waiting>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Waiting {
+    transaction: Transaction,
+    status: &'static str,
+    reason: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected_nonce: Option<U64>,
+}
+
+/// `axolotl_poolTransactions`: a part of the pool, with why each transaction waits.
+pub(crate) fn page(rpc: &RpcCall, offset: u64, limit: usize) -> Answer {
+    let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+    let base_fee = next_fee(rpc, &rpc.chain().head());
+    let found = rpc.context.txpool.waiting(offset, limit, base_fee);
+    let transactions = found.transactions.iter().map(|(tx, reason)| Waiting {
+        transaction: convert::pending(tx),
+        status: match reason.is_queued() {
+            true => "queued",
+            false => "pending",
+        },
+        reason: reason.code(),
+        expected_nonce: reason.awaited_nonce().map(U64::from),
+    });
+    rpc.json(&Page {
+        total: U64::from(found.total),
+        transactions: transactions.collect(),
     })
 }

@@ -19,10 +19,12 @@ use super::{Fixture, MAX_FEE, call_from, logger, ok, send};
 use crate::{Rpc, RpcLimits, call::Caller};
 
 mod blocks;
+mod otterscan;
 mod rows;
 mod shapes;
 
 use blocks::{about_blocks, about_transactions};
+use otterscan::about_otterscan;
 pub(super) use rows::Row;
 use rows::{about_events, about_state, about_the_node};
 use shapes::{difference, receipt};
@@ -35,6 +37,8 @@ pub(super) struct Varied {
     pub(super) fixture: Fixture,
     pub(super) rpc: Arc<Rpc>,
     pub(super) contract: Address,
+    /// An account that delegates to the contract.
+    delegated: Address,
     /// Transactions of the blocks.
     pub(super) mined: Vec<Value>,
     /// A transaction of the pool.
@@ -121,6 +125,7 @@ impl Varied {
             rpc,
             fixture,
             contract,
+            delegated: other.address(),
             mined,
             waiting,
             filter,
@@ -136,6 +141,7 @@ pub(super) async fn every_row(varied: &Varied, caller: &Caller) -> Vec<Row> {
         about_blocks(varied),
         about_events(varied, caller).await,
         about_transactions(varied),
+        about_otterscan(varied),
     ];
     rows.into_iter().flatten().collect()
 }
@@ -214,10 +220,18 @@ fn in_quotes(source: &str) -> BTreeSet<String> {
 fn the_documentation_lists_every_method_and_its_test() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
-    let sources: String = ["calls", "forms", "methods", "traces", "websocket"]
-        .iter()
-        .map(|name| read(&format!("node/rpc/src/tests/{name}.rs")))
-        .collect();
+    let sources: String = [
+        "calls",
+        "forms",
+        "methods",
+        "otterscan",
+        "pool",
+        "traces",
+        "websocket",
+    ]
+    .iter()
+    .map(|name| read(&format!("node/rpc/src/tests/{name}.rs")))
+    .collect();
     let page = read("docs/json-rpc.md");
     let mut listed = BTreeSet::new();
     for line in page.lines().filter(|line| line.starts_with("| `")) {

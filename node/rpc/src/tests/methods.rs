@@ -279,6 +279,7 @@ async fn logs_are_found_and_bounded() {
 #[tokio::test]
 async fn a_search_of_blocks_that_were_dropped_is_refused() {
     let options = StorageOptions {
+        address_index: Some(true),
         segment_bytes: 16 << 10,
         state_history: StateHistory::Blocks(128),
         ..StorageOptions::default()
@@ -328,9 +329,28 @@ async fn a_search_of_blocks_that_were_dropped_is_refused() {
     for (method, params) in [
         ("eth_getLogs", json!([{ "blockHash": B256::ZERO }])),
         ("eth_getBalance", json!([contract, "0x1"])),
+        ("ots_getBlockDetails", json!([1])),
+        ("ots_searchTransactionsBefore", json!([contract, 0, 2])),
+        (
+            "ots_searchTransactionsAfter",
+            json!([contract, oldest - 2, 1]),
+        ),
+        (
+            "ots_getTransactionBySenderAndNonce",
+            json!([fixture.account.address(), 1]),
+        ),
     ] {
         let error = call(&rpc, method, params).await.unwrap_err().to_json();
         assert_eq!(error["data"]["reason"], "block_not_held", "{method}");
+    }
+    // A page that needs no dropped block is served, but is not the last one.
+    for (method, cursor) in [
+        ("ots_searchTransactionsBefore", 0),
+        ("ots_searchTransactionsAfter", oldest - 1),
+    ] {
+        let page = ok(&rpc, method, json!([contract, cursor, 1])).await;
+        assert_eq!(page["txs"][0]["blockNumber"], "0x514", "{method}");
+        assert_eq!(page["lastPage"], false, "{method}");
     }
 }
 

@@ -16,6 +16,25 @@ use crate::schema::{ADDRESSES, ADDRESSES_FROM, META};
 /// Place of a transaction: the height of its block, and its index there.
 pub type TxPlace = (u64, u32);
 
+/// The end of a range from which transactions are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Descending by place.
+    NewestFirst,
+    /// Ascending by place.
+    OldestFirst,
+}
+
+impl Order {
+    /// Returns the first `most` items, in this order, of an ascending sequence.
+    pub fn take<T>(self, ascending: impl DoubleEndedIterator<Item = T>, most: usize) -> Vec<T> {
+        match self {
+            Self::NewestFirst => ascending.rev().take(most).collect(),
+            Self::OldestFirst => ascending.take(most).collect(),
+        }
+    }
+}
+
 /// An address with the place of a transaction, big-endian: ascending by address, then by age.
 pub type AddressKey = [u8; 32];
 
@@ -78,16 +97,16 @@ impl Pending {
         }
     }
 
-    /// Returns the places of an address's transactions within a range, newest first.
+    /// Returns the places of an address's transactions within a range, ascending.
     pub fn transactions_of(
         &self,
         address: &Address,
         places: Range<TxPlace>,
-    ) -> impl Iterator<Item = TxPlace> {
+    ) -> impl DoubleEndedIterator<Item = TxPlace> {
         // An inverted range would panic.
         let end = places.end.max(places.start);
         let range = key(address, places.start)..key(address, end);
-        self.addresses.range(range).rev().map(place)
+        self.addresses.range(range).map(place)
     }
 }
 
@@ -174,7 +193,7 @@ impl Base {
         self.addresses.as_ref().map(|addresses| addresses.from)
     }
 
-    /// Returns the places of an address's transactions within a range, newest first; at most so many.
+    /// Returns the places of an address's transactions within a range; at most so many.
     ///
     /// # Errors
     /// When the store fails.
@@ -182,6 +201,7 @@ impl Base {
         &self,
         address: &Address,
         places: Range<TxPlace>,
+        order: Order,
         most: usize,
     ) -> Result<Vec<TxPlace>, StoreError> {
         let Some(addresses) = &self.addresses else {
@@ -192,8 +212,9 @@ impl Base {
         }
         let (lo, hi) = (key(address, places.start), key(address, places.end));
         let range = addresses.table.range::<&AddressKey>(&lo..&hi);
-        let newest = range.map_err(|e| self.failed(e))?.rev().take(most);
-        let found = newest.map(|entry| entry.map(|(key, _)| place(key.value())));
+        let entries = range.map_err(|e| self.failed(e))?;
+        let places = entries.map(|entry| entry.map(|(key, _)| place(key.value())));
+        let found = order.take(places, most).into_iter();
         found.collect::<Result<_, _>>().map_err(|e| self.failed(e))
     }
 }

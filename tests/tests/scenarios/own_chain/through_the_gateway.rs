@@ -1,6 +1,7 @@
 //! What clients get at the gateway of a chain that `axolotl up` started from a gas-free template.
 
 mod differential;
+mod otterscan;
 mod pinning;
 mod replicas;
 

@@ -102,6 +102,14 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
                 (json!([from, 7]), -32602),
             ],
         ),
+        row(
+            "axolotl_poolTransactions",
+            json!({ "total": "quantity", "transactions": [{
+                "transaction": pending(), "status": "text", "reason": "text", "expectedNonce?": "quantity",
+            }] }),
+            [json!([]), json!([1, "0x1"])],
+            [(json!([0, 101]), -32602), (json!([-1]), -32602)],
+        ),
         row("txpool_status", part(json!("quantity")), all(), []),
         row(
             "txpool_content",

@@ -1,0 +1,102 @@
+//! Blocks without their bulky parts: `ots_getBlockDetails`, `ots_getBlockTransactions`.
+
+use alloy_consensus::Transaction as _;
+use alloy_primitives::{Bytes, U256};
+use alloy_rpc_types_trace::otterscan::{InternalIssuance, OtsReceipt};
+use axolotl_chain::StoredBlock;
+use serde_json::{Value, json};
+
+use super::block_number;
+use crate::{
+    Answer,
+    by_address::page_size_up_to,
+    call::RpcCall,
+    convert,
+    error::RpcError,
+    eth::blocks::need_receipts,
+    params::{BlockParam, Count, Params},
+};
+
+/// Most transactions in a page, as in Erigon.
+const MAX_PAGE_SIZE: u64 = 255;
+/// Bytes of a method selector, which is all that a page shows of the input.
+const SELECTOR_BYTES: usize = 4;
+
+/// Returns a block without transactions and bloom.
+fn summary(stored: &StoredBlock) -> Value {
+    let mut block = json!(convert::sized_header(stored));
+    block["logsBloom"] = Value::Null;
+    block["uncles"] = json!([]);
+    block["withdrawals"] = json!([]);
+    block["transactionCount"] = stored.block.transactions.len().into();
+    block
+}
+
+/// `ots_getBlockDetails`, `ots_getBlockDetailsByHash`: `null` for an unknown block. There are no rewards.
+pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
+    let Some(stored) = rpc.block(block)? else {
+        return rpc.json(&Value::Null);
+    };
+    need_receipts(&stored)?;
+    let receipts = stored.receipts.iter();
+    let fees =
+        receipts.map(|paid| U256::from(paid.gas_used) * U256::from(paid.effective_gas_price));
+    rpc.json(&json!({
+        "block": summary(&stored),
+        "issuance": InternalIssuance::default(),
+        "totalFees": fees.sum::<U256>(),
+    }))
+}
+
+/// `ots_getBlockTransactions`.
+pub(crate) struct Page {
+    block: BlockParam,
+    /// Counted from the end of the block.
+    number: usize,
+    size: usize,
+}
+
+impl Page {
+    /// Reads the parameters.
+    pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
+        params.at_most(3)?;
+        let block = block_number(params, 0)?;
+        let Count(number) = params.optional(1)?.unwrap_or(Count(0));
+        Ok(Self {
+            block,
+            number: usize::try_from(number).unwrap_or(usize::MAX),
+            size: page_size_up_to(params.optional(2)?, 2, MAX_PAGE_SIZE)?,
+        })
+    }
+
+    /// Returns the transactions in the order of the block, and their receipts without logs; `null` for an unknown block.
+    pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
+        let Some(stored) = rpc.block(self.block)? else {
+            return rpc.json(&Value::Null);
+        };
+        need_receipts(&stored)?;
+        let all = &stored.block.transactions;
+        let end = all
+            .len()
+            .saturating_sub(self.number.saturating_mul(self.size));
+        let wanted = all.iter().zip(stored.receipts.iter()).enumerate();
+        let (mut transactions, mut receipts) = (Vec::new(), Vec::new());
+        for (index, (tx, receipt)) in wanted.take(end).skip(end.saturating_sub(self.size)) {
+            let selector: Bytes = tx.envelope().input().iter().take(SELECTOR_BYTES).collect();
+            let mut shown = json!(convert::mined(&stored, index, tx));
+            shown["input"] = json!(selector);
+            transactions.push(shown);
+            let outcome = OtsReceipt {
+                status: receipt.success,
+                cumulative_gas_used: receipt.cumulative_gas_used,
+                logs: None,
+                logs_bloom: None,
+                r#type: receipt.tx_type.into(),
+            };
+            receipts.push(convert::receipt_around(&stored, index, outcome));
+        }
+        let mut block = summary(&stored);
+        block["transactions"] = transactions.into();
+        rpc.json(&json!({ "fullblock": block, "receipts": receipts }))
+    }
+}

@@ -1,0 +1,82 @@
+//! Why transactions wait.
+
+use super::*;
+
+const METHOD: &str = "axolotl_poolTransactions";
+const GWEI: u128 = 1_000_000_000;
+
+#[tokio::test]
+async fn the_pool_says_why_each_transaction_waits() {
+    let fixture = Fixture::new(RpcLimits::default());
+    let rpc = fixture.rpc();
+    let plain = |nonce| TxEip1559 {
+        chain_id: DEV_CHAIN_ID,
+        nonce,
+        gas_limit: 21_000,
+        max_fee_per_gas: MAX_FEE,
+        to: TxKind::Call(Address::repeat_byte(7)),
+        ..TxEip1559::default()
+    };
+    let submit = async |tx: TxEip1559| send(&rpc, &fixture.sign_any(tx)).await;
+    // INVALID uses all gas, which raises the base fee above its floor.
+    submit(TxEip1559 {
+        gas_limit: 16_000_000,
+        to: TxKind::Create,
+        input: [0xfe].into(),
+        ..plain(0)
+    })
+    .await;
+    fixture.mine();
+
+    // Each of these costs more than half of the balance.
+    let large = |nonce| TxEip1559 {
+        value: U256::from(6_000 * GWEI * GWEI),
+        ..plain(nonce)
+    };
+    let cheap = TxEip1559 {
+        max_fee_per_gas: GWEI,
+        ..plain(2)
+    };
+    let mut hashes = Vec::new();
+    for tx in [
+        plain(1),
+        cheap,
+        plain(3),
+        plain(4),
+        large(6),
+        plain(8),
+        large(5),
+    ] {
+        hashes.push(submit(tx).await);
+    }
+    let slow = serde_json::from_value(hashes[3].clone()).unwrap();
+    assert!(fixture.context.txpool.mark_heavy(&slow));
+
+    let expected = [
+        json!(["0x1", "pending", "next_in_line", null]),
+        json!(["0x2", "pending", "fee_below_base_fee", null]),
+        json!(["0x3", "pending", "behind_earlier", "0x2"]),
+        json!(["0x4", "pending", "slow_execution", null]),
+        json!(["0x5", "pending", "behind_earlier", "0x2"]),
+        json!(["0x6", "pending", "insufficient_funds", null]),
+        json!(["0x8", "queued", "nonce_gap", "0x7"]),
+    ];
+    for (params, shown) in [
+        (json!([]), 0..7),
+        (json!([2, 3]), 2..5),
+        (json!([6, 25]), 6..7),
+        (json!([u64::MAX]), 0..0),
+    ] {
+        let page = ok(&rpc, METHOD, params).await;
+        assert_eq!(page["total"], "0x7");
+        let rows = page["transactions"].as_array().unwrap().iter().map(|row| {
+            json!([
+                row["transaction"]["nonce"],
+                row["status"],
+                row["reason"],
+                row["expectedNonce"]
+            ])
+        });
+        assert_eq!(rows.collect::<Vec<_>>(), expected[shown]);
+    }
+}
