@@ -15,6 +15,8 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/lib/compare.sh"
 # shellcheck source=scripts/lib/backup.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/backup.sh"
+# shellcheck source=scripts/lib/history.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/history.sh"
 
 usage() {
     cat <<'TEXT'
@@ -24,6 +26,8 @@ Measures what docs/benchmarks.md shows, on new chains of local validators that a
 afterwards, and prints each command with its result. Where a figure has a baseline in the same run,
 its ratio to it is printed: only ratios can be compared between machines. Without an argument:
 everything but compare, memory, speed, steady, scale, simulated, distance, failover, methods and releases.
+Loads run without the address index and with 30 minutes of state, as on a chain from a template, unless ADDRESS_INDEX or
+STATE_HISTORY is set. `history` uses the defaults of a development chain.
 
   compare     speed on the paths that users take, as medians; with FIGURES_BASELINE beside another release, in alternating
               runs of 15 minutes in all. Fails when a ratio is beyond its bound in scripts/lib/figures.json. Its rows:
@@ -65,6 +69,8 @@ everything but compare, memory, speed, steady, scale, simulated, distance, failo
   subscribers latency and memory with and without 1,000 WebSocket subscribers, on a chain with a block interval of
               250 ms, and through the gateway while each node is killed in turn; an estimated 5 minutes
   logs        searches for logs over chains of 10,000 to 1,000,000 blocks; 10 minutes, and some GB of disk
+  history     the first, middle and last page of an address with 10,000 and with 100,000 transactions (FIGURES_SIZES), sent at
+              2,000 per second (FIGURES_RATE), through the gateway; memory of the registry; 2 minutes
   traces      latency with and without 50 traces at once; 1 minute
   metrics     share of a node's CPU that its metrics take at 1,000 transfers per second; 1 minute
   dashboards  memory and CPU of the registry, and heartbeats, with and without 200 open dashboards; 1 minute
@@ -124,9 +130,14 @@ new_home() {
     trap stop_chain EXIT
 }
 
+# Runs a command that starts a development chain, with the storage defaults of other chains and of earlier releases.
+with_plain_storage() {
+    ADDRESS_INDEX=${ADDRESS_INDEX:-false} STATE_HISTORY=${STATE_HISTORY:-30m} "$@"
+}
+
 start_chain() {
     new_home
-    "$repository/scripts/start-auto-scaling.sh" "$mode" >/dev/null
+    with_plain_storage "$repository/scripts/start-auto-scaling.sh" "$mode" >/dev/null
     bin=$(binaries)
 }
 
@@ -462,7 +473,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        spares | backup | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
+        spares | backup | history | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2
@@ -471,7 +482,7 @@ for argument in "$@"; do
     esac
 done
 (($#)) || set -- load highest growth spares serving backup state-root hostile scenarios gateway subscribers logs \
-    traces metrics dashboards reads
+    history traces metrics dashboards reads
 
 say "commit $(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \
     "$(nproc) cores, $(uname -sr)"
@@ -479,6 +490,7 @@ for part in "$@"; do
     case $part in
     state-root) ledger state_root ;;
     hostile) ledger hostile ;;
+    history) address_history ;;
     *) "$part" ;;
     esac
 done

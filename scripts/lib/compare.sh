@@ -13,7 +13,7 @@ start_subject() { # template|development NODES
         "$subject" genesis template --chain-id 4242 --dev --out "$scratch/genesis.json" 2>/dev/null
         genesis=(--genesis "$scratch/genesis.json")
     fi
-    "$subject" up --detach --silent --nodes "$2" --home "$AXOLOTL_HOME" "${genesis[@]}" >/dev/null
+    with_plain_storage "$subject" up --detach --silent --nodes "$2" --home "$AXOLOTL_HOME" "${genesis[@]}" >/dev/null
 }
 
 # Runs a load for `$1` times the duration, and keeps its report. The load always comes from this checkout's program.

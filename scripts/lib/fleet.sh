@@ -97,7 +97,7 @@ reads() (
     # shellcheck disable=SC2034 # read by start_chain and stop_chain
     mode=--docker
     export AXOLOTL_PREFIX=figures- DOCKER_NETWORK=axolotl_figures COMPOSE_PROJECT_NAME=axolotl-figures
-    NODE_CPUS=0.15 MAX_OBSERVERS=4 OBSERVER_TARGET_RPS=50 OBSERVER_COOL_DOWN=${seconds}s start_chain
+    ADDRESS_INDEX=true NODE_CPUS=0.15 MAX_OBSERVERS=4 OBSERVER_TARGET_RPS=50 OBSERVER_COOL_DOWN=${seconds}s start_chain
     for rate in 25 100 200 400; do rows+=("$(read_at "$rate" "$seconds")"); done
     since=$SECONDS
     while (($(shown .observers.healthy) > 0)); do sleep 1; done
