@@ -80,6 +80,16 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
     }
 }
 
+/// Returns whether a record up to this state has set parameters.
+///
+/// # Errors
+/// When the store fails.
+pub fn has_params_record(state: &dyn FlatState) -> Result<bool, StateError> {
+    let slot = slot_key(&U256::from(IN_FORCE_SLOT));
+    let word = state.storage(&account_key(&FORKS_ADDRESS), &slot)?;
+    Ok(!word.is_zero())
+}
+
 /// Returns the parameters of the blocks above this state, and of its own block.
 ///
 /// # Errors
@@ -90,7 +100,7 @@ pub fn params_schedule(
 ) -> Result<ParamsSchedule, StateError> {
     let account = account_key(&FORKS_ADDRESS);
     let word = |slot: u64| state.storage(&account, &slot_key(&U256::from(slot)));
-    if word(IN_FORCE_SLOT)?.is_zero() {
+    if !has_params_record(state)? {
         return Ok(spec.genesis_params().into());
     }
     let read = |first: u64| {

@@ -82,13 +82,19 @@ impl Fixture {
 
     /// As [`Fixture::new`], with other options of the storage.
     pub(super) fn with(limits: RpcLimits, options: StorageOptions) -> Self {
+        Self::of_genesis(limits, options, json!({}))
+    }
+
+    /// As [`Fixture::with`], with these fields in the `axolotl` object of the genesis.
+    fn of_genesis(limits: RpcLimits, options: StorageOptions, mut axolotl: Value) -> Self {
         let validator = KeyPair::from_seed(&[1; 32]);
         let member = Member {
             node_id: NodeId::numbered(1),
             public_key: validator.public(),
             volume_id: VolumeId([1; 16]),
         };
-        let axolotl = serde_json::from_value(json!({ "validators": [member] })).unwrap();
+        axolotl["validators"] = json!([member]);
+        let axolotl = serde_json::from_value(axolotl).unwrap();
         let document = GenesisDocument::from_value(dev_genesis(&axolotl, GENESIS_TIME)).unwrap();
         let (spec, diff) = ChainSpec::from_document(document).unwrap();
         let directory = tempfile::tempdir().unwrap();

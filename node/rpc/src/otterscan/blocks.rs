@@ -4,6 +4,8 @@ use alloy_consensus::Transaction as _;
 use alloy_primitives::{Bytes, U256};
 use alloy_rpc_types_trace::otterscan::{InternalIssuance, OtsReceipt};
 use axolotl_chain::StoredBlock;
+use axolotl_common::Height;
+use axolotl_ledger::params::{has_params_record, params_schedule};
 use serde_json::{Value, json};
 
 use super::block_number;
@@ -32,7 +34,27 @@ fn summary(stored: &StoredBlock) -> Value {
     block
 }
 
-/// `ots_getBlockDetails`, `ots_getBlockDetailsByHash`: `null` for an unknown block. There are no rewards.
+/// Returns the ether that a block created; an empty object where only a pruned state would tell.
+fn issuance(rpc: &RpcCall, height: Height) -> Result<Value, RpcError> {
+    let (spec, head) = (rpc.chain().spec(), rpc.state(BlockParam::Latest)?);
+    let reward = if height == Height(0) {
+        0
+    } else if !has_params_record(&*head).map_err(RpcError::internal)? {
+        spec.genesis_params().block_reward.0
+    } else if let Ok(state) = rpc.chain().state(height) {
+        let schedule = params_schedule(spec, &*state).map_err(RpcError::internal)?;
+        schedule.at(height).block_reward.0
+    } else {
+        return Ok(json!({}));
+    };
+    Ok(json!(InternalIssuance {
+        block_reward: U256::from(reward),
+        uncle_reward: U256::ZERO,
+        issuance: U256::from(reward),
+    }))
+}
+
+/// `ots_getBlockDetails`, `ots_getBlockDetailsByHash`: `null` for an unknown block.
 pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
     let Some(stored) = rpc.block(block)? else {
         return rpc.json(&Value::Null);
@@ -43,7 +65,7 @@ pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
         receipts.map(|paid| U256::from(paid.gas_used) * U256::from(paid.effective_gas_price));
     rpc.json(&json!({
         "block": summary(&stored),
-        "issuance": InternalIssuance::default(),
+        "issuance": issuance(rpc, Height(stored.block.header.number))?,
         "totalFees": fees.sum::<U256>(),
     }))
 }

@@ -338,3 +338,20 @@ async fn otterscan_finds_nonces_and_creators_in_the_state_or_the_index() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_issuance_of_a_block_is_what_its_miner_gains() {
+    let genesis = json!({ "blockReward": "5", "feeRecipient": PAYEE });
+    let fixture = Fixture::of_genesis(RpcLimits::default(), StorageOptions::default(), genesis);
+    let rpc = fixture.rpc();
+    fixture.mine();
+    for (block, reward) in [("0x0", "0x0"), ("0x1", "0x5")] {
+        let details = ok(&rpc, "ots_getBlockDetails", json!([block])).await;
+        let expected = json!({ "blockReward": reward, "uncleReward": "0x0", "issuance": reward });
+        assert_eq!(details["issuance"], expected);
+        assert_eq!(
+            ok(&rpc, "eth_getBalance", json!([PAYEE, block])).await,
+            reward
+        );
+    }
+}
