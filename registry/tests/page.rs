@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::{Calls, DEADLINE, TestRegistry, beat, key};
-use reqwest::{Response, StatusCode, header};
+use reqwest::{Response, StatusCode, Url, header, redirect::Policy};
 
 async fn registry() -> (tempfile::TempDir, TestRegistry, Calls) {
     let dir = tempfile::tempdir().unwrap();
@@ -77,16 +77,48 @@ async fn every_file_that_the_page_names_is_there_and_nothing_runs_inline() {
             continue;
         }
         let text = load(&api, &path).await;
-        let modules = quoted_after(&text, "from \"./");
-        wanted.extend(modules.map(|name| format!("dashboard/modules/{name}")));
+        let url = Url::parse(&format!("{}/{path}", api.url)).unwrap();
+        for import in quoted_after(&text, "from \".") {
+            let module = url.join(&format!(".{import}")).unwrap();
+            wanted.push(module.path()[1..].to_owned());
+        }
         for markup in ["innerHTML", "outerHTML", "insertAdjacentHTML", "eval("] {
             assert!(!text.contains(markup), "{path} uses {markup}");
         }
     }
     assert!(loaded.contains("dashboard/modules/dom.js"), "{loaded:?}");
+    let nested = "dashboard/modules/explorer/keccak.js";
+    assert!(loaded.contains(nested), "{loaded:?}");
     let settings: serde_json::Value = api.get("/dashboard/settings.json").await.json();
     assert_eq!(settings["gateway_url"], "http://127.0.0.1:18545");
     api.get("/dashboard/modules/none.js").await.problem(404);
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_links_of_wallets_lead_to_the_explorer() {
+    let (_dir, registry, api) = registry().await;
+    let client = axolotl_service::http_client::builder().no_proxy();
+    let client = client.redirect(Policy::none()).build().unwrap();
+    for (link, view) in [
+        ("/tx/0xAb", "/#/tx/0xAb"),
+        ("/block/42/", "/#/block/42"),
+        ("/address/0x12", "/#/address/0x12"),
+        ("/token/0x12?a=0x34/5", "/#/token/0x12?a=0x34/5"),
+        ("/token/0x12?a=é", "/#/token/0x12?a=%C3%A9"),
+        ("/tx//other.example/%0d%0a", "/#/tx//other.example/%0d%0a"),
+    ] {
+        let response = client.get(format!("{}{link}", api.url)).send().await;
+        let response = response.unwrap();
+        assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT, "{link}");
+        let location = header_of(&response, header::LOCATION);
+        // As a browser resolves it behind a proxy.
+        let base = "https://proxy.example/chain";
+        let opened = Url::parse(&format!("{base}{link}")).unwrap();
+        let target = opened.join(&location).unwrap();
+        assert_eq!(target.as_str(), format!("{base}{view}"));
+    }
+    api.get("/transaction/0xab").await.problem(404);
     registry.stop().await;
 }
 

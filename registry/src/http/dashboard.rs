@@ -9,7 +9,7 @@ use axum::{
     Json,
     extract::State,
     http::{HeaderMap, StatusCode, Uri, header},
-    response::{IntoResponse, Response},
+    response::{IntoResponse, Redirect, Response},
 };
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -67,9 +67,11 @@ static REFERENCE: LazyLock<File> = LazyLock::new(|| {
 
 static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
     let style = include_str!("../dashboard/style.css");
+    let explorer_style = include_str!("../dashboard/explorer.css");
     let icon = include_str!("../dashboard/icon.svg");
     let mut files = vec![
         File::new("style.css", "text/css; charset=utf-8", style),
+        File::new("explorer.css", "text/css; charset=utf-8", explorer_style),
         File::new("icon.svg", "image/svg+xml", icon),
     ];
     let modules = modules![
@@ -78,14 +80,11 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
         "chain",
         "chart",
         "codes_vi",
-        "decode",
         "dom",
-        "explorer",
         "format",
         "history",
         "incidents",
         "language",
-        "links",
         "live",
         "network",
         "nodes",
@@ -96,9 +95,40 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
         "texts_en",
         "texts_vi",
         "timeline",
-        "transaction",
     ];
-    files.extend(modules.map(|(path, text)| File::new(path, SCRIPT, text)));
+    let explorer = modules![
+        "explorer/abi",
+        "explorer/abis",
+        "explorer/address",
+        "explorer/artifacts",
+        "explorer/authorizations",
+        "explorer/block",
+        "explorer/decode",
+        "explorer/explorer",
+        "explorer/hex",
+        "explorer/keccak",
+        "explorer/latest",
+        "explorer/library",
+        "explorer/lists",
+        "explorer/paging",
+        "explorer/parts",
+        "explorer/pool",
+        "explorer/rpc",
+        "explorer/standards",
+        "explorer/texts",
+        "explorer/texts_en",
+        "explorer/texts_vi",
+        "explorer/token",
+        "explorer/tokens",
+        "explorer/trace",
+        "explorer/transaction",
+        "explorer/transfers",
+        "explorer/untrusted",
+        "explorer/values",
+        "explorer/wallet",
+    ];
+    let scripts = modules.into_iter().chain(explorer);
+    files.extend(scripts.map(|(path, text)| File::new(path, SCRIPT, text)));
     files
 });
 
@@ -157,6 +187,15 @@ fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
 )]
 pub(super) async fn page(State(api): State<Api>, headers: HeaderMap, _place: Place) -> Response {
     answer(&PAGE, &api, &headers)
+}
+
+/// Redirects a route of EIP-3091, such as `/tx/HASH`, to that view of the page. The target is relative, so that it holds
+/// below a proxy's prefix and cannot name another host.
+pub(super) async fn explorer_link(uri: Uri, _place: Place) -> Redirect {
+    let root = "../".repeat(uri.path().matches('/').skip(1).count());
+    let view = uri.path().trim_end_matches('/');
+    let query = uri.query().map(|query| format!("?{query}"));
+    Redirect::temporary(&format!("{root}#{view}{}", query.unwrap_or_default()))
 }
 
 /// Answers with the reference of the API, which the browser makes from `/openapi.json`.

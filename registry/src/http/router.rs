@@ -95,6 +95,10 @@ pub fn router(api: Api) -> Router {
     router
         .route("/openapi.json", get(async move |_: Place| document))
         .route("/docs", get(dashboard::reference))
+        .route("/tx/{*id}", get(dashboard::explorer_link))
+        .route("/block/{*id}", get(dashboard::explorer_link))
+        .route("/address/{*id}", get(dashboard::explorer_link))
+        .route("/token/{*id}", get(dashboard::explorer_link))
         .route("/dashboard/settings.json", get(dashboard::settings))
         .route("/dashboard/{*path}", get(dashboard::file))
         .fallback(not_found)

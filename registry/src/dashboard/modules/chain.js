@@ -7,8 +7,17 @@ const AWAY_MS = 10_000;
 /** Blocks that are kept, and most that are read at once after a pause. */
 const KEPT = 60;
 
-/** Why a node refused a call. */
-export class CallError extends Error {}
+/** Why a node refused a call; `reason` is the code in the error's data. */
+export class CallError extends Error {
+  constructor(error) {
+    super(error?.message ?? "no answer");
+    this.code = error?.code;
+    this.reason = error?.data?.reason;
+  }
+}
+
+/** The gateway gave no JSON-RPC answer in time, or the browser withheld it. */
+export class Unreachable extends Error {}
 
 export class Gateway {
   constructor(url) {
@@ -16,31 +25,49 @@ export class Gateway {
   }
 
   async #post(body) {
-    const response = await fetch(this.url, {
-      method: "POST",
-      headers: { "content-type": "application/json" },
-      body: JSON.stringify(body),
-      credentials: "omit",
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-    });
-    return response.json();
+    try {
+      const response = await fetch(this.url, {
+        method: "POST",
+        headers: { "content-type": "application/json" },
+        body: JSON.stringify(body),
+        credentials: "omit",
+        signal: AbortSignal.timeout(TIMEOUT_MS),
+      });
+      return await response.json();
+    } catch (cause) {
+      throw new Unreachable(cause.message, { cause });
+    }
+  }
+
+  /** Returns the answers to calls, each `[method, ...params]`, in their order. */
+  async #batch(calls) {
+    if (!calls.length) return [];
+    const answers = await this.#post(calls.map(([method, ...params], id) => ({ jsonrpc: "2.0", id, method, params })));
+    if (!Array.isArray(answers)) throw new CallError(answers.error);
+    const byId = new Map(answers.map((answer) => [answer.id, answer]));
+    return calls.map((_, id) => byId.get(id));
   }
 
   /** Calls a method. */
   async call(method, ...params) {
-    const answer = await this.#post({ jsonrpc: "2.0", id: 1, method, params });
-    if (answer.error) throw new CallError(answer.error.message);
-    return answer.result;
+    return resultOf(await this.#post({ jsonrpc: "2.0", id: 1, method, params }));
+  }
+
+  /** Makes calls, each `[method, ...params]`, in one request; fails if any of them does. */
+  async all(calls) {
+    return (await this.#batch(calls)).map(resultOf);
   }
 
   /** Calls a method once for each list of parameters; an answer that failed is null. */
   async each(method, lists) {
-    if (!lists.length) return [];
-    const answers = await this.#post(lists.map((params, id) => ({ jsonrpc: "2.0", id, method, params })));
-    if (!Array.isArray(answers)) throw new CallError(answers.error?.message);
-    const results = new Map(answers.map((answer) => [answer.id, answer.result ?? null]));
-    return lists.map((_, id) => results.get(id) ?? null);
+    const answers = await this.#batch(lists.map((params) => [method, ...params]));
+    return answers.map((answer) => answer?.result ?? null);
   }
+}
+
+function resultOf(answer) {
+  if (answer?.result === undefined) throw new CallError(answer?.error);
+  return answer.result;
 }
 
 /** Reads each new block, for as long as the page is seen. */

@@ -37,11 +37,14 @@ export function choose(wanted) {
   for (const element of document.querySelectorAll("[data-label]")) element.setAttribute("aria-label", t(element.dataset.label));
 }
 
-/** Returns a text of the page, with values in place of {names}. */
-export function t(key, values = {}) {
-  const text = LANGUAGES[language][key] ?? english[key] ?? key;
+/** Makes a function that returns a text of these tables by language, with values in place of {names}. */
+export const translator = (tables) => (key, values = {}) => {
+  const text = tables[language][key] ?? tables.en[key] ?? key;
   return text.replace(/\{(\w+)\}/g, (whole, name) => values[name] ?? whole);
-}
+};
+
+/** Returns a text of the page. */
+export const t = translator(LANGUAGES);
 
 /** Returns the text for a code with its data; null if there is none, or a value is missing. */
 export function translate(templates, code, data) {

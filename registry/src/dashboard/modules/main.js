@@ -3,7 +3,7 @@
 import { read } from "./access.js";
 import { Blocks, Gateway } from "./chain.js";
 import { byId, say } from "./dom.js";
-import { Explorer } from "./explorer.js";
+import { Explorer, ROUTES } from "./explorer/explorer.js";
 import { clock } from "./format.js";
 import { History, rates } from "./history.js";
 import { choose, current, preferred, t } from "./language.js";
@@ -15,8 +15,6 @@ import { showFigures, showNotices, showQuorum, showWork } from "./overview.js";
 import { Timeline } from "./timeline.js";
 
 const VIEWS = ["overview", "events", "explorer", "operate"];
-/** Views of the explorer, by the first part of the address. */
-const EXPLORED = ["block", "tx", "address"];
 
 let status = null;
 let connection = { mode: "connecting", since: new Date() };
@@ -31,8 +29,8 @@ const history = new History(byId("incidents"), byId("plots"), byId("resources"))
 const network = new Network(byId("network"));
 const nodes = new Nodes(byId("nodes"));
 const timeline = new Timeline();
-const blocks = new Blocks(gateway, blocksChanged);
-const explorer = new Explorer(gateway, blocks);
+const blocks = new Blocks(gateway, showState);
+const explorer = new Explorer(byId("explorer"), gateway, blocks);
 const operations = new Operations(() => follower.reconnect());
 
 function showConnection() {
@@ -62,15 +60,11 @@ function showState() {
   if (["live", "polling"].includes(connection.mode)) history.refresh();
 }
 
-function blocksChanged() {
-  showState();
-  if (view === "explorer") explorer.refresh();
-}
-
-/** Opens the view that the address names: #/, #/events/7, #/block/42, #/tx/0x…, #/address/0x…, #/operate. */
+/** Opens the view that the address names: #/, #/events/7, #/block/42?page=2, #/tx/0x…, #/operate. */
 function open(isFirst) {
-  const [name = "", wanted = ""] = location.hash.replace(/^#\/?/, "").split("/");
-  view = EXPLORED.includes(name) ? "explorer" : VIEWS.includes(name) ? name : "overview";
+  const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
+  const [name = "", wanted = ""] = path.split("/");
+  view = ROUTES.has(name) ? "explorer" : VIEWS.includes(name) ? name : "overview";
   for (const each of VIEWS) byId(each).hidden = each !== view;
   for (const link of document.querySelectorAll("#views a")) {
     if (link.dataset.view === view) link.setAttribute("aria-current", "page");
@@ -79,7 +73,8 @@ function open(isFirst) {
   document.title = `${t(view)} · Axolotl`;
   showState();
   if (view === "events") timeline.choose(wanted ? Number(wanted) : null);
-  if (view === "explorer") explorer.open(name, wanted);
+  if (view === "explorer") explorer.open(name, wanted, new URLSearchParams(query));
+  else explorer.close();
   // A screen reader goes on with what was opened.
   if (!isFirst && !(view === "events" && wanted)) byId("main").focus({ preventScroll: true });
 }

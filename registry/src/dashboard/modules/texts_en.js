@@ -57,16 +57,6 @@ export const texts = {
 
   probing: "probing", waiting: "waiting", surveying: "surveying", sealing: "sealing", staging: "staging", recorded: "recorded",
 
-  find: "Block, transaction or address", show: "Show", not_understood: "Enter a block number, a hash of 64 digits, or an address of 40 digits.",
-  not_found: "No block or transaction has this number or hash.", no_gateway: "The gateway at {url} does not respond, or does not allow this origin. Is axolotl gateway running? Its RPC_CORS lists the allowed origins.",
-  latest_blocks: "Latest blocks", latest_transactions: "Latest transactions", no_transactions: "No transactions in the latest blocks.",
-  block: "Block", blocks: "Blocks", transaction: "Transaction", transactions: "Transactions", address: "Address", hash: "Hash", parent: "Parent", gas_used: "Gas used", producer: "Producer", base_fee: "Base fee",
-  from: "From", to: "To", value: "Value", fee: "Fee", nonce: "Nonce", status: "Status", succeeded: "succeeded", reverted: "reverted", pending: "pending", input: "Input", creates: "new contract", balance: "Balance", contract: "Contract", no_code: "no code: an account",
-  bytes: "{count} bytes", logs: "Logs", no_logs: "No logs.", trace: "Call trace", no_trace: "No trace: {why}", transfers: "Token transfers", topics: "Topics",
-  erc20: "ERC-20 transfer of {amount} {token}", erc721: "ERC-721 transfer of {token} #{id}", more: "{count} more",
-  none_of_address: "No transactions.", complete_from: "Complete from block {height} on.", no_address_index: "No available node indexes transactions by address (ADDRESS_INDEX): start an observer, or enable the index.",
-  loading: "Loading …",
-
   reference: "API reference",
   token: "Access token", token_kept: "The token is kept in memory only, until this page is closed. axolotl registry admin-token prints the admin token.",
   use_token: "Use", token_set: "A token is set.", token_unset: "No token is set.", forget: "Forget",

@@ -57,16 +57,6 @@ export const texts = {
 
   probing: "thăm dò", waiting: "chờ", surveying: "khảo sát", sealing: "niêm phong", staging: "chuẩn bị", recorded: "đã ghi",
 
-  find: "Khối, giao dịch hoặc địa chỉ", show: "Xem", not_understood: "Hãy nhập số khối, mã băm 64 chữ số hoặc địa chỉ 40 chữ số.",
-  not_found: "Chuỗi không có gì với số hoặc mã băm này.", no_gateway: "Gateway tại {url} không trả lời, hoặc không cho trang này vào. axolotl gateway có đang chạy không? RPC_CORS của nó nêu những trang được gọi.",
-  latest_blocks: "Khối mới nhất", latest_transactions: "Giao dịch mới nhất", no_transactions: "Không có giao dịch trong các khối mới nhất.",
-  block: "Khối", blocks: "Khối", transaction: "Giao dịch", transactions: "Giao dịch", address: "Địa chỉ", hash: "Mã băm", parent: "Khối trước", gas_used: "Gas đã dùng", producer: "Nút tạo khối", base_fee: "Phí cơ sở",
-  from: "Từ", to: "Đến", value: "Giá trị", fee: "Phí", nonce: "Nonce", status: "Kết quả", succeeded: "thành công", reverted: "bị hoàn lại", pending: "đang chờ", input: "Dữ liệu vào", creates: "hợp đồng mới", balance: "Số dư", contract: "Hợp đồng", no_code: "không có mã: một tài khoản",
-  bytes: "{count} byte", logs: "Log", no_logs: "Không có log.", trace: "Vết lời gọi", no_trace: "Không có vết: {why}", transfers: "Chuyển token", topics: "Chủ đề",
-  erc20: "Chuyển ERC-20: {amount} {token}", erc721: "Chuyển ERC-721: {token} #{id}", more: "còn {count}",
-  none_of_address: "Không có giao dịch.", complete_from: "Đầy đủ từ khối {height}.", no_address_index: "Không nút nào trả lời giữ chỉ mục giao dịch theo địa chỉ (ADDRESS_INDEX): hãy chạy một observer, hoặc bật chỉ mục.",
-  loading: "Đang tải …",
-
   reference: "Tài liệu API",
   token: "Token truy cập", token_kept: "Token chỉ nằm trong bộ nhớ của trang này và mất khi đóng trang. axolotl registry admin-token in ra token quản trị.",
   use_token: "Dùng", token_set: "Đã có token.", token_unset: "Chưa có token.", forget: "Quên",

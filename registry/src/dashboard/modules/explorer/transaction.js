@@ -1,0 +1,130 @@
+// @ts-check
+// One transaction: its outcome, fields, token transfers, input, calls and logs.
+
+/** @import { Gateway, Log, Receipt, Request, Transaction, View } from "./rpc.js" */
+/** @import { Token, Transfer } from "./tokens.js" */
+/** @import { Call } from "./trace.js" */
+import { el, pairs } from "../dom.js";
+import { number } from "../format.js";
+import { authorizationList } from "./authorizations.js";
+import { findBlockView } from "./block.js";
+import { size } from "./hex.js";
+import { decodeData, decodeEvent } from "./library.js";
+import { addressLink, aside, badge, blockLink, bytes, card, dated, ether, folded, fullHash, gasBar, gwei, heading, stepwise } from "./parts.js";
+import { findWaiting, waitingBadge, whyWaiting } from "./pool.js";
+import { orProblem } from "./rpc.js";
+import { hasText, phrase, t } from "./texts.js";
+import { moved, readTokens, tokenLink, transferOf } from "./tokens.js";
+import { callList } from "./trace.js";
+import { untrusted } from "./untrusted.js";
+import { abiHint, described, revertData } from "./values.js";
+
+/** @param {Transaction} transaction @param {Receipt | null} receipt */
+function fields(transaction, receipt) {
+  const { blockNumber, blockTimestamp, maxFeePerGas, maxPriorityFeePerGas = "0x0", accessList } = transaction;
+  const type = Number(transaction.type);
+  const created = receipt && Number(receipt.status) ? receipt.contractAddress : null;
+  const keys = accessList?.reduce((sum, entry) => sum + entry.storageKeys.length, 0);
+  return pairs([
+    [t("hash"), fullHash(transaction.hash)],
+    blockNumber && [t("block"), blockLink(blockNumber), aside(t("position", { index: number(transaction.transactionIndex) }))],
+    blockTimestamp && [t("time"), dated(blockTimestamp)],
+    [t("from"), addressLink(transaction.from, { isWhole: true })],
+    created ? [t("created"), addressLink(created, { isWhole: true })] : [t("to"), transaction.to ? addressLink(transaction.to, { isWhole: true }) : t("deployment")],
+    [t("value"), ether(transaction.value)],
+    receipt && [t("fee"), ether(BigInt(receipt.gasUsed) * BigInt(receipt.effectiveGasPrice)), aside(t("per_gas", { price: gwei(receipt.effectiveGasPrice) }))],
+    receipt ? [t("gas_used"), gasBar(receipt.gasUsed, transaction.gas), aside(t("of_limit", { limit: number(transaction.gas) }))] : [t("gas_limit"), number(transaction.gas)],
+    maxFeePerGas ? [t("max_fee"), gwei(maxFeePerGas), aside(t("max_tip", { tip: gwei(maxPriorityFeePerGas) }))] : [t("gas_price"), gwei(transaction.gasPrice)],
+    [t("nonce"), number(transaction.nonce)],
+    [t("type"), String(type), hasText(`type_${type}`) ? aside(t(`type_${type}`)) : null],
+    accessList?.length && [t("access_list"), t("access_list_size", { addresses: number(accessList.length), keys: number(keys) })],
+  ]);
+}
+
+/** Explains a failure. @param {Gateway} gateway @param {Transaction} transaction @param {Promise<Call>} trace */
+async function failure(gateway, { hash, to }, trace) {
+  // A trace may be too large where the error alone is not.
+  const { output = "0x", error } = await trace.catch(async () => ({ output: await gateway.call("ots_getTransactionError", hash), error: undefined }));
+  if (size(output)) return revertData(output, to);
+  return el("p", {}, error ? [untrusted(error), ". "] : null, t("no_revert_data"));
+}
+
+/** @param {Gateway} gateway @param {Transfer[]} transfers */
+const transferList = (gateway, transfers) =>
+  stepwise(el("ul", { class: "entries", id: "transfers" }), transfers, async (some) => {
+    const tokens = await readTokens(gateway, some.map(({ log }) => log.address));
+    return some.map((transfer) => {
+      const token = /** @type {Token} */ (tokens.get(transfer.log.address));
+      const parts = {
+        standard: transfer.standard,
+        amount: el("strong", {}, moved(transfer, token)),
+        token: tokenLink(token),
+        from: addressLink(transfer.from),
+        to: addressLink(transfer.to),
+      };
+      return el("li", {}, phrase("transfer_of", parts));
+    });
+  });
+
+/** @param {Log} log @returns {HTMLElement} */
+function logItem(log) {
+  const decoded = decodeEvent(log, transferOf(log)?.standard);
+  const raw = pairs([
+    log.topics.length && [t("topics"), log.topics.map((topic) => el("div", { class: "mono" }, topic))],
+    size(log.data) && [t("data"), bytes(log.data, t("data"))],
+  ]);
+  const source = el("p", {}, badge(number(log.logIndex)), " ", addressLink(log.address, { isWhole: true }));
+  return el("li", {}, source, decoded ? [described(decoded), folded(t("raw"), raw)] : [raw, abiHint(log.address)]);
+}
+
+/** @param {Gateway} gateway @param {Transaction} transaction */
+async function inputOf(gateway, { input, to }) {
+  const raw = bytes(input, t("input"));
+  if (!to) return raw;
+  const decoded = decodeData("function", input, to, (await readTokens(gateway, [to])).get(to)?.standard);
+  return decoded ? [described(decoded), folded(t("raw"), raw)] : [raw, abiHint(to)];
+}
+
+/** Returns the view of a hash that no pool or block holds. It is live: a wallet's link may be faster than the network. @param {Request} request @returns {Promise<View>} */
+async function missingView(request) {
+  const block = await findBlockView(request);
+  if (block) return block;
+  const [dropped] = await request.gateway.each("txpool_dropped", [[request.id]]);
+  const why = dropped && (hasText(`dropped_${dropped.reason}`) ? t(`dropped_${dropped.reason}`) : untrusted(dropped.message));
+  const notice = el("p", { class: "notice", role: "status" }, dropped ? phrase("was_dropped", { why }) : t("no_transaction"));
+  return { title: t("transaction"), content: [heading(t("transaction")), notice, card(null, pairs([[t("hash"), fullHash(request.id)]]))], isLive: true };
+}
+
+/** @param {Request} request @returns {Promise<View>} */
+export async function transactionView(request) {
+  const { gateway, id } = request;
+  /** @type {Transaction | null} */
+  const transaction = await gateway.call("eth_getTransactionByHash", id);
+  if (!transaction) return missingView(request);
+  /** @type {Receipt | null} */
+  const receipt = transaction.blockNumber ? await gateway.call("eth_getTransactionReceipt", id) : null;
+  /** @type {Promise<Call> | null} */
+  const trace = receipt && gateway.call("debug_traceTransaction", id, { tracer: "callTracer" });
+  const isReverted = receipt !== null && !Number(receipt.status);
+  const transfers = receipt?.logs.flatMap((log) => transferOf(log) ?? []) ?? [];
+  /** @param {string} key @param {Promise<import("./parts.js").Content>} content */
+  const section = async (key, content) => {
+    const made = card(t(key), await orProblem(gateway, content));
+    made.dataset.section = key;
+    return made;
+  };
+  const [waiting, error, ...sections] = await Promise.all([
+    // The transaction is worth showing without the reason.
+    receipt ? null : findWaiting(gateway, transaction).catch(() => null),
+    trace && isReverted ? section("error", failure(gateway, transaction, trace)) : null,
+    transfers.length ? section("transfers", transferList(gateway, transfers)) : null,
+    transaction.authorizationList ? section("authorizations", authorizationList(gateway, transaction.authorizationList)) : null,
+    size(transaction.input) ? section("input", inputOf(gateway, transaction)) : null,
+    trace && section("calls", trace.then((root) => callList(gateway, root))),
+    receipt?.logs.length ? section("logs", stepwise(el("ol", { class: "entries" }), receipt.logs, (some) => some.map(logItem))) : null,
+  ]);
+  const outcome = isReverted ? badge(t("reverted"), "bad") : badge(t("succeeded"), "good");
+  const status = receipt ? outcome : waiting ? waitingBadge(waiting) : badge(t("pending"));
+  const why = waiting && el("p", { class: "notice", role: "status" }, whyWaiting(waiting));
+  return { title: t("transaction"), content: [heading(t("transaction"), status), why, error, card(null, fields(transaction, receipt)), ...sections], isLive: !receipt };
+}

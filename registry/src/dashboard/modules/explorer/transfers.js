@@ -1,0 +1,56 @@
+// @ts-check
+// Lists of token transfers, from the nodes' log index.
+
+/** @import { Gateway, Log } from "./rpc.js" */
+/** @import { Token, Transfer } from "./tokens.js" */
+import { quantity, word } from "./hex.js";
+import { pageByPosition, scan } from "./paging.js";
+import { addressLink, age, blockLink, listing, transactionLink } from "./parts.js";
+import { TRANSFER, TRANSFER_BATCH, TRANSFER_SINGLE, moved, readTokens, tokenLink, transferOf } from "./tokens.js";
+
+/** The index skips blocks without a match, so a window may be wide: 14 requests cover 100 million blocks. */
+const SEARCH = { maxWidth: 2 ** 26, requests: 30 };
+
+/** Returns the topic filters for a holder's transfers, or for all. ERC-1155 names an operator first. @param {string | undefined} holder */
+function filters(holder) {
+  const multi = [TRANSFER_SINGLE, TRANSFER_BATCH];
+  if (!holder) return [[[TRANSFER, ...multi]]];
+  const topic = `0x${word(holder)}`;
+  return [[TRANSFER, topic], [[TRANSFER, ...multi], null, topic], [multi, null, null, topic]];
+}
+
+/** @param {Gateway} gateway @param {Transfer[]} transfers @param {string | undefined} own */
+async function transferTable(gateway, transfers, own) {
+  const tokens = await readTokens(gateway, transfers.map(({ log }) => log.address));
+  const cells = transfers.map((transfer) => {
+    const { log, from, to } = transfer;
+    const token = /** @type {Token} */ (tokens.get(log.address));
+    return [
+      transactionLink(log.transactionHash),
+      blockLink(log.blockNumber),
+      age(log.blockTimestamp),
+      addressLink(from, { own }),
+      addressLink(to, { own }),
+      moved(transfer, token),
+      tokenLink(token),
+    ];
+  });
+  return listing("transfers", ["transaction", "block", "age", "from", "to", "#amount", "token"], cells);
+}
+
+/**
+ * Returns a page of the transfers of a token, of a holder, or of both.
+ * @param {Gateway} gateway @param {URLSearchParams} query @param {{token?: string, holder?: string}} wanted
+ */
+export function transferPage(gateway, query, { token, holder }) {
+  /** @param {number} from @param {number} to */
+  const read = async (from, to) => {
+    const blocks = { fromBlock: quantity(from), toBlock: quantity(to) };
+    /** @type {Log[][]} */
+    const found = await gateway.all(filters(holder).map((topics) => ["eth_getLogs", { ...blocks, address: token, topics }]));
+    // A transfer to oneself matches two filters.
+    const logs = new Map(found.flat().map((log) => [`${log.blockNumber}.${log.logIndex}`, log]));
+    return [...logs.values()].flatMap((log) => transferOf(log) ?? []);
+  };
+  return pageByPosition(query, (range) => scan(gateway, range, SEARCH, read), (rows) => transferTable(gateway, rows, holder), "no_transfers");
+}
