@@ -50,6 +50,7 @@ impl Chain {
             "chain_id": self.status.chain_id,
             "rpc_url": &self.url,
             "registry_url": self.registry_url,
+            "explorer_url": self.registry_url,
             "nodes": nodes.collect::<Vec<_>>(),
             "accounts": accounts,
             "started": self.is_news,
@@ -78,7 +79,8 @@ impl Chain {
             .map_or("-".to_owned(), |id| id.to_string());
         let mut text = format!(
             "{first}\n\n  JSON-RPC    {rpc}   (this address stays when nodes are replaced)\n  Dashboard   {registry}/   (the API: \
-             {registry}/openapi.json)\n  Chain id    {chain}\n  Accounts    {accounts}\n  {place}\n"
+             {registry}/openapi.json)\n  Explorer    {registry}/#/explorer   (block explorer URL for wallets: {registry})\n  \
+             Chain id    {chain}\n  Accounts    {accounts}\n  {place}\n"
         );
         if let Some(spares) = spares_ready(&self.status) {
             text.push_str(&format!(
