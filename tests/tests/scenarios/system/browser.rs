@@ -1,11 +1,50 @@
-//! The dashboard in a real browser, on a cluster whose node is killed and which grows: `tests/browser`, in Python.
+//! Explorer and dashboard in a real browser, on a cluster whose node is killed and which grows: `tests/browser`, in Python.
 
 use std::time::Duration;
 
-use axolotl_tests::{Cluster, Options, binaries, cluster::START, ports::free_port, python};
+use alloy_primitives::{Address, U256};
+use anyhow::{Context, ensure};
+use axolotl_common::genesis::DEV_CHAIN_ID;
+use axolotl_tests::{
+    Cluster, Options, binaries, cluster::START, load::FEES, ports::free_port, python, wait,
+};
+use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
+use serde_json::json;
 
 /// Timeout for the tests: two of them wait for a new validator.
 const RUN: Duration = Duration::from_secs(600);
+/// The address whose history the explorer pages through.
+const PAYEE: Address = Address::repeat_byte(0xab);
+const PAYMENTS: u64 = 10_000;
+const BLOCK_SIZE: u64 = 500;
+
+/// Pays 1 wei, 2 wei and so on to [`PAYEE`], so that a row tells its place in the history. Returns the height of a block
+/// with [`BLOCK_SIZE`] of these payments.
+async fn fill_history(gateway: &JsonRpc) -> anyhow::Result<u64> {
+    let payer = Account::dev(9);
+    let pay = |nonce| payer.transfer(DEV_CHAIN_ID, nonce, PAYEE, U256::from(nonce + 1), FEES);
+    let mut full = None;
+    for first in (0..PAYMENTS / BLOCK_SIZE).map(|round| round * BLOCK_SIZE) {
+        // They queue behind the missing nonce, and become executable together.
+        let queued: Vec<_> = (first + 1..first + BLOCK_SIZE).map(pay).collect();
+        let raw: Vec<_> = queued.iter().map(|signed| json!([signed.raw])).collect();
+        for answer in gateway.batch("eth_sendRawTransaction", &raw).await? {
+            answer?;
+        }
+        gateway.send_raw(&pay(first).raw).await?;
+        let last = queued.last().context("no payments")?.hash;
+        let receipt = wait::until("the payments", START, async || {
+            gateway.receipt(last).await?.context("no receipt yet")
+        })
+        .await?;
+        let block = gateway.block(receipt.block_number).await?;
+        if block.is_some_and(|block| block.transactions.len() as u64 == BLOCK_SIZE) {
+            full = Some(receipt.block_number);
+        }
+    }
+    ensure!(gateway.nonce(payer.address()).await? == PAYMENTS);
+    full.context("the payments of every round were split over blocks")
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<()> {
@@ -13,7 +52,10 @@ async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<(
     // The registry names the gateway to the page.
     let port = free_port()?;
     let options = Options {
-        registry_env: vec![("GATEWAY_PORT".to_owned(), port.to_string())],
+        registry_env: vec![
+            ("GATEWAY_PORT".to_owned(), port.to_string()),
+            ("NODE_ENV".to_owned(), "ADDRESS_INDEX=true".to_owned()),
+        ],
         ..Options::default()
     };
     let nodes = options.nodes;
@@ -22,11 +64,16 @@ async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<(
     cluster.wait_healthy(nodes, START).await?;
     cluster.wait_rpc(nodes, START).await?;
     let gateway = cluster.start_gateway_at(port).await?;
+    let full_block = fill_history(&gateway).await?;
     let pictures = binaries::directory()?.join("screenshots");
     println!("pictures of the dashboard: {}", pictures.display());
     let tests = binaries::repository().join("tests").join("browser");
-    let mut pytest = python::pytest(&environment, &tests);
+    // The explorer comes first, while every node has the whole history.
+    let mut pytest = python::pytest(&environment, &tests.join("test_explorer.py"));
     pytest
+        .arg(tests.join("test_dashboard.py"))
+        .env("AXOLOTL_PAYEE", PAYEE.to_string())
+        .env("AXOLOTL_FULL_BLOCK", full_block.to_string())
         .env("AXOLOTL_REGISTRY_URL", cluster.registry_url())
         .env("AXOLOTL_RPC_URLS", gateway.url())
         .env(

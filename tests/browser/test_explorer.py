@@ -1,0 +1,403 @@
+"""The explorer in a browser, on the cluster of test_dashboard.py. These tests leave the pool empty.
+
+AXOLOTL_PAYEE: an address whose whole history is 10,000 payments of 1 wei, 2 wei and so on.
+AXOLOTL_FULL_BLOCK: the height of a block with 500 of them.
+"""
+
+import json
+import os
+import re
+from datetime import datetime
+from types import SimpleNamespace
+
+import eth_abi
+import pytest
+from axe_playwright_python.sync_playwright import Axe
+from chain import NODES, URLS, compile_contract, dev_account, fees, receipt, send
+from conftest import REGISTRY, picture
+from eth_account import Account
+from eth_utils import keccak, to_checksum_address
+from playwright.sync_api import expect
+
+PAYEE = os.environ.get("AXOLOTL_PAYEE", "")
+FULL_BLOCK = int(os.environ.get("AXOLOTL_FULL_BLOCK", "0"))
+PAGE = 25
+# Enough pages of the history to cross from one block into the next; a soak run reads all.
+HISTORY_PAGES = 400 if os.environ.get("AXOLOTL_SOAK") == "1" else 21
+NAME = "<img src=x onerror=alert(1)>\n\u2066Tether\u200b\0 USD"
+SYMBOL = "\u05d0USD\u202e"
+SHOWN_SYMBOL = "\u05d0USDU+202E"
+OVER_LIMIT = {
+    "type": "error",
+    "name": "OverLimit",
+    "inputs": [{"name": "wanted", "type": "uint256"}, {"name": "who", "type": "address"}],
+}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def generous_deadline():
+    expect.set_options(timeout=30_000)
+    yield
+    expect.set_options(timeout=None)
+
+
+def encoded(signature, *values):
+    types = signature[signature.index("(") + 1 : -1].split(",")
+    return keccak(text=signature)[:4] + eth_abi.encode(types, values)
+
+
+@pytest.fixture(scope="module")
+def shop():
+    """A token with hostile names, and the hashes of transactions with it."""
+    w3, owner, holder, delegator = NODES[0], dev_account(7), Account.from_key(b"\x11" * 32), Account.from_key(b"\x22" * 32)
+    compiled = compile_contract("shop")
+    code = w3.eth.contract(abi=compiled["abi"], bytecode=compiled["bytecode"]).constructor(NAME, SYMBOL).data_in_transaction
+    address = receipt(w3, send(w3, owner, data=code))["contractAddress"]
+    call = w3.eth.contract(abi=compiled["abi"]).encode_abi
+    parties = [eth_abi.encode(["address"], [account.address]) for account in (owner, holder)]
+    nft = [keccak(text="Transfer(address,address,uint256)"), *parties, (77).to_bytes(32, "big")]
+    batch = [keccak(text="TransferBatch(address,address,address,uint256[],uint256[])"), parties[0], *parties]
+    authorization = delegator.sign_authorization({"chainId": w3.eth.chain_id, "address": address, "nonce": 0})
+    fields = {
+        "airdrop": {"data": call("airdrop", [holder.address, 60])},
+        "nft": {"data": call("announce", [nft, b""])},
+        "batch": {"data": call("announce", [batch, eth_abi.encode(["uint256[]"] * 2, [[1, 2], [10, 20]])])},
+        "transfer": {"data": call("transfer", [holder.address, 1_234_500_000])},
+        "order": {"data": call("order", [holder.address, "two\u202e teas"]), "value": 15 * 10**17},
+        "custom": {"data": call("withdraw", [500])},
+        "message": {"data": call("fail", [encoded("Error(string)", NAME)])},
+        "panic": {"data": call("fail", [encoded("Panic(uint256)", 0x12)])},
+        "standard": {"data": call("fail", [encoded("ERC20InsufficientBalance(address,uint256,uint256)", owner.address, 3, 4)])},
+        "delegation": {"to": owner.address, "authorizationList": [authorization]},
+    }
+    common, first = {"to": address, "gas": 400_000, **fees(w3)}, w3.eth.get_transaction_count(owner.address)
+    hashes = {name: send(w3, owner, nonce=first + at, **common | own).to_0x_hex() for at, (name, own) in enumerate(fields.items())}
+    receipt(w3, hashes["delegation"])
+    accounts = {"owner": owner.address, "holder": holder.address, "delegator": delegator.address}
+    return SimpleNamespace(address=address, abi=[*compiled["abi"], OVER_LIMIT], **accounts, **hashes)
+
+
+def visit(page, view):
+    """Opens a view, and waits until it is drawn."""
+    page.evaluate(
+        """(view) => new Promise((done) => {
+            addEventListener("hashchange", done, { once: true });
+            location.hash = `#/${view}`;
+        }).then(() => {})""",
+        view,
+    )
+    return drawn(page)
+
+
+def drawn(page):
+    shown = page.locator("#explored:not([aria-busy])")
+    shown.wait_for()
+    return shown
+
+
+def column(page, name):
+    return page.locator(f"#explored td[data-column={name}]")
+
+
+def turn(page, direction):
+    """Follows a link of the pager; False if there is none."""
+    return page.evaluate(
+        """async (direction) => {
+            const link = document.querySelector(`#explored a[data-page=${direction}]`);
+            link?.click();
+            while (link?.isConnected) await new Promise((done) => setTimeout(done, 5));
+            return link !== null;
+        }""",
+        direction,
+    )
+
+
+def amounts(page):
+    return [int(re.sub(r"\D", "", text)) for text in column(page, "value").all_text_contents()]
+
+
+def field(page, name):
+    return page.locator(f"#explored dt:text-is('{name}') + dd")
+
+
+def upload(page, files, address=None):
+    """Adds ABIs, and returns the notices."""
+    page.locator("#abi-files").set_input_files([{"name": name, "mimeType": "text/plain", "buffer": data} for name, data in files.items()])
+    if address:
+        page.locator("#abi-address").fill(address)
+    page.locator("#abi-add").click()
+    notices = page.locator("#abi-outcome p")
+    expect(notices).to_contain_text(list(files))
+    return notices
+
+
+def test_a_wallets_link_leads_to_a_decoded_custom_error(open_page, shop):
+    page = open_page("abis")
+    page.goto(f"{REGISTRY}/tx/{shop.custom}")
+    error = page.locator("[data-section=error]")
+    expect(page.locator("#explored .heading")).to_contain_text("reverted")
+    expect(error.locator("pre")).to_have_text("0x" + encoded("OverLimit(uint256,address)", 500, shop.owner).hex())
+    error.get_by_role("link", name="Add the contract's ABI").click()
+    # As PowerShell saves the output of a command.
+    artifact = json.dumps({"abi": shop.abi, "bytecode": {"object": "0x"}}, indent=2).replace("\n", "\r\n").encode("utf-16")
+    expect(upload(page, {"Shop.json": artifact}, shop.address)).to_have_text("Shop.json: Added Shop.")
+
+    page.goto(f"{REGISTRY}/tx/{shop.custom}")
+    expect(error).to_contain_text("OverLimit(uint256,address)")
+    expect(error.locator("dt")).to_have_text(["wanted uint256", "who address"])
+    expect(error.locator("dd")).to_have_text(["500", shop.owner])
+    expect(page.locator("[data-section=input]")).to_contain_text("withdraw(uint256)")
+    expect(field(page, "To")).to_have_text(f"{shop.address}Shop")
+    expect(field(page, "Type")).to_contain_text("EIP-1559")
+    block = NODES[0].eth.get_block(NODES[0].eth.get_transaction(shop.custom)["blockNumber"])
+    shown = field(page, "Time").locator("time").get_attribute("datetime")
+    assert datetime.fromisoformat(shown).timestamp() == block["timestamp"]
+
+    visit(page, f"tx/{shop.order}")
+    expect(page.locator("[data-section=logs] .values dd")).to_have_text([shop.owner, "twoU+202E teas"])
+    expect(page.locator("#trace li[aria-level='2']")).to_contain_text("1.5 ETH")
+    page.locator("#trace summary").first.click()
+    expect(page.locator("#trace .values")).to_contain_text(shop.holder)
+    visit(page, f"address/{shop.address}")
+    expect(column(page, "method").nth(3)).to_have_text("withdraw")
+    expect(page.locator("#explored .mark.reverted")).to_have_count(4)
+    expect(field(page, "Creator").locator("a").first).to_have_attribute("title", shop.owner)
+
+
+def test_standard_errors_and_authorizations_need_no_abi(open_page, shop):
+    page = open_page(f"tx/{shop.panic}")
+    error = page.locator("[data-section=error]")
+    expect(error).to_contain_text("Division or modulo by zero")
+    visit(page, f"tx/{shop.standard}")
+    expect(error.locator("dd")).to_have_text([shop.owner, "3", "4"])
+    visit(page, f"tx/{shop.message}")
+    expect(error.locator("q")).to_have_text("<img src=x onerror=alert(1)>U+000AU+2066TetherU+200BU+0000 USD")
+    visit(page, f"tx/{shop.delegation}")
+    expect(page.locator("#authorizations dd")).to_have_text([shop.delegator, shop.address, str(NODES[0].eth.chain_id), "0"])
+    page.locator("#authorizations a").first.click()
+    expect(page.locator("#explored h1")).to_have_text("Account")
+    expect(field(page, "Delegates to")).to_have_text(shop.address)
+
+
+def test_a_block_of_500_is_paged(open_page):
+    block = NODES[0].eth.get_block(FULL_BLOCK)
+    page = open_page("abis")
+    page.goto(f"{REGISTRY}/block/{block['hash'].to_0x_hex()}")
+    expect(drawn(page)).to_contain_text("1–25 of 500")
+    seen = []
+    while not seen or turn(page, "next"):
+        seen += column(page, "transaction").locator("a").evaluate_all("links => links.map((link) => link.title)")
+    assert seen[::-1] == [tx_hash.to_0x_hex() for tx_hash in block["transactions"]]
+    expect(drawn(page)).to_contain_text("476–500 of 500")
+    expect(page.locator("#explored .mark.succeeded")).to_have_count(PAGE)
+
+
+def test_an_address_with_10000_transactions_is_paged(open_page):
+    def payments(number):
+        return list(range(10_000 - number * PAGE, 10_000 - (number + 1) * PAGE, -1))
+
+    page = open_page("abis")
+    page.goto(f"{REGISTRY}/address/{PAYEE}")
+    drawn(page)
+    for number in range(HISTORY_PAGES):
+        assert number == 0 or turn(page, "older")
+        assert amounts(page) == payments(number)
+    # Backwards, and a page's URL opens the same page.
+    for number in (HISTORY_PAGES - 2, HISTORY_PAGES - 3):
+        assert turn(page, "newer")
+        assert amounts(page) == payments(number)
+    page.reload()
+    drawn(page)
+    assert amounts(page) == payments(HISTORY_PAGES - 3)
+    assert turn(page, "oldest")
+    assert amounts(page) == payments(399)
+    assert not turn(page, "older")
+    assert turn(page, "newer")
+    assert amounts(page) == payments(398)
+    # They are also the chain's first transactions.
+    visit(page, "transactions")
+    assert turn(page, "oldest")
+    assert turn(page, "newer")
+    assert amounts(page) == payments(398)
+
+
+def test_token_transfers_are_listed_and_hostile_names_stay_text(open_page, shop):
+    page = open_page(f"tx/{shop.transfer}")
+    line = page.locator("#transfers li")
+    expect(line).to_contain_text(f"ERC-20 transfer of 1,234.5 {SHOWN_SYMBOL} {shop.address[:8]}")
+    # Neither the override nor the Hebrew letter moves what follows the symbol.
+    lefts = line.locator("strong, bdi, small, .address").evaluate_all("parts => parts.map((part) => part.getBoundingClientRect().left)")
+    assert len(lefts) == 5 and lefts == sorted(lefts)
+    page.goto(f"{REGISTRY}/token/{shop.address}?a={shop.holder}")
+    expect(field(page, "Name")).to_have_text("<img src=x onerror=alert(1)>U+000AU+2066TetherU+200BU+0000 USD")
+    expect(field(page, "Total supply")).to_have_text("1,000,000")
+    expect(field(page, "Holder")).to_have_text(shop.holder)
+    expect(page.locator("img[src=x], [onerror]")).to_have_count(0)
+    assert not set("\u202e\u2066\u200b\0") & set(drawn(page).text_content())
+    transfers = ["1,234.5", "10 × #1; 20 × #2", "#77", *map(str, range(60, 0, -1))]
+    for view in (f"token/{shop.address}", f"address/{shop.holder}?tab=transfers", f"address/{shop.owner}?tab=transfers"):
+        visit(page, view)
+        seen = []
+        while not seen or turn(page, "older"):
+            seen += column(page, "amount").all_text_contents()
+        assert seen == transfers, view
+    assert turn(page, "newer")
+    expect(column(page, "amount")).to_have_text(transfers[PAGE : 2 * PAGE])
+    visit(page, f"tx/{shop.airdrop}")
+    expect(line).to_have_count(50)
+    page.locator("[data-section=transfers] button.more").click()
+    expect(line).to_have_count(60)
+
+
+@pytest.fixture
+def gap():
+    """A transaction behind a missing nonce, and the function that sends that nonce."""
+    w3, sender = NODES[0], dev_account(8)
+    nonce = w3.eth.get_transaction_count(sender.address)
+    queued = send(w3, sender, to=sender.address, nonce=nonce + 1, gas=21_000)
+
+    def close():
+        if w3.eth.get_transaction_count(sender.address) == nonce:
+            send(w3, sender, to=sender.address, nonce=nonce, gas=21_000)
+        receipt(w3, queued)
+
+    yield SimpleNamespace(hash=queued.to_0x_hex(), nonce=nonce, close=close)
+    close()
+
+
+def test_the_pool_says_why_a_transaction_waits(open_page, gap):
+    page = open_page("pool")
+    expect(column(page, "why")).to_contain_text(f"queued Nonce {gap.nonce} is missing")
+    column(page, "transaction").get_by_role("link").click()
+    expect(page.locator("#explored > .notice")).to_contain_text(f"Nonce {gap.nonce} is missing")
+    gap.close()
+    expect(page.locator("#explored .heading")).to_contain_text("succeeded")
+
+
+def test_missing_indexes_and_pruned_state_are_explained(open_page, shop):
+    reasons = {"axolotl_getTransactionsByAddress": "no_address_index", "debug_traceTransaction": "state_not_held", "ots_getTransactionError": "state_not_held"}
+
+    def refuse(route):
+        call = route.request.post_data_json
+        if not isinstance(call, dict) or call["method"] not in reasons:
+            return route.fallback()
+        error = {"code": -32000, "message": "refused", "data": {"reason": reasons[call["method"]]}}
+        return route.fulfill(json={"jsonrpc": "2.0", "id": call["id"], "error": error})
+
+    page = open_page("abis")
+    page.route(URLS[0], refuse)
+    expect(visit(page, f"address/{shop.holder}")).to_contain_text("ADDRESS_INDEX=true")
+    expect(field(page, "Balance")).to_have_text("1.5 ETH")
+    visit(page, f"tx/{shop.custom}")
+    expect(page.locator("[data-section=error]")).to_contain_text("STATE_HISTORY")
+    expect(field(page, "From")).to_have_text(shop.owner)
+    expect(visit(page, "tx/0x12")).to_contain_text("Enter a block number")
+    expect(visit(page, "tx/0x" + "12" * 32)).to_contain_text("No pool or block holds this hash")
+    expect(visit(page, "block/999999999")).to_contain_text("no such block")
+
+
+def test_the_wallet_is_offered_the_chain(open_page):
+    page = open_page("abis")
+    page.locator("#add-to-wallet").click()
+    expect(page.locator("#wallet")).to_contain_text("No wallet was found")
+    page.evaluate("() => { window.ethereum = { request: async (call) => { window.asked = call; } }; }")
+    page.locator("#add-to-wallet").click()
+    expect(page.locator("#wallet")).to_contain_text("The wallet has this network")
+    chain_id = NODES[0].eth.chain_id
+    currency = {"name": "Ether", "symbol": "ETH", "decimals": 18}
+    chain = {"chainId": hex(chain_id), "chainName": f"Axolotl {chain_id}", "nativeCurrency": currency}
+    urls = {"rpcUrls": [URLS[0].rstrip("/")], "blockExplorerUrls": [REGISTRY]}
+    assert page.evaluate("window.asked") == {"method": "wallet_addEthereumChain", "params": [chain | urls]}
+
+
+def test_abis_are_read_as_tools_save_them(open_page):
+    abi = [OVER_LIMIT, {"type": "constructor", "inputs": []}]
+    text = json.dumps(abi)
+    target = {"settings": {"compilationTarget": {"src/A.sol": "Foundry"}}}
+    accepted = {
+        "Plain": ("Plain.abi", text.encode("utf-8-sig")),
+        "Wide": ("Wide.json", text.encode("utf-16-be")),
+        "Foundry": ("a.json", {"abi": abi, "metadata": target}),
+        "Hardhat": ("b.json", {"_format": "hh-sol-artifact-1", "contractName": "Hardhat", "abi": abi}),
+        "Info, Second": ("c.json", {"input": {}, "output": {"contracts": {"A.sol": {"Info": {"abi": abi}, "Empty": {"abi": []}, "Second": {"abi": abi}}}}}),
+        "Combined": ("d.json", {"contracts": {"C:/src/A.sol:Combined": {"abi": text}}, "version": "0.7.6"}),
+        "Printed": ("e.txt", f"\r\n======= A.sol:Printed =======\r\nBinary:\r\n6080\r\nContract JSON ABI\r\n{text}\r\n".encode()),
+        "Readable": ("Readable.json", ["function pay((address to, uint[] parts)[2] memory orders) external view returns (bool)"]),
+    }
+    refused = {
+        "Nothing to read": ("empty.json", b""),
+        "Not valid JSON": ("cut.json", text[:-9].encode()),
+        "No functions, events or errors": ("package.json", {"name": "shop", "scripts": {}}),
+        "Expected an ABI array": ("odd.json", [None, 7, {"type": "error", "name": "Deep", "inputs": [{"type": "uint8" + "[]" * 99}]}]),
+        "debug file": ("A.dbg.json", {"_format": "hh-sol-dbg-1", "buildInfo": "../x.json"}),
+        "--json": ("table.txt", "\n╭------+-----╮\n| Type | Signature |".encode()),
+        "At most 10,000": ("many.json", ["error E()"] * 10_001),
+    }
+
+    def files(cases):
+        return {name: data if isinstance(data, bytes) else json.dumps(data).encode() for name, data in cases.values()}
+
+    page = open_page("abis")
+    expect(upload(page, files(accepted))).to_have_text([f"{name}: Added {added}." for added, (name, _) in accepted.items()])
+    expect(upload(page, files(refused))).to_contain_text(list(refused))
+    expect(column(page, "name")).to_have_count(9)
+    page.get_by_role("button", name="Remove all").click()
+    page.reload()
+    expect(page.locator("#abis")).to_contain_text("None yet")
+
+
+def test_the_decoder_agrees_with_eth_abi_and_refuses_what_does_not_fit(open_page):
+    def words(*values):
+        return eth_abi.encode(["uint256"] * len(values), values)
+
+    address = to_checksum_address("0x" + "c1" * 20)
+    types = ["int16", "(address,string[],bytes3)[]", "uint8[2][]", "bytes", "(bool,uint256)", "string[2]"]
+    values = [-300, [(address, ["é", ""], b"abc")], [[1, 2], [3, 4]], b"\xff" * 33, (True, 2**256 - 1), ["a", "b"]]
+    shown = ["-300", [[address.lower(), ["é", ""], "0x616263"]], [["1", "2"], ["3", "4"]], "0x" + "ff" * 33, ["true", str(2**256 - 1)], ["a", "b"]]
+    cases = [
+        (",".join(types), eth_abi.encode(types, values), shown),
+        ("uint256", words(1)[1:], None),
+        ("address", words(2**160), None),
+        ("bool", words(2), None),
+        ("int8", words(128), None),
+        ("bytes1", words(1), None),
+        ("string", words(32, 2**255), None),
+        ("uint256[]", words(32, 2**32), None),
+        ("uint256[]", words(2**200), None),
+        # 100 million values in 13 kB: on each level, all offsets lead to the same array.
+        ("uint256[][][][]", words(32) + words(100, *[3200] * 100) * 4, None),
+    ]
+    texts = ["", "a" * 135, "a" * 136, "é" * 500]
+    found = open_page("abis").evaluate(
+        """async ([cases, texts]) => {
+            const modules = ["abi", "decode", "keccak", "texts_en", "texts_vi"].map((name) => import(`/dashboard/modules/explorer/${name}.js`));
+            const [{ parse }, { decode }, { keccak }, ...languages] = await Promise.all(modules);
+            const plain = (values) => values?.map((value) => value.text ?? plain(value.items)) ?? null;
+            return {
+                values: cases.map(([types, data]) => plain(decode(parse(`function f(${types})`).inputs, data))),
+                hashes: texts.map(keccak),
+                holes: languages.map(({ texts }) => Object.entries(texts).map(([key, text]) => [key, text.match(/{\\w+}/g)?.sort()])),
+            };
+        }""",
+        [[(signature, data.hex()) for signature, data, _ in cases], texts],
+    )
+    assert found["values"] == [expected for _, _, expected in cases]
+    assert found["hashes"] == ["0x" + keccak(text=text).hex() for text in texts]
+    english, vietnamese = map(dict, found["holes"])
+    assert english == vietnamese
+
+
+@pytest.mark.parametrize(("language", "scheme", "width"), [("en", "light", 1320), ("vi", "dark", 390)])
+def test_every_page_fits_and_is_accessible(open_page, shop, gap, language, scheme, width):
+    page = open_page("explorer", locale=language, color_scheme=scheme, viewport={"width": width, "height": 844}, reduced_motion="reduce")
+    expect(page.locator("#add-to-wallet")).to_have_text({"en": "Add to wallet", "vi": "Thêm vào ví"}[language])
+    # test_dashboard.py checks the first page.
+    views = ["abis", "pool", f"tx/{shop.transfer}", f"token/{shop.address}?after=0.-1", f"address/{shop.address}"]
+    for view in views:
+        name = view.split("/")[0]
+        expect(visit(page, view).locator("[data-problem]")).to_have_count(0)
+        assert page.evaluate("document.documentElement.scrollWidth") <= width, name
+        picture(page, f"explorer-{name}-{language}")
+        found = Axe().run(page).response["violations"]
+        faults = [(fault["id"], [node["target"] for node in fault["nodes"]]) for fault in found]
+        assert not faults, f"{name}: {faults}"
