@@ -132,7 +132,13 @@ impl Relay {
         let mut refused: Option<(Reply, Arc<Node>)> = None;
         loop {
             let nodes = match route {
-                Route::Read | Route::ByAddress | Route::Once => self.nodes.for_reads(seen),
+                Route::Read | Route::Once => self.nodes.for_reads(seen),
+                Route::ByAddress => {
+                    // A node that lacks old blocks may answer with a shorter history.
+                    let mut nodes = self.nodes.for_reads(seen);
+                    sort_by_oldest(&mut nodes, seen);
+                    nodes
+                }
                 Route::Batch => self.nodes.for_batches(seen),
                 Route::Account(account)
                 | Route::Send {

@@ -7,7 +7,7 @@ address_history() {
     have python3 || die "python3 is missing; on Debian or Ubuntu: apt-get install python3"
     need_program
     bin=$(binaries)
-    local size final rate=${FIGURES_RATE:-2000} registry
+    local size final rate=${FIGURES_RATE:-2000} registry anonymous
     new_home
     show "$bin/axolotl" up --detach --silent --nodes 1
     for size in ${FIGURES_SIZES:-10000 100000}; do
@@ -17,12 +17,13 @@ address_history() {
         ((final * 100 >= size * 99)) || die "history: only ${final:-0} of $size transactions are final; lower FIGURES_RATE"
         python3 "$repository/scripts/lib/history.py" "$gateway_url" | jq -c --argjson size "$final" '. + { $size }' >>"$scratch/pages"
     done
-    registry=$(most_memory "$(jq -e '.processes[] | select(.name == "registry").pid' "$scratch/report")")
+    registry=$(jq -e '.processes[] | select(.name == "registry").pid' "$scratch/report")
+    anonymous=$(awk '/^RssAnon/ { printf "%.0f", $2 * 1024 / 1e6 }' "/proc/$registry/status")
     printf '\n%s\n%s\n' '| Page | History | Transactions shown | Median | Per transaction | Over the shortest history |' \
         '|---|---|---|---|---|---|'
     jq -rs 'def shown: . * 100 | round / 100;
         group_by(.page)[] | (.[0] | .ms / .shown) as $first | .[] | (.ms / .shown) as $each |
         "| \(.page) | \(.size) | \(.shown) | \(.ms | shown) ms | \($each * 1000 | round) us | \($each / $first | shown) |"' "$scratch/pages"
-    printf '\n%s\n' "Peak resident memory of the registry: $registry MB (goal: at most 50)"
+    printf '\n%s\n' "Peak resident memory of the registry: $(most_memory "$registry") MB (goal: at most 50); anonymous now: $anonymous MB"
     stop_chain
 }

@@ -93,7 +93,8 @@ impl Request {
             None => (Height(u64::MAX), 0),
             Some(hash) => {
                 let place = rpc.find_transaction(hash)?;
-                let unknown = || RpcError::invalid_params(format!("no transaction {hash}"));
+                let unknown =
+                    || rpc.maybe_pruned(RpcError::invalid_params(format!("no transaction {hash}")));
                 let (height, index) = place.ok_or_else(unknown)?;
                 (Height(height), index)
             }

@@ -103,9 +103,13 @@ impl Rpc {
         RpcError::server(message).because(BLOCK_NOT_HELD)
     }
 
-    /// geth's error for an unknown hash. Where this node has dropped older blocks, another one may know it.
+    /// geth's error for an unknown hash.
     pub(super) fn not_found(&self, message: String) -> RpcError {
-        let error = RpcError::server(message);
+        self.maybe_pruned(RpcError::server(message))
+    }
+
+    /// Marks the error for an unknown hash where this node has dropped older blocks: another one may know it.
+    pub(super) fn maybe_pruned(&self, error: RpcError) -> RpcError {
         match self.chain().oldest_block() > Height(1) {
             true => error.because(BLOCK_NOT_HELD),
             false => error,

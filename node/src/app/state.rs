@@ -61,10 +61,13 @@ pub(super) async fn open_chain(
     let (dir, spec, readiness) = (config.data_dir.clone(), Arc::clone(spec), readiness.clone());
     let genesis = GenesisState::File(data.genesis_path());
     let is_development = spec.genesis.axolotl().development;
+    let state_history = config.lookups.state_history(is_development);
+    let address_index = config.lookups.address_index(is_development);
+    tracing::info!(?state_history, address_index, "opening the chain");
     let options = StorageOptions {
         awaits_state_from: awaits_state_from(config, &spec, data),
-        state_history: config.lookups.state_history(is_development),
-        address_index: Some(config.lookups.address_index(is_development)),
+        state_history,
+        address_index: Some(address_index),
         segment_bytes: config.retention.segment_bytes(),
         ..StorageOptions::within(config.memory_budget)
     };

@@ -21,6 +21,10 @@ use crate::{call::RpcCall, error::RpcError, params::BlockParam, state::account_i
 
 /// Oldest transactions of a contract among which its creation is looked for: an address can be paid before it has code.
 const FIRST_TRANSACTIONS: usize = 100;
+/// Blocks that a search for a nonce reads from the start before it bisects: many accounts send early, and then only receive.
+const FIRST_BLOCKS: usize = 8;
+/// Blocks that such a search may read: a bisection needs some twenty, besides those in which the sender only receives.
+const MAX_BLOCKS: usize = 256;
 
 /// When an account came to fulfil a condition.
 enum Since {
@@ -102,15 +106,19 @@ fn sent_by_index(
     nonce: u64,
     mut open: Range<u64>,
 ) -> Result<Option<B256>, RpcError> {
+    let mut read = 0;
     while !open.is_empty() {
-        let middle = open.start.midpoint(open.end);
-        let Some(stored) = next_sending(rpc, sender, middle..open.end)? else {
-            open.end = middle;
+        let from = match read < FIRST_BLOCKS {
+            true => open.start,
+            false => open.start.midpoint(open.end),
+        };
+        let Some(stored) = next_sending(rpc, sender, from..open.end, &mut read)? else {
+            open.end = from;
             continue;
         };
         match sent_in(&stored, sender).find(|(used, _)| *used >= nonce) {
             Some((used, hash)) if used == nonce => return Ok(Some(hash)),
-            Some(_) => open.end = middle,
+            Some(_) => open.end = from,
             None => open.start = stored.block.header.number + 1,
         }
     }
@@ -122,11 +130,12 @@ fn sent_by_index(
     }
 }
 
-/// Returns the first of these blocks that has a transaction of the sender.
+/// Returns the first of these blocks that has a transaction of the sender. `read` counts the blocks of the whole search.
 fn next_sending(
     rpc: &RpcCall,
     sender: Address,
     mut blocks: Range<u64>,
+    read: &mut usize,
 ) -> Result<Option<Arc<StoredBlock>>, RpcError> {
     loop {
         rpc.call_deadline.check()?;
@@ -134,6 +143,14 @@ fn next_sending(
         let Some(&(Height(height), _)) = next.places.first() else {
             return Ok(None);
         };
+        *read += 1;
+        if *read > MAX_BLOCKS {
+            let message = format!(
+                "historical state not available: the nonce was used before this node's oldest state, and {sender} receives \
+                 in too many blocks to search its history; ask an archive node"
+            );
+            return Err(RpcError::server(message).because(STATE_NOT_HELD));
+        }
         let stored = rpc.final_block(height)?;
         if sent_in(&stored, sender).next().is_some() {
             return Ok(Some(stored));

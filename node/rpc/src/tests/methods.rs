@@ -329,7 +329,10 @@ async fn a_search_of_blocks_that_were_dropped_is_refused() {
     for (method, params) in [
         ("eth_getLogs", json!([{ "blockHash": B256::ZERO }])),
         ("eth_getBalance", json!([contract, "0x1"])),
-        ("ots_getBlockDetails", json!([1])),
+        (
+            "axolotl_getTransactionsByAddress",
+            json!([contract, { "before": B256::ZERO }]),
+        ),
         ("ots_searchTransactionsBefore", json!([contract, 0, 2])),
         (
             "ots_searchTransactionsAfter",

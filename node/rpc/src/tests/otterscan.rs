@@ -337,6 +337,20 @@ async fn otterscan_finds_nonces_and_creators_in_the_state_or_the_index() {
             "{method}"
         );
     }
+
+    // A long run of blocks in which it only receives hides its last nonce, but not its first ones.
+    fixture.account = other;
+    for nonce in 12..812 {
+        let raw = fixture.sign_with_nonce(nonce, TxKind::Call(from), 1, Bytes::new());
+        send(&rpc, &raw).await;
+        fixture.mine();
+    }
+    fixture.context.chain.close().unwrap();
+    assert_eq!(ok(&rpc, BY_NONCE, json!([from, 3])).await, scene.call);
+    assert_eq!(
+        reason(&rpc, BY_NONCE, json!([from, 10])).await,
+        "state_not_held"
+    );
 }
 
 #[tokio::test]
