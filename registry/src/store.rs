@@ -365,15 +365,26 @@ impl Store {
         self.commit(batch)
     }
 
-    /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. Does not wait for the disk.
+    /// Adds an event, and drops the oldest beyond [`MAX_EVENTS`]. A change of leader displaces an earlier one if it can, since a
+    /// busy chain has a thousand of them a day. Does not wait for the disk.
     ///
     /// # Errors
     /// When the store fails.
     pub fn put_event(&mut self, event: &Event) -> Result<(), StoreError> {
         let mut batch = Batch::default();
         let surplus = (self.backend.len(Table::Events) + 1).saturating_sub(MAX_EVENTS);
-        for oldest in self.backend.range(Table::Events, &[]).take(surplus) {
-            batch.remove(Table::Events, oldest?.0);
+        let is_leader = |event: &Event| event.kind == EventKind::Leader;
+        let earlier = (surplus == 1 && is_leader(event)).then(|| {
+            let mut events = self.values::<Event>(Table::Events, &[]).flatten();
+            events.find(is_leader)
+        });
+        match earlier.flatten() {
+            Some(earlier) => batch.remove(Table::Events, earlier.id.to_be_bytes()),
+            None => {
+                for oldest in self.backend.range(Table::Events, &[]).take(surplus) {
+                    batch.remove(Table::Events, oldest?.0);
+                }
+            }
         }
         batch.put(Table::Events, event.id.to_be_bytes(), event);
         self.backend.apply(batch, Durability::Soon)

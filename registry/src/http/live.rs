@@ -9,7 +9,7 @@ mod tests;
 
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
-use axolotl_common::registry_api::{Problem, StatusResponse};
+use axolotl_common::registry_api::{Event, EventKind, Problem, StatusResponse};
 use axolotl_service::http_server::Busy;
 use axum::{
     body::{Body, Bytes},
@@ -41,6 +41,8 @@ const MAX_READERS: usize = 200;
 const MAX_BEHIND: usize = 32;
 /// Events that a new reader receives: as many as the page shows. They take less than 512 KiB, once for all readers.
 const MAX_EVENTS: usize = 500;
+/// Most changes of leader among them, so that they do not crowd out the others.
+const MAX_LEADER_EVENTS: usize = 50;
 /// Interval at which the status is read: heights and ages change without an event.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time in which events are gathered, so that many at once cost one reading.
@@ -58,6 +60,8 @@ pub(crate) struct Live {
 #[derive(Debug, Default)]
 struct Newest {
     events: VecDeque<(u64, Bytes)>,
+    /// Numbers of the changes of leader among them.
+    leaders: VecDeque<u64>,
     status: Bytes,
 }
 
@@ -73,6 +77,21 @@ impl Newest {
         self.events.back().map_or(0, |(id, _)| *id)
     }
 
+    /// Keeps an event for new readers.
+    fn keep(&mut self, event: &Event, text: Bytes) {
+        if event.kind == EventKind::Leader {
+            self.leaders.push_back(event.id);
+        }
+        if self.leaders.len() > MAX_LEADER_EVENTS {
+            let oldest = self.leaders.pop_front();
+            self.events.retain(|(id, _)| Some(*id) != oldest);
+        }
+        if self.events.len() == MAX_EVENTS {
+            self.events.pop_front();
+        }
+        self.events.push_back((event.id, text));
+    }
+
     /// Reads the registry. Returns what changed, encoded; empty if nothing did.
     async fn refresh(&mut self, registry: &Registry) -> Result<Vec<u8>, ServiceError> {
         let mut changes = Vec::new();
@@ -84,10 +103,7 @@ impl Newest {
             for event in &events {
                 let text = message("event", event);
                 changes.extend_from_slice(&text);
-                if self.events.len() == MAX_EVENTS {
-                    self.events.pop_front();
-                }
-                self.events.push_back((event.id, text));
+                self.keep(event, text);
             }
         }
         let status = message("status", &registry.status().await?);

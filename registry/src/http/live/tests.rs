@@ -4,6 +4,7 @@ fn newest(events: impl IntoIterator<Item = u64>) -> Newest {
     let events = events.into_iter();
     Newest {
         events: events.map(|id| (id, id.to_string().into())).collect(),
+        leaders: VecDeque::new(),
         status: "status".into(),
     }
 }

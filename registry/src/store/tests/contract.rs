@@ -216,11 +216,20 @@ pub(super) fn check(mut open: impl FnMut() -> Store) {
     }
     store.sync().unwrap();
     drop(store);
-    let store = open();
+    let mut store = open();
     let ids = store.events_after(0, usize::MAX).unwrap().into_iter();
     assert!(ids.map(|event| event.id).eq(21..=full + 20));
     assert_eq!(store.events_after(full + 18, 10).unwrap().len(), 2);
     assert!(store.events_after(u64::MAX, 10).unwrap().is_empty());
+
+    for id in full + 21..=full + 25 {
+        let mut leads = event(id);
+        leads.kind = axolotl_common::registry_api::EventKind::Leader;
+        store.put_event(&leads).unwrap();
+    }
+    let ids = store.events_after(0, usize::MAX).unwrap().into_iter();
+    let expected = (22..=full + 20).chain([full + 25]);
+    assert!(ids.map(|event| event.id).eq(expected));
 }
 
 #[test]
