@@ -445,6 +445,12 @@ dashboards() {
             # A process each: the registry refuses some of as many requests as one curl sends in the same instant.
             seq "$with" | xargs -P "$with" -I '{}' curl --noproxy '*' -sN -o /dev/null "$registry_url/live" &
             sampler=$!
+            # Each page also reads samples and incidents every 10 s. The loop ends with the registry.
+            while curl --noproxy '*' -sf -o /dev/null "$registry_url/livez"; do
+                seq "$with" | xargs -P 20 -I '{}' curl --noproxy '*' -s -o /dev/null -o /dev/null \
+                    "$registry_url/samples?range=1h" "$registry_url/incidents" || true
+                sleep 10
+            done &
             sleep 6
             # There is no place for one more.
             refused=$(curl --noproxy '*' -s -m 1 -o /dev/null -w '%{http_code}' "$registry_url/live" || true)

@@ -147,12 +147,12 @@ impl Registry {
             effects,
             answer: mut core,
         } = opened.map_err(CallError::from)?;
+        outside.perform(&mut store, effects)?;
         match store.events_after(0, MAX_EVENTS) {
             Ok(events) => core.recall(&events),
             // Healing does not depend on them.
             Err(error) => tracing::warn!(%error, "earlier incidents cannot be shown"),
         }
-        outside.perform(&mut store, effects)?;
         outside.publish_keys(&core);
         outside.publish_join_token(&core)?;
         let owned = Mutex::new(Owned { core, store });

@@ -21,7 +21,18 @@ async fn an_incident_is_still_there_after_a_restart() {
     let api = registry.api();
     api.register_all(4).await;
     api.beat(&key(4), &beat(4, 1, 1)).await;
-    let before = wait_for("an incident of node4", || incident_of(&api, 4)).await;
+    let mut seq = 0;
+    let before = wait_for("an incident of node4", || {
+        seq += 1;
+        let (api, seq) = (&api, seq);
+        async move {
+            for i in 1..=3 {
+                api.beat(&key(i), &beat(i, seq, 1)).await;
+            }
+            incident_of(api, 4).await
+        }
+    })
+    .await;
     registry.stop().await;
 
     let registry = TestRegistry::start(dir.path(), &[]).await;

@@ -98,6 +98,9 @@ def crash(label):
         if pid and pid not in killed:
             killed.add(pid)
             os.kill(pid, signal.SIGKILL)
+            if len(killed) == 1:
+                # A client, whose wait the incident reports.
+                send(NODES[0], dev_account(7), to=dev_account(8).address, value=1)
         return False
 
     wait_until(f"{label} is not given up", given_up)
@@ -131,11 +134,14 @@ def test_a_page_that_is_opened_later_shows_the_incident(open_page):
     page = open_page()
     shown = page.locator(f"#incidents [data-nodes={VICTIM}][data-resolution=replacement]")
     expect(shown.locator("h3")).to_have_text(f"{incident['successors'][0]} replaced {VICTIM}", timeout=SLOW_MS)
+    page.locator("#incidents .earlier").evaluate("fold => fold.open = true")
     expect(shown).to_be_visible()
     expect(shown.locator(".stages a")).to_have_text(["Detected", "Started", "Synced", "New epoch", "Voting"])
     expect(shown).to_contain_text("killed by signal 9")
-    # Nobody sent a transaction. On a busy machine heartbeats can be lost, and the measurement with them.
-    expect(shown.locator(".impact")).to_contain_text("no transactions were pending" if "impact" in incident else "not measured")
+    # On a busy machine heartbeats can be lost, and the measurement with them.
+    impact = incident.get("impact")
+    text = "not measured" if not impact else "the longest wait for a block was" if "longest_wait_ms" in impact else "no transactions"
+    expect(shown.locator(".impact")).to_contain_text(text)
     picture(page, "incident")
     shown.locator("[data-stage=synced] a").click()
     expect(page.locator("#timeline li.chosen")).to_contain_text("has caught up")

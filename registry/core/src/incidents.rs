@@ -3,7 +3,10 @@
 //! [`Incidents::follow`] takes each event as it is emitted. A registry that starts feeds it the stored events, so incidents
 //! survive a restart or failover without a record of their own.
 //!
-//! An incident opens when a validator fails, and ends when its seat votes again or is given up. Failures of different
+//! Whether a [`Trigger`] is a validator's failure depends on more than the log holds, so only the event `incident_detected` opens
+//! an incident. Logs of earlier releases have none.
+//!
+//! An incident ends when its seat votes again or is given up. Failures of different
 //! validators are separate incidents, unless they cost the quorum: a recovery merges all open ones.
 
 mod fact;
@@ -16,12 +19,15 @@ use std::{
 
 use axolotl_common::{
     NodeId,
-    registry_api::{Event, IncidentStage},
+    registry_api::{Event, IncidentStage, Notice},
 };
 
 use self::fact::{Dated, Fact};
-pub(crate) use self::{fact::epoch_of, timeline::Timeline};
-use crate::types::effect::Count;
+pub(crate) use self::{
+    fact::{Trigger, epoch_of},
+    timeline::Timeline,
+};
+use crate::types::{effect::Count, occurrence::Occurrence};
 
 /// Most incidents that are kept; the oldest ended one is dropped first.
 const MAX_INCIDENTS: usize = 50;
@@ -37,6 +43,8 @@ pub(crate) struct Incidents {
     timelines: VecDeque<Timeline>,
     /// When the recovery under way opened its first ballot.
     recovery_ms: Option<u64>,
+    /// Whether it has signed its record: the next epoch completes it.
+    is_signed: bool,
 }
 
 impl Incidents {
@@ -53,6 +61,29 @@ impl Incidents {
         &self.timelines
     }
 
+    /// Returns the validators as of the last event.
+    pub(crate) fn validators(&self) -> &BTreeSet<NodeId> {
+        &self.validators
+    }
+
+    /// Returns the event that opens or continues an incident, unless the trigger is old news or concerns no validator.
+    pub(crate) fn detect(&self, trigger: Trigger, cause: Notice) -> Option<Occurrence> {
+        let awaiting = |node: &NodeId| self.timelines.iter().find(|one| one.awaits(node));
+        let (is_news, node) = match trigger {
+            // One crash has several events.
+            Trigger::Failure(node) | Trigger::Silence(node) => (
+                awaiting(&node).is_none_or(|one| !one.is_just_detected(&node)),
+                Some(node),
+            ),
+            Trigger::GivenUp(node) => (awaiting(&node).is_none(), Some(node)),
+            Trigger::QuorumLost => (true, None),
+        };
+        let counts = node
+            .as_ref()
+            .is_none_or(|node| self.validators.contains(node));
+        (is_news && counts).then_some(Occurrence::IncidentDetected { node, cause })
+    }
+
     fn open_ones(&mut self) -> impl Iterator<Item = &mut Timeline> {
         self.timelines.iter_mut().filter(|one| one.is_open())
     }
@@ -64,12 +95,10 @@ impl Incidents {
         };
         let mut completed = Vec::new();
         match fact {
-            Fact::Failed { node } => self.failed(node, event),
-            Fact::GivenUp { node } => {
-                if !self.timelines.iter().any(|one| one.awaits(&node)) {
-                    self.failed(node, event);
-                }
-            }
+            Fact::Detected { node, cause } => match node {
+                Some(node) => self.failed(node, cause, event),
+                None => self.quorum_lost(cause, event),
+            },
             Fact::Reached { node, stage } => {
                 let is_validator = self.validators.contains(&node);
                 // Any node without a seat may turn out to be the successor.
@@ -86,17 +115,13 @@ impl Incidents {
                 }
             }
             Fact::Epoch { validators } => completed = self.seated(validators, event),
-            Fact::Ballot { is_loss } => {
-                self.recovery_ms.get_or_insert(event.ms);
-                if is_loss {
-                    self.quorum_lost(event);
-                }
+            Fact::Ballot => self.recovery_ms = self.recovery_ms.or(Some(event.ms)),
+            Fact::RecoverySigned => {
+                self.is_signed = true;
+                self.open_ones().for_each(Timeline::recovered);
             }
-            Fact::RecoverySigned => self.open_ones().for_each(Timeline::recovered),
-            Fact::RecoveryEnded { is_complete } => {
-                let began = self.recovery_ms.take().filter(|_| is_complete);
-                let took = began.map(|began| Duration::from_millis(event.ms.saturating_sub(began)));
-                completed.extend(took.map(Count::Recovery));
+            Fact::RecoveryEnded => {
+                (self.recovery_ms, self.is_signed) = (None, false);
                 self.open_ones().for_each(Timeline::release);
             }
             Fact::Measured { incident, wait } => {
@@ -109,10 +134,7 @@ impl Incidents {
         completed
     }
 
-    fn failed(&mut self, node: NodeId, event: Dated<'_>) {
-        if !self.validators.contains(&node) {
-            return;
-        }
+    fn failed(&mut self, node: NodeId, cause: Notice, event: Dated<'_>) {
         let newest = |is_it: &dyn Fn(&Timeline) -> bool| self.timelines.iter().rposition(is_it);
         let known = newest(&|one| one.awaits(&node))
             .or_else(|| newest(&Timeline::is_recovering))
@@ -120,7 +142,7 @@ impl Incidents {
         match known {
             Some(place) => self.timelines[place].failed(node, event),
             None => {
-                let mut timeline = Timeline::new(event);
+                let mut timeline = Timeline::new(cause, event);
                 timeline.failed(node, event);
                 self.add(timeline);
             }
@@ -136,12 +158,12 @@ impl Incidents {
     }
 
     /// Merges the open incidents into the oldest of them.
-    fn quorum_lost(&mut self, event: Dated<'_>) {
+    fn quorum_lost(&mut self, cause: Notice, event: Dated<'_>) {
         let timelines = std::mem::take(&mut self.timelines).into_iter();
         let (open, ended): (VecDeque<_>, _) = timelines.partition(Timeline::is_open);
         self.timelines = ended;
         let merged = open.into_iter().reduce(Timeline::merge);
-        let mut merged = merged.unwrap_or_else(|| Timeline::new(event));
+        let mut merged = merged.unwrap_or_else(|| Timeline::new(cause, event));
         merged.quorum_lost(event);
         self.add(merged);
         self.timelines.make_contiguous().sort_by_key(Timeline::id);
@@ -151,10 +173,15 @@ impl Incidents {
         let before = std::mem::replace(&mut self.validators, validators);
         let gone: Vec<NodeId> = before.difference(&self.validators).cloned().collect();
         let new: Vec<NodeId> = self.validators.difference(&before).cloned().collect();
+        let began = self.recovery_ms.take();
+        let began = began.filter(|_| self.is_signed);
+        self.is_signed = false;
+        let recovery = began.map(|began| Duration::from_millis(event.ms.saturating_sub(began)));
         let replaced = self
             .open_ones()
             .flat_map(|one| one.seated(&gone, &new, event));
-        replaced.map(Count::Replacement).collect()
+        let replaced = replaced.map(Count::Replacement);
+        replaced.chain(recovery.map(Count::Recovery)).collect()
     }
 
     /// Returns the nodes whose next step the registry has to look out for, each with that step. Other steps have events anyway.

@@ -144,7 +144,7 @@ impl Core {
         })
     }
 
-    /// Restores the incidents from the events of earlier starts, oldest first. To be called before the first input.
+    /// Restores the incidents from the stored events, oldest first. To be called before the first input.
     pub fn recall(&mut self, events: &[Event]) {
         self.monitor = Monitor::restored(&self.state, events);
     }

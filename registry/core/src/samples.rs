@@ -14,11 +14,10 @@ use axolotl_common::{
     registry_api::{ChainSeries, Heartbeat, MAX_SPARES, NodeSeries, SampleRange, SamplesResponse},
 };
 
-pub(crate) use self::series::SAMPLE_INTERVAL;
 use self::series::{
     COARSE_ROWS, FINE_ROWS,
     Rollup::{self, Max, Mean, Min},
-    SAMPLES_PER_COARSE_ROW, SAMPLES_PER_DAY, Series, Tier,
+    SAMPLE_INTERVAL, SAMPLES_PER_COARSE_ROW, SAMPLES_PER_DAY, Series, Tier,
 };
 use crate::{
     Now,
@@ -52,6 +51,15 @@ pub(crate) struct NodeReading<'a> {
     pub(crate) at: Now,
     pub(crate) is_validator: bool,
     pub(crate) votes: bool,
+}
+
+/// The worst that was seen since the last sample, where it is known.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Worst {
+    /// Longest wait for a block.
+    pub(crate) wait_ms: Option<u64>,
+    /// Fewest validators that voted.
+    pub(crate) voting: Option<usize>,
 }
 
 /// The counters of a validator, from which rates follow.
@@ -136,8 +144,8 @@ impl Samples {
         sample_at(now) > self.chain.newest()
     }
 
-    /// Takes a sample of the running nodes, and of the longest wait for a block since the last one.
-    pub(crate) fn take(&mut self, now: Now, readings: &[NodeReading<'_>], wait_ms: Option<u64>) {
+    /// Takes a sample of the running nodes.
+    pub(crate) fn take(&mut self, now: Now, readings: &[NodeReading<'_>], worst: Worst) {
         let sample = sample_at(now);
         let voters = readings.iter().filter(|reading| reading.votes);
         let counters = voters.map(|voter| (voter.beat.node_id.clone(), Counters::of(voter)));
@@ -149,8 +157,8 @@ impl Samples {
         let chain = [
             rate(|counters| Some(counters.height)),
             rate(|counters| counters.transactions),
-            Some(self.counters.len() as u64),
-            wait_ms,
+            Some(self.counters.len().min(worst.voting.unwrap_or(usize::MAX)) as u64),
+            worst.wait_ms,
         ];
         self.chain.put(sample, chain, CHAIN_ROLLUPS);
 

@@ -429,6 +429,10 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             },
         },
         Occurrence::VotesAgain { node: node(3) },
+        Occurrence::IncidentDetected {
+            node: Some(node(3)),
+            cause: (&Occurrence::DataLost { node: node(3) }).into(),
+        },
         Occurrence::CaughtUp { node: node(5) },
         Occurrence::StartedVoting { node: node(5) },
         Occurrence::IncidentMeasured {

@@ -12,11 +12,11 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    incidents::{self, Incidents, RELAPSE_MS, Timeline},
+    incidents::{self, Incidents, RELAPSE_MS, Timeline, Trigger},
     nodes::{Node, liveness::Verdicts},
     observe::seats,
     planner::observed::Condition,
-    samples::{NodeReading, SAMPLE_INTERVAL, Samples},
+    samples::{NodeReading, Samples, Worst},
     state::State,
     types::{
         effect::{Effect, Moment, Output},
@@ -36,6 +36,12 @@ pub(crate) struct Monitor {
     waits: Waits,
     /// A meter for each incident that is open or may relapse, by its number.
     meters: BTreeMap<u64, WaitMeter>,
+    /// Whether the stored events are yet to be compared with the state.
+    is_restored: bool,
+    /// Wall clock of the last sample.
+    sampled_ms: u64,
+    /// Fewest validators that voted when an incident was detected since then.
+    fewest_voting: Option<usize>,
 }
 
 impl Monitor {
@@ -51,6 +57,9 @@ impl Monitor {
             samples: Samples::default(),
             waits: Waits::default(),
             meters: BTreeMap::new(),
+            is_restored: !events.is_empty(),
+            sampled_ms: 0,
+            fewest_voting: None,
         }
     }
 
@@ -69,7 +78,24 @@ impl Monitor {
     /// Follows the events of a turn, adds those that only incidents need, and takes a sample if one is due.
     pub(crate) fn review(&mut self, state: &State, verdicts: &Verdicts, out: &mut Output) {
         let at = out.at;
+        let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
         let mut followed = self.follow(out, 0);
+        if std::mem::take(&mut self.is_restored) {
+            self.repeat_lost_epoch(state, out);
+            followed = self.follow(out, followed);
+        }
+        for (trigger, cause) in triggers {
+            if matches!(&trigger, Trigger::Silence(node) if is_excused(state, node, at.now)) {
+                continue;
+            }
+            if let Some(detected) = self.incidents.detect(trigger, cause) {
+                out.event(&detected);
+                followed = self.follow(out, followed);
+                let readings = readings(state, verdicts, at.now);
+                let voting = readings.iter().filter(|reading| reading.votes).count();
+                self.fewest_voting = Some(self.fewest_voting.map_or(voting, |n| n.min(voting)));
+            }
+        }
         for (node, stage) in self.incidents.awaited() {
             match stage {
                 IncidentStage::Synced if is_synced(state, verdicts, &node) => {
@@ -86,6 +112,21 @@ impl Monitor {
         self.follow(out, followed);
         if self.samples.is_due(at.now) {
             self.sample(state, verdicts, at);
+        }
+    }
+
+    /// Announces the epoch in force if the log lacks it: events become durable later than epochs, and a crash can lose them.
+    fn repeat_lost_epoch(&self, state: &State, out: &mut Output) {
+        let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
+            return;
+        };
+        let labels = set.members().iter().map(|member| member.node_id.clone());
+        if labels.clone().collect::<BTreeSet<_>>() != *self.incidents.validators() {
+            out.event(&Occurrence::EpochInForce {
+                epoch: set.epoch(),
+                validators: labels.collect(),
+                quorum: set.quorum(),
+            });
         }
     }
 
@@ -132,28 +173,17 @@ impl Monitor {
     }
 
     fn sample(&mut self, state: &State, verdicts: &Verdicts, at: Moment) {
-        let mut readings = Vec::new();
-        for (label, node) in state.nodes.all() {
-            let verdict = verdicts.get(label).map(|verdict| verdict.state);
-            let runs = matches!(verdict, Some(NodeState::Healthy | NodeState::Syncing));
-            // Strangers could crowd out the nodes that matter.
-            let beat = node.live.beat.as_ref();
-            if let Some((heard, beat)) = beat.filter(|_| runs && state.is_trusted(&node.record)) {
-                readings.push(NodeReading {
-                    beat,
-                    at: *heard,
-                    is_validator: member_of(state, node).is_some(),
-                    votes: condition(state, verdicts, node, at.now).is_some_and(|is| is.votes()),
-                });
-            }
-        }
-        let since = at
-            .wall_ms
-            .saturating_sub(SAMPLE_INTERVAL.as_millis() as u64);
+        // Validators report one stall at different times. Periods overlap, so that one of them has all these reports.
+        let overlap = state.rules.timings.heartbeat_interval.as_millis() as u64;
+        let since = std::mem::replace(&mut self.sampled_ms, at.wall_ms).saturating_sub(overlap);
         let runs = self.waits.runs().values();
         let wait = median(runs.filter_map(|run| run.longest_after(since)));
-        let wait_ms = wait.map(|wait| wait.map_or(0, u64::from));
-        self.samples.take(at.now, &readings, wait_ms);
+        let worst = Worst {
+            wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
+            voting: self.fewest_voting.take(),
+        };
+        let readings = readings(state, verdicts, at.now);
+        self.samples.take(at.now, &readings, worst);
     }
 
     /// `GET /incidents`.
@@ -183,6 +213,43 @@ impl Monitor {
     ) -> SamplesResponse {
         self.samples.shown(at, range, nodes)
     }
+}
+
+/// Returns the heartbeats of the nodes that report now. Strangers are left out: they could crowd out the others.
+fn readings<'a>(state: &'a State, verdicts: &Verdicts, now: Now) -> Vec<NodeReading<'a>> {
+    let max_age = 2 * state.rules.timings.heartbeat_interval;
+    let reading = |node: &'a Node| {
+        let (at, beat) = node.live.beat.as_ref()?;
+        let is_fresh = now.saturating_sub(*at) < max_age || state.rules.is_news(*at, now);
+        (is_fresh && state.is_trusted(&node.record)).then(|| NodeReading {
+            beat,
+            at: *at,
+            is_validator: member_of(state, node).is_some(),
+            votes: condition(state, verdicts, node, now).is_some_and(|is| is.votes()),
+        })
+    };
+    state.nodes.all().values().filter_map(reading).collect()
+}
+
+/// Whether a node's silence is no sign of its failure: it is being upgraded, or the registry hears no other validator either.
+/// If it has failed after all, the decision to replace it opens the incident.
+fn is_excused(state: &State, label: &NodeId, now: Now) -> bool {
+    let nodes = state.nodes.all();
+    let instance = nodes
+        .get(label)
+        .and_then(|node| node.record.instance.as_ref());
+    let until = instance.and_then(|instance| state.upgrades.excused_until(instance));
+    let others = nodes.values().filter(|node| node.record.label != *label);
+    let mut others = others
+        .filter(|node| member_of(state, node).is_some())
+        .peekable();
+    let is_heard = |node: &Node| {
+        node.live
+            .heard
+            .is_some_and(|at| state.rules.is_news(at, now))
+    };
+    let is_isolated = others.peek().is_some() && !others.any(is_heard);
+    is_isolated || until.is_some_and(|until| now < until)
 }
 
 /// Returns the validators before the first of these events.

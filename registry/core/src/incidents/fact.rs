@@ -1,10 +1,10 @@
-//! What an event means for incidents. Events are read by their stable codes, since stored ones may be of an earlier release.
+//! What an event means for incidents. Events are read by their stable codes, as they are stored.
 
 use std::collections::BTreeSet;
 
 use axolotl_common::{
     Epoch, NodeId,
-    registry_api::{Event, IncidentStage},
+    registry_api::{Event, IncidentStage, Notice},
 };
 use serde::de::DeserializeOwned;
 
@@ -25,25 +25,59 @@ impl<'a> Dated<'a> {
     }
 }
 
+/// An event that may open an incident. Stops by the registry, as in an upgrade, and drains are none.
+#[derive(Debug)]
+pub(crate) enum Trigger {
+    /// A node exited, was stopped, or is known to be faulty.
+    Failure(NodeId),
+    /// The registry does not hear a node, which need not be the node's fault.
+    Silence(NodeId),
+    /// A validator is to be replaced. For some causes, such as an unfit volume, this is the only event.
+    GivenUp(NodeId),
+    /// A recovery starts.
+    QuorumLost,
+}
+
+impl Trigger {
+    /// Returns the trigger in an event, with the event as its cause.
+    pub(crate) fn of(event: &Event) -> Option<(Self, Notice)> {
+        let node = || field::<NodeId>(event, "/node");
+        let is = |pointer, code: &str| field::<String>(event, pointer).as_deref() == Some(code);
+        let trigger = match event.code.as_str() {
+            "exited" | "not_voting" | "equivocated" | "data_lost" => Self::Failure(node()?),
+            "failed" if is("/why/code", "exited") => Self::Failure(node()?),
+            "failed" if is("/why/code", "silent") => Self::Silence(node()?),
+            "stopped" if !is("/how", "drained") => Self::Failure(node()?),
+            "replacement" => Self::GivenUp(node()?),
+            "ballot_opened" if is("/why", "quorum_lost") => Self::QuorumLost,
+            _ => return None,
+        };
+        let cause = Notice {
+            code: event.code.clone(),
+            message: event.message.clone(),
+            data: event.data.clone(),
+        };
+        Some((trigger, cause))
+    }
+}
+
 /// The meaning of an event.
 #[derive(Debug)]
 pub(super) enum Fact {
-    /// A node failed. Stops by the registry, as in an upgrade, and drains are no failures.
-    Failed { node: NodeId },
-    /// A validator is to be replaced. For some causes, such as an unfit volume, this is the only event.
-    GivenUp { node: NodeId },
+    /// A validator failed; without one, the quorum is lost.
+    Detected { node: Option<NodeId>, cause: Notice },
     /// A node started, caught up or votes.
     Reached { node: NodeId, stage: IncidentStage },
     /// A node is added to replace a validator.
     Added { node: NodeId, replaces: NodeId },
     /// An epoch is in force.
     Epoch { validators: BTreeSet<NodeId> },
-    /// A recovery opened a ballot, because the quorum is lost or for another reason.
-    Ballot { is_loss: bool },
+    /// A recovery opened a ballot.
+    Ballot,
     /// A recovery signed its record.
     RecoverySigned,
-    /// A recovery completed, or was not needed any more.
-    RecoveryEnded { is_complete: bool },
+    /// A recovery ended without a record, or the registry restarted.
+    RecoveryEnded,
     /// The effect of an incident on clients is known.
     Measured { incident: u64, wait: Wait },
 }
@@ -61,16 +95,12 @@ pub(crate) fn epoch_of(event: &Event) -> Option<Epoch> {
 impl Fact {
     pub(super) fn of(event: &Event) -> Option<Self> {
         let node = || field::<NodeId>(event, "/node");
-        let is = |pointer: &str, code: &str| {
-            field::<String>(event, pointer).is_some_and(|found| found == code)
-        };
-        let failed = || node().map(|node| Self::Failed { node });
         let reached = |stage| node().map(|node| Self::Reached { node, stage });
         match event.code.as_str() {
-            "exited" | "not_voting" | "equivocated" | "data_lost" => failed(),
-            "failed" if is("/why/code", "silent") || is("/why/code", "exited") => failed(),
-            "stopped" if !is("/how", "drained") => failed(),
-            "replacement" => node().map(|node| Self::GivenUp { node }),
+            "incident_detected" => Some(Self::Detected {
+                node: node(),
+                cause: field(event, "/cause")?,
+            }),
             "spawned" | "restarted" | "started_by_hand" | "registered" => {
                 reached(IncidentStage::Started)
             }
@@ -83,15 +113,10 @@ impl Fact {
             "genesis_formed" | "epoch_in_force" => Some(Self::Epoch {
                 validators: field(event, "/validators")?,
             }),
-            "ballot_opened" => Some(Self::Ballot {
-                is_loss: is("/why", "quorum_lost"),
-            }),
+            "ballot_opened" => Some(Self::Ballot),
             "record_signed" => Some(Self::RecoverySigned),
-            "over" => Some(Self::RecoveryEnded { is_complete: true }),
-            "quorum_returned" | "given_up" => Some(Self::RecoveryEnded { is_complete: false }),
-            "taken_over" if field(event, "/sealed") == Some(false) => {
-                Some(Self::RecoveryEnded { is_complete: false })
-            }
+            "started" | "quorum_returned" | "given_up" => Some(Self::RecoveryEnded),
+            "taken_over" if field(event, "/sealed") == Some(false) => Some(Self::RecoveryEnded),
             "incident_measured" => Some(Self::Measured {
                 incident: field(event, "/incident")?,
                 wait: field(event, "/longest_wait_ms"),

@@ -1,9 +1,9 @@
 //! Logs are written as [`Occurrence`]s, so that a renamed code or field fails here.
 
 use axolotl_common::{
-    Epoch,
+    ChainId, Epoch, Height,
     recovery::{Ballot, RegistryStart, StartId},
-    registry_api::{Incident, Resolution, RuntimeInfo},
+    registry_api::{Incident, Resolution, RuntimeInfo, Symptom, SymptomCode},
 };
 
 use super::{timeline::MAX_STEPS, *};
@@ -13,7 +13,6 @@ use crate::{
         effect::{Moment, Output},
         instance::Crash,
         milestone::{Milestone, Opening, Staging},
-        occurrence::Occurrence,
         plan::{Need, Waiting},
         reason::{Reason, Stop},
     },
@@ -103,6 +102,8 @@ struct Log {
     incidents: Incidents,
     second: u64,
     counts: Vec<Count>,
+    /// Earlier releases do not emit `incident_detected`.
+    detects: bool,
 }
 
 impl Log {
@@ -111,6 +112,7 @@ impl Log {
             incidents: Incidents::new((1..=4).map(node).collect()),
             second: 0,
             counts: Vec::new(),
+            detects: true,
         };
         log.extend(occurrences);
         log
@@ -120,10 +122,17 @@ impl Log {
         for occurrence in occurrences {
             self.second += 1;
             let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
-            let mut out = Output::new(Moment { now, wall_ms }, self.second);
+            let mut out = Output::new(Moment { now, wall_ms }, 2 * self.second);
             out.event(&occurrence);
-            let counts = out.events().flat_map(|event| self.incidents.follow(event));
-            self.counts.extend(counts);
+            let event = out.events().next().unwrap().clone();
+            self.counts.extend(self.incidents.follow(&event));
+            let trigger = Trigger::of(&event).filter(|_| self.detects);
+            let detected =
+                trigger.and_then(|(trigger, cause)| self.incidents.detect(trigger, cause));
+            detected.iter().for_each(|detected| out.event(detected));
+            for event in out.events().skip(1) {
+                self.counts.extend(self.incidents.follow(event));
+            }
         }
     }
 
@@ -208,7 +217,7 @@ fn each_way_of_healing_is_one_incident() {
         assert_eq!(steps(&incident), expected, "{resolution:?}");
         assert_eq!(incident.resolution, Some(resolution));
         assert_eq!(incident.duration_ms, Some(1_000 * (log.second - 1)));
-        assert_eq!((incident.id, incident.nodes), (1, vec![node(3)]));
+        assert_eq!((incident.id, incident.nodes), (3, vec![node(3)]));
     }
 }
 
@@ -236,7 +245,7 @@ fn a_crash_loop_is_one_incident_and_a_later_crash_another() {
     let crash = || [exited(3), restarted(3), synced(3), voting(3)];
     let mut log = Log::of(crash());
     log.extend([Occurrence::IncidentMeasured {
-        incident: 1,
+        incident: 3,
         longest_wait_ms: Some(80),
     }]);
     assert_eq!(log.only().impact.unwrap().longest_wait_ms, Some(80));
@@ -273,7 +282,6 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
         ballot(Opening::StagingStuck),
         signed(),
         epoch(&[1, 2, 5, 6]),
-        Occurrence::Recovery(Milestone::Over { epoch: Epoch(1) }),
         voting(5),
     ]);
     assert_eq!(log.only().resolution, None);
@@ -297,24 +305,82 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
     let counts = [
         Count::Replacement(seconds(9)),
         Count::Replacement(seconds(8)),
-        Count::Recovery(seconds(7)),
+        Count::Recovery(seconds(6)),
     ];
     assert_eq!(log.counts, counts);
 }
 
 #[test]
 fn a_quorum_that_returns_is_no_recovery() {
-    let mut log = Log::of([
-        silent(3),
-        ballot(Opening::QuorumLost),
+    let (unsealed, quorum) = (3, 3);
+    let registry_restarted = Occurrence::Started {
+        start: 2,
+        chain_id: ChainId(1),
+        nodes: 4,
+    };
+    for end in [
+        Occurrence::Recovery(Milestone::QuorumReturned),
+        Occurrence::Recovery(Milestone::GivenUp { unsealed, quorum }),
+        Occurrence::Recovery(Milestone::TakenOver { sealed: false }),
+        registry_restarted,
+    ] {
+        let mut log = Log::of([silent(3), ballot(Opening::QuorumLost), silent(4)]);
+        log.extend([voting(3), voting(4)]);
+        assert_eq!(log.only().resolution, None);
+        log.extend([end, epoch(&[1, 2, 3, 4, 5])]);
+        assert_eq!(log.only().resolution, Some(Resolution::Return));
+        assert_eq!(log.counts, []);
+    }
+}
+
+#[test]
+fn faults_of_a_running_validator_open_one() {
+    let symptom = || Symptom {
+        code: SymptomCode::NotVoting,
+        text: String::new(),
+        age_ms: 0,
+        height: Height(1),
+        reporters: Vec::new(),
+    };
+    let runtime = || RuntimeInfo::Process { pid: 1 };
+    for fault in [
+        Occurrence::NotVoting {
+            node: node(3),
+            symptom: symptom(),
+        },
+        Occurrence::Equivocated {
+            node: node(3),
+            symptom: symptom(),
+        },
+        Occurrence::DataLost { node: node(3) },
+    ] {
+        let cause = Notice::from(&fault);
+        let by_hand = Occurrence::StartedByHand {
+            node: node(3),
+            runtime: runtime(),
+        };
+        let incident = Log::of([fault, by_hand]).only();
+        assert_eq!(steps(&incident), [(Detected, 3), (Started, 3)]);
+        assert_eq!(incident.cause, cause);
+    }
+}
+
+#[test]
+fn the_log_of_an_earlier_release_has_none() {
+    let mut log = Log::of([]);
+    log.detects = false;
+    log.extend([
+        exited(3),
+        restarted(3),
         silent(4),
-        voting(3),
-        voting(4),
+        ballot(Opening::QuorumLost),
+        spawned(5),
     ]);
-    assert_eq!(log.only().resolution, None);
-    log.extend([Occurrence::Recovery(Milestone::QuorumReturned)]);
-    assert_eq!(log.only().resolution, Some(Resolution::Return));
-    assert_eq!(log.counts, []);
+    log.extend([signed(), epoch(&[1, 2, 3, 5])]);
+    assert_eq!((log.shown(), log.incidents.awaited()), (vec![], vec![]));
+    log.detects = true;
+    log.extend([exited(4), exited(5)]);
+    assert_eq!(log.only().nodes, [node(5)]);
 }
 
 #[test]

@@ -45,14 +45,10 @@ fn include(list: &mut Vec<NodeId>, node: &NodeId) {
 }
 
 impl Timeline {
-    pub(super) fn new(Dated { event, ms }: Dated<'_>) -> Self {
+    pub(super) fn new(cause: Notice, Dated { event, ms }: Dated<'_>) -> Self {
         Self {
             id: event.id,
-            cause: Notice {
-                code: event.code.clone(),
-                message: event.message.clone(),
-                data: event.data.clone(),
-            },
+            cause,
             detected_ms: ms,
             nodes: Vec::new(),
             successors: Vec::new(),
@@ -112,6 +108,11 @@ impl Timeline {
         last.map(|step| step.stage)
     }
 
+    /// Whether nothing has happened to a validator since its failure.
+    pub(super) fn is_just_detected(&self, node: &NodeId) -> bool {
+        self.last_stage(node) == Some(IncidentStage::Detected)
+    }
+
     /// Whether a node has started during the incident, and has not caught up yet.
     pub(super) fn is_syncing(&self, node: &NodeId) -> bool {
         self.last_stage(node) == Some(IncidentStage::Started)
@@ -151,10 +152,7 @@ impl Timeline {
     pub(super) fn failed(&mut self, node: NodeId, event: Dated<'_>) {
         (self.ended_ms, self.impact) = (None, None);
         include(&mut self.nodes, &node);
-        // One crash has several events.
-        if self.last_stage(&node) != Some(IncidentStage::Detected) {
-            self.push(IncidentStage::Detected, Some(&node), event);
-        }
+        self.push(IncidentStage::Detected, Some(&node), event);
         self.down.entry(node).or_insert(event.ms);
     }
 

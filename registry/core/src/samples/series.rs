@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Time between two samples: two heartbeats, so that each sample has a new one.
-pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Samples that are kept as they were taken: an hour.
 pub(super) const FINE_ROWS: u64 = 360;
 /// Samples that are combined into one row of the day: five minutes.

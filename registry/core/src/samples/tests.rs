@@ -30,7 +30,7 @@ fn take(samples: &mut Samples, sample: u64, beats: &[Heartbeat], validators: usi
     };
     let readings: Vec<_> = beats.iter().enumerate().map(reading).collect();
     assert!(samples.is_due(at));
-    samples.take(at, &readings, Some(sample));
+    samples.take(at, &readings, Worst::default());
     assert!(!samples.is_due(at + SAMPLE_INTERVAL / 2));
 }
 

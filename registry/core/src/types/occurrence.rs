@@ -126,6 +126,13 @@ pub enum Occurrence {
         /// Label of the node.
         node: NodeId,
     },
+    /// An earlier event opens an incident, or continues one.
+    IncidentDetected {
+        /// The validator that failed; absent if the quorum is lost.
+        node: Option<NodeId>,
+        /// That event.
+        cause: Notice,
+    },
     /// A node that started during an incident has caught up with the chain.
     CaughtUp {
         /// Label of the node.
@@ -372,6 +379,7 @@ impl Occurrence {
             Self::Failed { .. }
             | Self::Unreachable { .. }
             | Self::NotVoting { .. }
+            | Self::IncidentDetected { .. }
             | Self::Equivocated { .. } => EventKind::Unhealthy,
             Self::Waiting(waiting) if waiting.is_alert() => EventKind::Warning,
             Self::Data(step) => step.kind(),
@@ -436,7 +444,7 @@ impl Occurrence {
             | Self::DataLost { node }
             | Self::Approved { node }
             | Self::Revoked { node } => Some(node),
-            Self::NoBlocks { node, .. } => node.as_ref(),
+            Self::NoBlocks { node, .. } | Self::IncidentDetected { node, .. } => node.as_ref(),
             Self::Data(step) => Some(step.node()),
             Self::Disk(event) => Some(event.node()),
             Self::Upgrade(event) => event.node(),
@@ -525,6 +533,7 @@ impl fmt::Display for Occurrence {
                 write!(f, "{node} is {}: {}", symptom.code, symptom.text)
             }
             Self::VotesAgain { node } => write!(f, "{node} is voting again"),
+            Self::IncidentDetected { cause, .. } => write!(f, "incident: {cause}"),
             Self::CaughtUp { node } => write!(f, "{node} has caught up"),
             Self::StartedVoting { node } => write!(f, "{node} is voting"),
             Self::IncidentMeasured {

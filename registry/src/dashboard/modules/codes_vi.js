@@ -36,7 +36,7 @@ export const codes = {
   no_blocks: "không có khối mới", scaled: "{have} validator sẽ thành {wanted}, lần lượt từng nút", leaving: "{node} rời nhóm validator rồi dừng", kill_requested: "{node} bị hạ gục theo yêu cầu, như khi hỏng", approved: "{node} được chấp thuận: có thể trở thành validator",
   revoked: "{node} không còn được trở thành validator", join_token_replaced: "token tham gia đã được thay: token cũ không còn dùng được", token_issued: "đã cấp {id} cho một validator",
   token_revoked: "đã thu hồi {id}", key_destroyed: "khóa của {node} đã bị hủy; dữ liệu được giữ lại", data_removed: "dữ liệu của {node} đã bị xóa",
-  caught_up: "{node} đã đồng bộ xong", started_voting: "{node} đang bỏ phiếu", incident_measured: "sự cố đã kết thúc; đã đo xong ảnh hưởng đến người dùng",
+  incident_detected: "sự cố: {cause}", caught_up: "{node} đã đồng bộ xong", started_voting: "{node} đang bỏ phiếu", incident_measured: "sự cố đã kết thúc; đã đo xong ảnh hưởng đến người dùng",
 
   // Recovery
   quorum_missing: "thiếu túc số; nút hỏng được khởi động lại, nút thay thế được chuẩn bị", quorum_returned: "túc số đã trở lại trước khi ai niêm phong: không cần khôi phục",

@@ -2,7 +2,7 @@
 // Incidents: each failure of a validator, the steps of its healing, and what clients noticed.
 
 import { el, say, show } from "./dom.js";
-import { clock, duration, moment } from "./format.js";
+import { byLabel, clock, duration, moment } from "./format.js";
 import { current, explain, t } from "./language.js";
 
 /**
@@ -41,6 +41,9 @@ function milestones({ timeline, nodes, successors }) {
   return [timeline[0], ...[...last.values()].sort((one, other) => one.event - other.event)];
 }
 
+/** @param {string[]} labels */
+const list = (labels) => labels.map((id) => ({ id })).sort(byLabel).map(({ id }) => id).join(", ");
+
 /** @param {Impact | undefined} impact @param {boolean} isOpen */
 function impactText(impact, isOpen) {
   if (!impact) return t(isOpen ? "impact_not_yet" : "impact_unknown");
@@ -63,7 +66,7 @@ function content(incident) {
 
   const shown = milestones(incident);
   const remaining = resolution ? [] : EXPECTED.filter((name) => !shown.some((step) => step.stage === name));
-  const names = { nodes: incident.nodes.join(", ") || t("validators"), successors: incident.successors.join(", ") };
+  const names = { nodes: list(incident.nodes) || t("validators"), successors: list(incident.successors) };
   return [
     el(
       "header",

@@ -28,7 +28,7 @@ export const texts = {
   owners: "Owners", owner: "Owner", seats_voting: "Seats voting", owner_spares: "Spares", key: "Key",
 
   incidents: "Incidents", no_incidents: "No validator failures on record.", earlier_incidents: "Earlier incidents ({count})", all_steps: "All {count} steps",
-  ongoing: "ongoing", resolved_in: "resolved in {time}", validators: "the validators",
+  ongoing: "ongoing", resolved_in: "resolved {time} after detection", validators: "the validators",
   incident_open: "Failure of {nodes}", incident_restart: "{nodes} restarted", incident_return: "{nodes} came back", incident_replacement: "{successors} replaced {nodes}",
   incident_spare: "Spare {successors} replaced {nodes}", incident_removal: "{nodes} left the validator set", incident_recovery: "Quorum recovered after the failure of {nodes}",
   stage_detected: "Detected", stage_quorum_lost: "Quorum lost", stage_started: "Started", stage_synced: "Synced", stage_seated: "New epoch", stage_voting: "Voting",
@@ -50,7 +50,7 @@ export const texts = {
   loss_replacement: "if it fails, the chain keeps running", loss_recovery: "if it fails, the chain halts until it is recovered", loss_stop: "if it fails, the chain halts",
   network_picture: "{count} nodes around height {height}",
 
-  search: "Search", kind: "Kind", all_kinds: "all", found: "{count} events", no_events: "No matching events.", routine_event: "1 routine event", routine_events: "{count} routine events",
+  search: "Search", kind: "Kind", all_kinds: "all", found: "{count} events", no_events: "No matching events.", event_gone: "Event {id} is no longer kept.", routine_event: "1 routine event", routine_events: "{count} routine events",
   event: "Event {id}", cause: "Cause", code: "Code", data: "Data", time: "Time", same_node: "Events of {node}", link: "Link to this event",
   kind_started: "start", kind_registered: "registration", kind_healthy: "healthy", kind_unhealthy: "failure", kind_spawned: "new node", kind_exited: "exit", kind_restarted: "restart",
   kind_stopped: "stop", kind_removed: "removal", kind_genesis: "genesis", kind_epoch: "epoch", kind_decision: "decision", kind_leader: "leader", kind_failure: "no blocks", kind_recovery: "recovery", kind_warning: "warning",

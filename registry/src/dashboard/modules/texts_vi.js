@@ -28,7 +28,7 @@ export const texts = {
   owners: "Các chủ sở hữu", owner: "Chủ sở hữu", seats_voting: "Ghế bỏ phiếu", owner_spares: "Dự phòng", key: "Khóa",
 
   incidents: "Sự cố", no_incidents: "Chưa ghi nhận sự cố validator nào.", earlier_incidents: "Sự cố trước đó ({count})", all_steps: "Toàn bộ {count} bước",
-  ongoing: "đang diễn ra", resolved_in: "khắc phục sau {time}", validators: "các validator",
+  ongoing: "đang diễn ra", resolved_in: "khắc phục {time} sau khi phát hiện", validators: "các validator",
   incident_open: "Sự cố ở {nodes}", incident_restart: "{nodes} đã khởi động lại", incident_return: "{nodes} đã hoạt động trở lại", incident_replacement: "{successors} đã thay thế {nodes}",
   incident_spare: "Nút dự phòng {successors} đã thay thế {nodes}", incident_removal: "{nodes} đã rời nhóm validator", incident_recovery: "Đã khôi phục túc số sau sự cố ở {nodes}",
   stage_detected: "Phát hiện", stage_quorum_lost: "Mất túc số", stage_started: "Khởi động", stage_synced: "Đồng bộ xong", stage_seated: "Kỷ nguyên mới", stage_voting: "Bỏ phiếu",
@@ -50,7 +50,7 @@ export const texts = {
   loss_replacement: "nếu hỏng, các khối vẫn tiếp tục", loss_recovery: "nếu hỏng, chuỗi đứng yên cho đến khi được khôi phục", loss_stop: "nếu hỏng, chuỗi dừng lại",
   network_picture: "{count} nút quanh độ cao {height}",
 
-  search: "Tìm", kind: "Loại", all_kinds: "tất cả", found: "{count} sự kiện", no_events: "Không có sự kiện nào khớp.", routine_event: "1 sự kiện thường lệ", routine_events: "{count} sự kiện thường lệ",
+  search: "Tìm", kind: "Loại", all_kinds: "tất cả", found: "{count} sự kiện", no_events: "Không có sự kiện nào khớp.", event_gone: "Sự kiện {id} không còn được lưu.", routine_event: "1 sự kiện thường lệ", routine_events: "{count} sự kiện thường lệ",
   event: "Sự kiện {id}", cause: "Nguyên nhân", code: "Mã", data: "Dữ liệu", time: "Thời gian", same_node: "Sự kiện của {node}", link: "Liên kết đến sự kiện này",
   kind_started: "khởi động", kind_registered: "đăng ký", kind_healthy: "khỏe", kind_unhealthy: "hỏng", kind_spawned: "nút mới", kind_exited: "kết thúc", kind_restarted: "chạy lại",
   kind_stopped: "dừng", kind_removed: "gỡ bỏ", kind_genesis: "khởi nguyên", kind_epoch: "kỷ nguyên", kind_decision: "quyết định", kind_leader: "dẫn đầu", kind_failure: "không có khối", kind_recovery: "khôi phục", kind_warning: "cảnh báo",

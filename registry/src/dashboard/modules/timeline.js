@@ -9,9 +9,11 @@ const BAD = ["unhealthy", "failure", "exited"];
 const WARN = ["warning", "recovery"];
 /** Events that are kept: as many as the registry sends. */
 const KEPT = 500;
+/** Most changes of leader among them. */
+const KEPT_LEADERS = 50;
 const RECENT = 6;
 /** Codes of events that need nobody's attention, or only accompany one that does. */
-const ROUTINE = ["leads", "healthy", "registered", "caught_up", "candidate", "record", "back_off", "removal_decided", "key_destroyed", "data_removed"];
+const ROUTINE = ["leads", "healthy", "registered", "incident_detected", "caught_up", "candidate", "record", "back_off", "removal_decided", "key_destroyed", "data_removed"];
 /** Codes of events that may cost a validator its seat. */
 const FAILURES = ["failed", "not_voting", "equivocated", "stopped"];
 
@@ -76,7 +78,9 @@ export class Timeline {
     const newest = this.events[0]?.id;
     const known = new Map(this.events.map((event) => [event.id, event]));
     for (const event of events) known.set(event.id, event);
-    this.events = [...known.values()].sort((one, other) => other.id - one.id).slice(0, KEPT);
+    const all = [...known.values()].sort((one, other) => other.id - one.id);
+    const surplus = new Set(all.filter((event) => event.kind === "leader").slice(KEPT_LEADERS));
+    this.events = all.filter((event) => !surplus.has(event)).slice(0, KEPT);
     return this.events[0]?.id !== newest;
   }
 
@@ -173,7 +177,9 @@ export class Timeline {
 
   show() {
     const found = this.#matching();
-    say(byId("found"), found.length ? t("found", { count: found.length }) : t("no_events"));
+    const isGone = this.#chosen !== null && this.#chosen < this.events[0]?.id && !this.events.some((event) => event.id === this.#chosen);
+    const count = found.length ? t("found", { count: found.length }) : t("no_events");
+    say(byId("found"), isGone ? t("event_gone", { id: this.#chosen }) : count);
     // A search shows every match.
     const rows = byId("search").value.trim() || byId("kind").value ? found : this.#folded(found);
     show(byId("timeline"), rows, (row) => row.id, (row) => (row.count ? this.#foldItem(row) : this.#longItem(row)));

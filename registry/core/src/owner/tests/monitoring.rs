@@ -143,7 +143,12 @@ fn a_restart_has_its_timeline_and_outlives_the_registry() {
     let measured = cluster.incident();
     assert_eq!(measured.impact, impact(Some(310), true));
     let codes = cluster.events.iter().map(|event| event.code.as_str());
-    let own = ["caught_up", "started_voting", "incident_measured"];
+    let own = [
+        "incident_detected",
+        "caught_up",
+        "started_voting",
+        "incident_measured",
+    ];
     assert_eq!(
         codes.filter(|code| own.contains(code)).collect::<Vec<_>>(),
         own
@@ -194,13 +199,45 @@ fn heartbeats_become_samples() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     (0..3).for_each(|_| cluster.everybody(Some(40)));
-    (0..4).for_each(|_| cluster.without_the_last(Some(700)));
+    cluster.crash_the_last();
+    (0..2).for_each(|_| cluster.everybody(Some(700)));
+    (0..4).for_each(|_| cluster.without_the_last(None));
     let Life { core, at, .. } = &cluster.life;
     let samples = core.samples(*at, SampleRange::TenMinutes, None);
-    assert_eq!(samples.chain.voting[2..], [Some(4), Some(4), Some(3)]);
-    assert_eq!(
-        samples.chain.longest_wait_ms[2..],
-        [Some(40), Some(700), Some(700)]
-    );
-    assert_eq!(samples.nodes[3].pending[2..], [Some(0), Some(0), None]);
+    // The crash lies between two samples, and shows nevertheless.
+    assert_eq!(samples.chain.voting[2..4], [Some(4), Some(3)]);
+    assert_eq!(samples.chain.longest_wait_ms[2..4], [Some(40), Some(700)]);
+    assert_eq!(samples.chain.longest_wait_ms[5], Some(0));
+    assert_eq!(samples.nodes[3].pending[3..], [Some(0), None, None]);
+}
+
+#[test]
+fn a_registry_that_hears_nobody_blames_nobody() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    (0..4).for_each(|_| cluster.round(&[]));
+    cluster.input(Core::wake);
+    let failed = cluster.events.iter().filter(|event| event.code == "failed");
+    assert_eq!(failed.count(), usize::from(NODES));
+    cluster.everybody(None);
+    assert_eq!(cluster.life.core.incidents().incidents, []);
+}
+
+#[test]
+fn an_epoch_that_the_log_lacks_is_announced_again() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    let mut older = cluster.events[0].clone();
+    older.code = "epoch_in_force".to_owned();
+    older.data = Some(json!({ "epoch": 0, "validators": ["node1", "node2", "node3", "node9"] }));
+    cluster.events = vec![older];
+    cluster.restart_registry();
+    cluster.everybody(None);
+    let epochs = cluster
+        .events
+        .iter()
+        .filter(|event| event.code == "epoch_in_force");
+    assert_eq!(epochs.count(), 2);
+    cluster.crash_the_last();
+    assert_eq!(cluster.incident().nodes, [NodeId::numbered(4)]);
 }
