@@ -18,6 +18,7 @@ use axolotl_tools::{
     keys::KeysArgs,
     log_level::LogLevelArgs,
     nodes::NodesArgs,
+    owner::OwnerArgs,
     send::SendArgs,
     snapshot::SnapshotArgs,
     status::StatusArgs,
@@ -177,6 +178,13 @@ The registry deletes removed nodes' data after the retention period. To do so no
   axolotl authority new-key offline1.key    # on an offline machine
   axolotl authority changes                 # pending validator set changes")]
     Authority(AuthorityArgs),
+    /// Act as the owner of validator seats: endorse and revoke nodes, and approve changes.
+    #[command(after_help = "Examples:
+  axolotl owner new-key owner.key
+  axolotl owner endorse node6,0xKEY,0xVOLUME --key owner.key --genesis genesis.json
+  axolotl owner changes                     # changes that are waiting for the owners
+  axolotl owner approve 0xRECORD --key owner.key")]
+    Owner(OwnerArgs),
     /// Show or clear a conflict between a node's chain and an authority record, which stops the node from voting.
     #[command(after_help = "Examples:
   axolotl conflict show --data-dir /var/lib/axolotl

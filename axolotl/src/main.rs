@@ -94,6 +94,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Backup(args) => ask(axolotl_tools::backup::run(*args, settings.sources)),
         Command::Snapshot(args) => end(axolotl_tools::snapshot::run(args)),
         Command::Authority(args) => ask(axolotl_tools::authority::run(args)),
+        Command::Owner(args) => ask(axolotl_tools::owner::run(args)),
         Command::Conflict(args) => end(axolotl_tools::conflict::run(args)),
         Command::Completions(args) => end(completions::run(args)),
         Command::Manual(args) => end(manual::run(&args)),

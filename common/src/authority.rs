@@ -18,6 +18,7 @@ use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     ids::{ChainRef, Epoch, Hash},
     membership::{RecordKind, SignedRecord, ValidatorSet},
+    owners::deciders,
 };
 
 /// Most offline keys of a chain: more people do not meet to sign one decision.
@@ -234,20 +235,37 @@ impl Authorities {
     }
 
     /// Returns whether the authority may stop a node. Under offline keys it may not stop a validator: a thief would silence it to
-    /// take its seat without the change delay.
+    /// take its seat without the change delay. Nor may it stop one that has an owner.
     pub fn may_stop(&self, node: &PublicKey, validators: &ValidatorSet) -> bool {
-        self.offline.is_none() || !validators.contains(node)
+        (self.offline.is_none() && validators.ownership().is_none()) || !validators.contains(node)
     }
 
-    /// Returns whether a record that ends `epoch` has the consent that it needs: where the genesis names offline keys, their
-    /// holders must accept the loss that a forced record causes.
-    pub fn consent_to(&self, chain: &ChainRef, signed: &SignedRecord, epoch: Epoch) -> bool {
+    /// Returns whether a record that ends the epoch of `lost` has the consent that it needs: a forced record needs
+    /// [`Self::accepts_loss`].
+    pub fn consent_to(&self, chain: &ChainRef, signed: &SignedRecord, lost: &ValidatorSet) -> bool {
         signed.record.kind != RecordKind::Forced
-            || self.approve(chain, &Decision::DataLoss { epoch }, &signed.approvals) != Some(false)
+            || self.accepts_loss(chain, lost, &signed.approvals)
     }
 
-    /// Returns the valid approvals among `offered` that a planned record lacks: of its members, of the `validators` in force, and
-    /// of holders of offline keys. Only the first one of each key is checked.
+    /// Returns whether the holders of the offline keys and the owners of the seats, where there are any, accept a loss of data in
+    /// the epoch of `lost`.
+    pub fn accepts_loss(
+        &self,
+        chain: &ChainRef,
+        lost: &ValidatorSet,
+        approvals: &[Approval],
+    ) -> bool {
+        let decision = Decision::DataLoss {
+            epoch: lost.epoch(),
+        };
+        let owners = lost.ownership();
+        self.approve(chain, &decision, approvals) != Some(false)
+            && owners
+                .is_none_or(|owners| owners.check_approvals(chain, &decision, approvals).is_ok())
+    }
+
+    /// Returns the valid approvals among `offered` that a planned record lacks: of its members, of the `validators` in force, of
+    /// holders of offline keys, and of the owners who decide about it. Only the first one of each key is checked.
     pub fn new_approvals(
         &self,
         chain: &ChainRef,
@@ -258,6 +276,9 @@ impl Authorities {
         let members = signed.record.members.iter().chain(validators.members());
         let holders = self.offline.iter().flat_map(|offline| &offline.keys);
         let mut missing: BTreeSet<_> = members.map(|m| &m.public_key).chain(holders).collect();
+        if let Some(ownership) = deciders(validators, &signed.record) {
+            missing.extend(ownership.owners.iter().map(|owner| &owner.key));
+        }
         for known in &signed.approvals {
             missing.remove(&known.key);
         }

@@ -200,6 +200,10 @@ pub mod domain {
     pub const ACKNOWLEDGEMENT: &[u8] = b"axolotl/acknowledgement/1\0";
     /// Decisions about who may change the validators.
     pub const APPROVAL: &[u8] = b"axolotl/approval/1\0";
+    /// An owner's endorsement of a node.
+    pub const ENDORSEMENT: &[u8] = b"axolotl/endorsement/1\0";
+    /// An owner's revocation of a node.
+    pub const REVOCATION: &[u8] = b"axolotl/revocation/1\0";
 }
 
 /// Returns the bytes that are signed for `value`: the domain, then the borsh encoding.

@@ -23,6 +23,7 @@ use crate::{
         default_gas_limit,
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
+    owners::{Founder, OwnerFault, Ownership},
     params::{AccountAddress, Wei},
     quorum::QuorumRule,
 };
@@ -108,6 +109,9 @@ pub enum FieldFault {
     /// The offline keys are not usable.
     #[error(transparent)]
     OfflineKeys(#[from] OfflineKeysFault),
+    /// The owners do not fit the validators.
+    #[error(transparent)]
+    Owners(#[from] OwnerFault),
     /// Nobody could stop a change in that time.
     #[error("needs offlineKeys: without them nobody could stop a change meanwhile")]
     DelayWithoutKeys,
@@ -240,6 +244,9 @@ pub struct AxolotlGenesis {
     /// at once, and accept losses of data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline_keys: Option<OfflineKeys>,
+    /// Owners of the validators' seats. Releases that know no owners refuse a genesis with this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<Founder>,
     /// Time for which a change of the validators must be known before they vote for it, milliseconds, unless it only
     /// replaces silent ones. Without offline keys there is none: nobody could stop the change meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -419,7 +426,11 @@ impl GenesisDocument {
 
     /// Returns the record of epoch 0.
     pub fn epoch(&self) -> EpochRecord {
-        EpochRecord::genesis(&self.chain, self.axolotl.validators.clone())
+        let ownership = self.axolotl.ownership();
+        EpochRecord {
+            ownership: ownership.expect("the document was checked").map(Box::new),
+            ..EpochRecord::genesis(&self.chain, self.axolotl.validators.clone())
+        }
     }
 }
 
@@ -446,6 +457,12 @@ impl AxolotlGenesis {
             first: self.authority_key,
             offline: self.offline_keys.clone(),
         }
+    }
+
+    fn ownership(&self) -> Result<Option<Ownership>, OwnerFault> {
+        let is_owned = !self.owners.is_empty();
+        let ownership = is_owned.then(|| Founder::ownership(&self.owners, &self.validators));
+        ownership.transpose()
     }
 
     /// Returns the time for which a change of the validators must be known before they vote for it.
@@ -520,7 +537,11 @@ impl AxolotlGenesis {
         if let Some(Err(why)) = self.offline_keys.as_ref().map(OfflineKeys::check) {
             return fault("axolotl.offlineKeys", FieldFault::OfflineKeys(why));
         }
-        if self.offline_keys.is_some() && self.authority_key.is_none() {
+        if let Err(why) = self.ownership() {
+            return fault("axolotl.owners", FieldFault::Owners(why));
+        }
+        let needs_authority = self.offline_keys.is_some() || !self.owners.is_empty();
+        if needs_authority && self.authority_key.is_none() {
             return fault("axolotl.authorityKey", FieldFault::Missing);
         }
         let delay = self.change_delay_ms.unwrap_or_default();

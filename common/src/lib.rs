@@ -20,6 +20,7 @@ pub mod legacy;
 pub mod limits;
 pub mod membership;
 pub mod mutants;
+pub mod owners;
 pub mod params;
 pub mod proof;
 pub mod quorum;

@@ -3,12 +3,15 @@
 mod check;
 mod moved_seats;
 
+use std::io;
+
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     check::{
-        MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_planned, leaves_room,
+        MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_planned, check_proposed,
+        leaves_room,
     },
     moved_seats::MovedSeats,
 };
@@ -17,6 +20,7 @@ use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     forks::ForkChange,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
+    owners::{MAX_OWNERS, OwnedSeat, Ownership, Tenure, read_owned, write_owned},
     params::ParamsChange,
     quorum::QuorumRule,
     recovery::{Acknowledgement, Handover},
@@ -54,6 +58,7 @@ pub struct Member {
 }
 
 /// How a record takes force.
+// Discriminant 7 is taken: it precedes the kind of a record with owners (`owners::encoding`).
 #[derive(
     Clone,
     Debug,
@@ -113,17 +118,7 @@ impl RecordKind {
 }
 
 /// A numbered validator set.
-#[derive(
-    Clone,
-    Debug,
-    PartialEq,
-    Eq,
-    Serialize,
-    Deserialize,
-    BorshSerialize,
-    BorshDeserialize,
-    utoipa::ToSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct EpochRecord {
     /// Number of the epoch: grows, is never reused, may leave gaps.
     pub number: Epoch,
@@ -141,6 +136,47 @@ pub struct EpochRecord {
     /// all others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<Box<Handover>>,
+    /// The owners of the seats; `None` on a chain without owners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ownership: Option<Box<Ownership>>,
+}
+
+impl BorshSerialize for EpochRecord {
+    fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
+        let Self {
+            number,
+            kind,
+            succeeds,
+            members,
+            base_height,
+            expiry_height,
+            handover,
+            ownership,
+        } = self;
+        BorshSerialize::serialize(number, writer)?;
+        write_owned(ownership.as_deref(), kind, writer)?;
+        let rest = (succeeds, members, base_height, expiry_height, handover);
+        BorshSerialize::serialize(&rest, writer)
+    }
+}
+
+impl BorshDeserialize for EpochRecord {
+    fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
+        let number = Epoch::deserialize_reader(reader)?;
+        let (ownership, kind) = read_owned(reader)?;
+        let (succeeds, members, base_height, expiry_height, handover) =
+            BorshDeserialize::deserialize_reader(reader)?;
+        Ok(Self {
+            number,
+            kind,
+            succeeds,
+            members,
+            base_height,
+            expiry_height,
+            handover,
+            ownership: ownership.map(Box::new),
+        })
+    }
 }
 
 impl EpochRecord {
@@ -154,6 +190,7 @@ impl EpochRecord {
             base_height: Height(0),
             expiry_height: None,
             handover: None,
+            ownership: None,
         }
     }
 
@@ -242,7 +279,8 @@ impl SignedRecord {
             true => (0, 2 * self.record.members.len()),
             false => (2 * MAX_MEMBERS, 0),
         };
-        self.approvals.len() > approving + MAX_OFFLINE_KEYS
+        let owners = self.record.ownership.as_ref().map_or(0, |_| MAX_OWNERS);
+        self.approvals.len() > approving + owners + MAX_OFFLINE_KEYS
             || self.acknowledgements.len() > acknowledging
             || self
                 .appointment
@@ -257,12 +295,35 @@ impl SignedRecord {
 }
 
 /// The validators of one epoch, with their quorum.
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidatorSet {
     epoch: Epoch,
     record_hash: Hash,
     rule: QuorumRule,
     members: Vec<Member>,
+    ownership: Option<Box<Ownership>>,
+}
+
+impl BorshSerialize for ValidatorSet {
+    fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
+        BorshSerialize::serialize(&(self.epoch, self.record_hash), writer)?;
+        write_owned(self.ownership(), &self.rule, writer)?;
+        BorshSerialize::serialize(&self.members, writer)
+    }
+}
+
+impl BorshDeserialize for ValidatorSet {
+    fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
+        let (epoch, record_hash) = BorshDeserialize::deserialize_reader(reader)?;
+        let (ownership, rule) = read_owned(reader)?;
+        Ok(Self {
+            epoch,
+            record_hash,
+            rule,
+            members: Vec::deserialize_reader(reader)?,
+            ownership: ownership.map(Box::new),
+        })
+    }
 }
 
 impl ValidatorSet {
@@ -274,6 +335,7 @@ impl ValidatorSet {
             record_hash: record.hash(chain),
             rule,
             members: record.members.clone(),
+            ownership: record.ownership.clone(),
         }
     }
 
@@ -326,5 +388,35 @@ impl ValidatorSet {
     /// Returns whether the key is a validator's.
     pub fn contains(&self, key: &PublicKey) -> bool {
         self.position(key).is_some()
+    }
+
+    /// Returns the owners of the seats; `None` on a chain without owners.
+    pub fn ownership(&self) -> Option<&Ownership> {
+        self.ownership.as_deref()
+    }
+
+    /// Returns the seat of a validator; `None` on a chain without owners.
+    pub fn seat(&self, key: &PublicKey) -> Option<&OwnedSeat> {
+        self.ownership()?.seats.get(self.position(key)?)
+    }
+
+    /// Returns whether the key is the placeholder of a vacant seat.
+    pub fn is_vacant(&self, key: &PublicKey) -> bool {
+        self.seat(key)
+            .is_some_and(|seat| seat.tenure == Tenure::Vacant)
+    }
+
+    /// Returns the validators without the placeholders of vacant seats.
+    pub fn occupants(&self) -> impl Iterator<Item = &Member> {
+        let members = self.members.iter();
+        members.filter(|member| !self.is_vacant(&member.public_key))
+    }
+
+    /// Returns whether a validator's owner has revoked it.
+    pub fn is_revoked(&self, key: &PublicKey) -> bool {
+        let owner = self
+            .seat(key)
+            .and_then(|seat| self.ownership()?.owner(&seat.owner));
+        owner.is_some_and(|owner| owner.has_revoked(key))
     }
 }

@@ -67,4 +67,16 @@ crate::mutants! {
     TakeOverUnappointed,
     /// The counter of a start is bounded by the last one only, although the genesis names offline keys.
     StartsRatchet,
+    /// A record may leave the owners out.
+    OwnersDropped,
+    /// Any signature passes for the endorsement of a seat's owner.
+    EndorsementUnchecked,
+    /// A record changes the owners' shares without their approval.
+    OwnersNotAsked,
+    /// A recovery record may change the owners' shares.
+    RecoveryMovesSeats,
+    /// A revoked node gains a seat by its old endorsement.
+    RevocationIgnored,
+    /// A record may leave a revocation out.
+    RevocationDropped,
 }

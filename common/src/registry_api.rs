@@ -14,7 +14,7 @@ pub use self::{
         SnapshotTicket,
     },
     catch_up::CatchUp,
-    changes::ChangeReport,
+    changes::{ChangeReport, SeatReport},
     commits::CommitReport,
     data::KeptDataStatus,
     directives::{
@@ -30,6 +30,7 @@ pub use self::{
     notice::{Coded, Notice},
     observers::ObserverStatus,
     operator::{PlanResponse, ScaleRequest},
+    owners::{EndorsementRequest, OwnerChange, OwnerStatus},
     params::{ParamsStatus, PendingParams},
     problem::{Problem, RefusalProof, refusal_sign_bytes},
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
@@ -52,6 +53,7 @@ use crate::{
     forks::ForkSchedule,
     ids::{Epoch, Hash, Height, NodeId, ProcessId, VolumeId},
     membership::{MAX_DRAFT_BYTES, MAX_RECORD_BYTES, SignedRecord},
+    owners::OwnerName,
     params::ParamsSchedule,
     versions::Versions,
     zone::Zone,
@@ -69,6 +71,7 @@ mod incidents;
 mod notice;
 mod observers;
 mod operator;
+mod owners;
 mod params;
 pub mod problem;
 mod recovery;
@@ -422,6 +425,9 @@ pub struct NodeStatus {
     /// Versions of the protocol and of data that the program knows.
     #[serde(default)]
     pub versions: Versions,
+    /// The owner whose seat the node holds, or who has endorsed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<OwnerName>,
     /// Whether the registry starts and stops the node.
     pub managed: bool,
     /// Process or container of the node; `null` for a node started by hand.
@@ -490,6 +496,9 @@ pub struct StatusResponse {
     /// Zones; absent where no validator names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<ZonesStatus>,
+    /// Owners of the seats, by name; absent where the chain has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<OwnerStatus>,
     /// The last upgrade, under way or over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,

@@ -25,6 +25,9 @@ pub struct Versions {
     /// Newest fork of Ethereum that the program can follow from a record on.
     #[serde(default)]
     pub fork: Fork,
+    /// Whether the program can follow a chain whose seats have owners.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub owners: bool,
     /// Version of the parameter records that the program can follow; 0 for none.
     #[serde(default)]
     pub params: u32,
@@ -38,6 +41,7 @@ impl Versions {
             protocol_to: PROTOCOL.1,
             data_format,
             fork: Fork::NEWEST,
+            owners: true,
             params: PARAMS_VERSION,
         }
     }
@@ -56,6 +60,7 @@ impl Default for Versions {
             protocol_to: 1,
             data_format: 1,
             fork: Fork::PRAGUE,
+            owners: false,
             params: 0,
         }
     }

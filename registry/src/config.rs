@@ -32,6 +32,7 @@ mod kubernetes;
 mod limits;
 mod observers;
 mod operator;
+mod owners;
 mod params;
 mod signing;
 mod store;
@@ -55,6 +56,7 @@ pub use operator::{
     BackUpArgs, ForksArgs, NodesCommand, OperatorArgs, ScaleArgs, SecretArgs, TokensCommand,
     UpgradeCommand,
 };
+pub use owners::OwnersCommand;
 pub(crate) use params::read_update;
 pub use params::{ParamsArgs, ParamsCommand};
 pub use signing::SigningArgs;
@@ -117,6 +119,16 @@ pub enum Command {
     Params(ParamsCommand),
     /// Gracefully stop all nodes that the registry manages.
     Shutdown(OperatorArgs),
+    /// Propose a change of the owners of the seats, which the owners then approve.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  axolotl registry owners add acme 0xKEY      # acme's `axolotl owner new-key` printed the key
+  axolotl registry owners move acme globex
+  axolotl registry owners remove acme
+Each owner then runs `axolotl owner changes` and `axolotl owner approve`. `axolotl status` lists the owners."
+    )]
+    Owners(OwnersCommand),
     /// List, create, rotate and revoke join tokens.
     #[command(subcommand)]
     Tokens(TokensCommand),
@@ -566,6 +578,17 @@ impl Config {
         }
         if let Some(Err(error)) = args.key_password_file.as_deref().map(password::check) {
             f.add(error.to_string());
+        }
+        let names_validators =
+            |formed: &GenesisConfig| !formed.template.validator_keys().is_empty();
+        if formed.as_ref().is_some_and(names_validators)
+            && runtime.is_some_and(|kind| kind != RuntimeKind::None)
+        {
+            f.add(
+                "GENESIS_TEMPLATE_FILE: the template names owners, who start their own validators; run `axolotl registry serve` \
+                 with RUNTIME=none (docs/consortium.md)"
+                    .to_owned(),
+            );
         }
         let data_dir = absolute(&args.data_dir);
         let config = (|| {

@@ -10,8 +10,8 @@ use anyhow::{Context, anyhow, bail};
 use axolotl_common::{
     ForkActivation, Height, NodeId,
     registry_api::{
-        MembershipResponse, Notice, Problem, RecoverRequest, ScaleRequest, StatusResponse,
-        TokenIssued, TokenRequest, TokensResponse, UpgradeRequest,
+        MembershipResponse, Notice, OwnerChange, Problem, RecoverRequest, ScaleRequest,
+        StatusResponse, TokenIssued, TokenRequest, TokensResponse, UpgradeRequest,
     },
     tokens::{TokenId, ca_hash_in},
 };
@@ -26,7 +26,10 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     authority::read_bearer_token,
-    config::{ForksArgs, NodesCommand, OperatorArgs, ScaleArgs, TokensCommand, UpgradeCommand},
+    config::{
+        ForksArgs, NodesCommand, OperatorArgs, OwnersCommand, ScaleArgs, TokensCommand,
+        UpgradeCommand,
+    },
     store::StoreCopy,
 };
 
@@ -274,6 +277,20 @@ pub(crate) async fn forks(args: &ForksArgs) -> anyhow::Result<String> {
         }
     };
     client.decide(request).await
+}
+
+/// Runs `axolotl-registry owners …`; returns what it prints.
+pub(crate) async fn owners(command: OwnersCommand) -> anyhow::Result<String> {
+    let (change, operator) = command.into_parts();
+    let client = Client::connect(&operator).await?;
+    let post = client.request(Method::POST, "/owners").json(&change);
+    let mut text = client.decide(post).await?;
+    if change != OwnerChange::Withdraw {
+        text.push_str(
+            "This takes effect once the owners of more than two thirds of the seats approve it: `axolotl owner changes`\n",
+        );
+    }
+    Ok(text)
 }
 
 /// Runs `axolotl-registry shutdown`; returns what it prints.

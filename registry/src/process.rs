@@ -51,6 +51,7 @@ pub fn run(command: Command) -> ExitCode {
         Command::Params(command) => answer(operator::params::run(&command)),
         Command::Nodes(command) => answer(operator::nodes(&command)),
         Command::Shutdown(args) => answer(operator::shutdown(&args)),
+        Command::Owners(command) => answer(operator::owners(command)),
         Command::Tokens(command) => answer(operator::tokens(&command)),
         Command::Adopt(args) => adopt_chain(&args),
         Command::Backup(args) => answer(backup::back_up(&args)),

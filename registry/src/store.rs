@@ -280,6 +280,7 @@ impl Store {
             swap: self.get_meta("swap")?,
             observers: self.get_meta("observers")?.unwrap_or_default(),
             backup: self.get_meta("backup")?,
+            endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
         })
     }

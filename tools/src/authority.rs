@@ -166,7 +166,9 @@ pub struct AcceptLossArgs {
 /// When a file cannot be read or written, a key is not one of the chain's, or the node cannot be asked.
 pub async fn run(args: AuthorityArgs) -> anyhow::Result<ExitCode> {
     match args.command {
-        AuthorityCommand::NewKey(args) => new_key(&args)?,
+        AuthorityCommand::NewKey(args) => new_key(&args, |key| {
+            ("For a genesis", format!("--offline-key {key}"))
+        })?,
         AuthorityCommand::Changes(args) => changes(&args).await?,
         AuthorityCommand::Approve(args) => approve(&args).await?,
         AuthorityCommand::Appoint(args) => appoint(&args)?,
@@ -177,7 +179,11 @@ pub async fn run(args: AuthorityArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn new_key(args: &NewKeyArgs) -> anyhow::Result<()> {
+/// Creates a key file; `shown` returns the line with its public key.
+pub(crate) fn new_key(
+    args: &NewKeyArgs,
+    shown: fn(PublicKey) -> (&'static str, String),
+) -> anyhow::Result<()> {
     let key = KeyPair::generate();
     let text = Zeroizing::new(format!("{}\n", hex::encode(*key.seed())));
     write_new(&args.file, text.as_bytes(), 0o600)?;
@@ -186,7 +192,7 @@ fn new_key(args: &NewKeyArgs) -> anyhow::Result<()> {
         true => output::print_json(&json!({ "file": args.file, "public_key": public })),
         false => output::print(&table::facts(&[
             ("Key file", args.file.display().to_string()),
-            ("For a genesis", format!("--offline-key {public}")),
+            shown(public),
         ])),
     }
 }
@@ -211,7 +217,7 @@ fn read_key_with(path: &Path, password: &PasswordArgs) -> anyhow::Result<KeyPair
 
 // Decisions that a node passes on.
 
-async fn status(rpc: &RpcArgs) -> anyhow::Result<NodeSelfStatus> {
+pub(crate) async fn status(rpc: &RpcArgs) -> anyhow::Result<NodeSelfStatus> {
     let status = rpc.client()?.call("axolotl_status", json!([])).await;
     Ok(serde_json::from_value(status.map_err(advise)?)?)
 }
@@ -261,6 +267,27 @@ async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
 async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     let key = read_key(&args.key)?;
     let status = status(&args.rpc).await?;
+    let epoch = Epoch(args.epoch);
+    let Some(change) = status.changes.iter().find(|change| change.epoch == epoch) else {
+        bail!("no change to epoch {epoch} is pending; `axolotl authority changes` lists them");
+    };
+    let approval = send_approval(&args.rpc, &status, change, &key).await?;
+    match args.output.json {
+        true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),
+        false => output::print(&format!(
+            "Approved by {}. `axolotl authority changes` shows what is still missing.\n",
+            approval.key
+        )),
+    }
+}
+
+/// Approves a pending record at the node whose status lists it.
+pub(crate) async fn send_approval(
+    rpc: &RpcArgs,
+    status: &NodeSelfStatus,
+    change: &ChangeReport,
+    key: &KeyPair,
+) -> anyhow::Result<Approval> {
     let (id, genesis) = status
         .chain_id
         .zip(status.genesis_hash)
@@ -269,29 +296,20 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
         id: axolotl_common::ChainId(id),
         genesis,
     };
-    let epoch = Epoch(args.epoch);
-    let Some(change) = status.changes.iter().find(|change| change.epoch == epoch) else {
-        bail!("no change to epoch {epoch} is pending; `axolotl authority changes` lists them");
-    };
     let decision = Decision::Record {
         hash: change.record,
     };
-    let approval = Approval::new(&chain, &decision, &key);
+    let approval = Approval::new(&chain, &decision, key);
     let params = json!([change.record, [approval]]);
-    let client = args.rpc.client()?;
+    let client = rpc.client()?;
     let taken = client.call("axolotl_approveChange", params).await;
     if taken.map_err(advise)? != true {
+        let epoch = change.epoch;
         bail!(
             "approval of epoch {epoch}: the node is busy; try again, or specify another with --rpc"
         );
     }
-    match args.output.json {
-        true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),
-        false => output::print(&format!(
-            "Approved by {}. `axolotl authority changes` shows what is still missing.\n",
-            approval.key
-        )),
-    }
+    Ok(approval)
 }
 
 // Decisions in files.
@@ -329,17 +347,22 @@ impl Holder {
         })
     }
 
-    /// Adds this holder's approval in the place of an earlier one: nodes expect one of each key at most.
+    /// Adds this holder's approval.
     fn approve(&self, decision: &Decision, approvals: &mut Vec<Approval>) {
-        let approval = Approval::new(&self.chain, decision, &self.key);
-        approvals.retain(|earlier| earlier.key != approval.key);
-        approvals.push(approval);
+        add_approval(approvals, Approval::new(&self.chain, decision, &self.key));
     }
 
     /// Returns how many approvals are still missing.
     fn missing(&self, decision: &Decision, approvals: &[Approval]) -> usize {
+        // Owners of seats sign the same files.
+        let holders = self
+            .authorities
+            .offline
+            .as_ref()
+            .map_or(&[][..], |o| &o.keys);
         let valid = approvals
             .iter()
+            .filter(|approval| holders.contains(&approval.key))
             .filter(|approval| approval.verify(&self.chain, decision))
             .count();
         let needed = self.authorities.offline.as_ref().map_or(0, |o| o.threshold);
@@ -358,8 +381,28 @@ impl Holder {
     }
 }
 
+/// Adds an approval in the place of an earlier one of its key: nodes expect one of each key at most.
+pub(crate) fn add_approval(approvals: &mut Vec<Approval>, approval: Approval) {
+    approvals.retain(|earlier| earlier.key != approval.key);
+    approvals.push(approval);
+}
+
+/// Reads the record of a restart.
+pub(crate) fn read_restart(file: &Path) -> anyhow::Result<SignedRecord> {
+    let signed: Option<SignedRecord> = read_decision(file)?;
+    let signed = signed.filter(|signed| signed.record.kind == RecordKind::Restart);
+    signed.with_context(|| {
+        format!(
+            "{}: it is not a restart record; specify the file that `axolotl snapshot restart sign` wrote",
+            file.display()
+        )
+    })
+}
+
 /// Reads what an earlier holder wrote.
-fn read_decision<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
+pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
+    path: &Path,
+) -> anyhow::Result<Option<T>> {
     let name = || path.display().to_string();
     match user_file::read(path).map(String::into_bytes) {
         Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
@@ -368,7 +411,7 @@ fn read_decision<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<
     }
 }
 
-fn write_decision(path: &Path, decision: &impl serde::Serialize) -> anyhow::Result<()> {
+pub(crate) fn write_decision(path: &Path, decision: &impl serde::Serialize) -> anyhow::Result<()> {
     let text = format!("{}\n", serde_json::to_string_pretty(decision)?);
     fs::write(path, text).with_context(|| path.display().to_string())
 }
@@ -414,14 +457,7 @@ fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
 pub(crate) fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let (args, records) = (&args.holder, &args.records);
     let holder = Holder::new(args)?;
-    let name = args.file.display();
-    let signed: Option<SignedRecord> = read_decision(&args.file)?;
-    let signed = signed.filter(|signed| signed.record.kind == RecordKind::Restart);
-    let mut signed = signed.with_context(|| {
-        format!(
-            "{name}: it is not a restart record; specify the file that `axolotl snapshot restart sign` wrote"
-        )
-    })?;
+    let mut signed = read_restart(&args.file)?;
     records.reserve_epoch(&args.key, &holder.chain, &signed.record)?;
     let hash = signed.record.hash(&holder.chain);
     output::note(&format!(

@@ -25,6 +25,7 @@ use axolotl_common::{
         DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, EXCHANGE_MS, MAX_BLOCK_RECORD_BYTES,
         SLOWEST_GAS_PER_MS, check_time, executable_gas,
     },
+    owners::Founder,
 };
 use axolotl_ledger::{ChainSpec, Finding, TemplateFile, findings_in};
 use axolotl_service::user_file;
@@ -102,11 +103,18 @@ pub struct OfflineArgs {
     /// default 10 minutes.
     #[arg(long, value_name = "TIME", value_parser = time, requires = "offline_keys")]
     change_delay: Option<Duration>,
+    /// An organisation that owns seats: its name, its owner key (`axolotl owner new-key`), and the key of each of its
+    /// validators. Repeat for each; every validator then needs an owner.
+    #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR")]
+    owners: Vec<Founder>,
 }
 
 impl OfflineArgs {
     /// Adds the keys to the `axolotl` object of a genesis.
     fn add_to(&self, axolotl: &mut Value) {
+        if !self.owners.is_empty() {
+            axolotl["owners"] = json!(self.owners);
+        }
         if self.offline_keys.is_empty() {
             return;
         }
@@ -358,6 +366,14 @@ pub(crate) enum MemberFault {
     Id(#[from] ParseIdError),
 }
 
+/// Reads the key of a node, or its peer id.
+pub(crate) fn read_node_key(text: &str) -> Result<PublicKey, ParseIdError> {
+    match text.starts_with("12D3") {
+        true => PublicKey::from_peer_id(text),
+        false => text.parse(),
+    }
+}
+
 /// Reads a validator as `axolotl keys show` prints it.
 pub(crate) fn read_validator(text: &str) -> Result<Member, MemberFault> {
     let mut parts = text.split(',').map(str::trim);
@@ -366,20 +382,16 @@ pub(crate) fn read_validator(text: &str) -> Result<Member, MemberFault> {
     else {
         return Err(MemberFault::Parts);
     };
-    let public_key = match key.starts_with("12D3") {
-        true => PublicKey::from_peer_id(key),
-        false => key.parse(),
-    };
     Ok(Member {
         node_id: label.parse::<NodeId>()?,
-        public_key: public_key?,
+        public_key: read_node_key(key)?,
         volume_id: volume.parse::<VolumeId>()?,
     })
 }
 
 /// Reads and checks a document as a node does at its start. All faults of a small one are named; a large one is read as a
 /// stream, which ends at the first fault.
-fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+pub(crate) fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
     if fs::metadata(path).is_ok_and(|found| found.len() > MAX_TEMPLATE_BYTES as u64) {
         let head = read_genesis(path, &env::temp_dir())?;
@@ -458,7 +470,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         output::note(
             "warning: without --authority-key the validators are fixed permanently: none can be replaced",
         );
-    } else if args.offline.offline_keys.is_empty() {
+    } else if args.offline.offline_keys.is_empty() && args.offline.owners.is_empty() {
         output::note(
             "warning: without --offline-key a stolen authority key controls the validator set and cannot be revoked",
         );
@@ -502,6 +514,7 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
         "quorum": axolotl.quorum.quorum(n),
         "authority_key": axolotl.authority_key,
         "offline_keys": axolotl.offline_keys,
+        "owners": axolotl.owners,
         "change_delay_ms": axolotl.change_delay().as_millis() as u64,
         "funded_accounts": accounts,
         "funded_wei": wei.to_string(),
@@ -573,5 +586,23 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         &rows,
         false,
     ));
+    if !axolotl.owners.is_empty() {
+        let row = |owner: &Founder| {
+            let own = axolotl
+                .validators
+                .iter()
+                .filter(|member| owner.validators.contains(&member.public_key));
+            let labels: Vec<&str> = own.map(|member| member.node_id.as_str()).collect();
+            [
+                owner.name.to_string(),
+                owner.key.to_string(),
+                labels.join(", "),
+            ]
+            .map(table::plain)
+        };
+        let rows: Vec<_> = axolotl.owners.iter().map(row).collect();
+        text.push('\n');
+        text.push_str(&table::render(["OWNER", "KEY", "VALIDATORS"], &rows, false));
+    }
     text
 }

@@ -32,6 +32,7 @@ pub mod log_level;
 pub mod nodes;
 pub mod options;
 pub mod output;
+pub mod owner;
 pub mod password;
 pub mod registry;
 pub mod send;

@@ -47,13 +47,35 @@ pub(crate) async fn get(
     path: &str,
     timeout: Duration,
 ) -> anyhow::Result<Fetched> {
+    call(registry, path, None, timeout).await
+}
+
+/// As [`get`], for a call that may be repeated.
+pub(crate) async fn post(
+    registry: &RegistryArgs,
+    path: &str,
+    body: &Value,
+    timeout: Duration,
+) -> anyhow::Result<Fetched> {
+    call(registry, path, Some(body), timeout).await
+}
+
+async fn call(
+    registry: &RegistryArgs,
+    path: &str,
+    body: Option<&Value>,
+    timeout: Duration,
+) -> anyhow::Result<Fetched> {
     let (urls, http) = (registry.urls()?, registry.client(timeout)?);
     let token = registry.read_token_file.as_deref().map(|file| {
         user_file::read(file).with_context(|| format!("--read-token-file {}", file.display()))
     });
     let token = token.transpose()?;
     let request = |url: &str| {
-        let request = http.get(format!("{url}{path}"));
+        let request = match body {
+            Some(body) => http.post(format!("{url}{path}")).json(body),
+            None => http.get(format!("{url}{path}")),
+        };
         match &token {
             Some(token) => request.bearer_auth(token.trim()),
             None => request,

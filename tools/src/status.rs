@@ -211,6 +211,24 @@ pub(crate) fn render(
         let words = format!("Zone {name}: {}; if it fails, {loss}", labels.join(", "));
         line(&mut text, &words);
     }
+    for owner in &status.owners {
+        let nodes = in_order(status).into_iter();
+        let own = nodes.filter(|node| node.owner.as_ref() == Some(&owner.name));
+        let labels: Vec<&str> = own.map(|node| node.id.as_str()).collect();
+        let (name, seats, spares) = (&owner.name, owner.seats, owner.spares);
+        let nodes = if labels.is_empty() {
+            "none".to_owned()
+        } else {
+            labels.join(", ")
+        };
+        let all = status.target_nodes;
+        line(
+            &mut text,
+            &format!(
+                "Owner {name}: {seats} of {all} seats; spares ready: {spares}; nodes: {nodes}"
+            ),
+        );
+    }
     if let Some(recovery) = &status.recovery {
         let words = format!("{}: {}", recovery.phase.as_str(), recovery.summary);
         let words = Colour::Yellow.paint(&words, colours);

@@ -200,6 +200,7 @@ impl Solo {
             base_height: head.height(),
             expiry_height: None,
             handover: None,
+            ownership: None,
         };
         let attributes = BlockAttributes {
             timestamp: head.header.timestamp + 1,

@@ -17,6 +17,7 @@ use crate::{
     crypto::PublicKey,
     limits::{DEFAULT_MAX_LOG_BYTES, default_gas_limit},
     membership::Member,
+    owners::Founder,
     params::{AccountAddress, Wei},
 };
 
@@ -122,6 +123,15 @@ impl GenesisTemplate {
         axolotl.insert("unprotectedTransactions".to_owned(), true.into());
         axolotl.insert("development".to_owned(), true.into());
         Self { document, axolotl }
+    }
+
+    /// Returns the keys that the template's owners name as the first validators. Empty without owners, and where they are
+    /// malformed, which [`Self::form`] reports.
+    pub fn validator_keys(&self) -> Vec<PublicKey> {
+        let owners = self.axolotl.get("owners");
+        let owners = owners.and_then(|owners| Vec::<Founder>::deserialize(owners).ok());
+        let owners = owners.into_iter().flatten();
+        owners.flat_map(|owner| owner.validators).collect()
     }
 
     /// Returns the genesis of a chain with these validators. `timestamp`, in seconds since 1970, is the time of block 0

@@ -14,6 +14,7 @@ fn signed() -> SignedRecord {
         base_height: Height(9),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     record.with_signature(Signature([2; 64]))
 }

@@ -8,6 +8,7 @@ use crate::{
     forks::ForkChangeFault,
     ids::{ChainRef, Epoch, Hash, Height, NodeId},
     mutant,
+    owners::{OwnerFault, check_consent, check_succession},
     params::ParamsFault,
 };
 
@@ -75,6 +76,9 @@ pub enum PlannedFault {
     /// The chain cannot change its forks like this.
     #[error(transparent)]
     Fork(#[from] ForkChangeFault),
+    /// The owners of the seats do not allow the record.
+    #[error(transparent)]
+    Owners(#[from] OwnerFault),
     /// The chain cannot change its parameters like this.
     #[error(transparent)]
     Params(#[from] ParamsFault),
@@ -98,6 +102,7 @@ impl PlannedFault {
             Self::Members(_) => "members",
             Self::MovesSeats => "moves_seats",
             Self::Fork(_) => "fork_change",
+            Self::Owners(_) => "owners",
             Self::Params(_) => "params_change",
             Self::FixedMembership => "fixed_membership",
             Self::Signature => "signature",
@@ -126,14 +131,31 @@ pub fn check_members(record: &EpochRecord) -> Result<(), MembersFault> {
 }
 
 /// Checks that the block at `height` may carry a record, when `validators` vote on that block: a planned record that
-/// succeeds their epoch, has not expired, names a valid set of validators, and is signed by an authority. Whether a
-/// validator votes for such a block is another question (`axolotl_consensus::seats`). What a record changes about forks or
+/// succeeds their epoch, has not expired, names a valid set of validators, is signed by an authority, and follows the rules of the
+/// seats' owners. Whether a validator votes for such a block is another question (`axolotl_consensus::seats`). What a record changes about forks or
 /// parameters depends on the state, and is checked by [`ForkSchedule::with`](crate::ForkSchedule::with) and
 /// [`ParamsSchedule::with`](crate::ParamsSchedule::with).
 ///
 /// # Errors
 /// The first fault found.
 pub fn check_planned(
+    chain: &ChainRef,
+    authorities: &Authorities,
+    validators: &ValidatorSet,
+    height: Height,
+    signed: &SignedRecord,
+) -> Result<(), PlannedFault> {
+    check_proposed(chain, authorities, validators, height, signed)?;
+    check_succession(chain, validators, &signed.record)?;
+    Ok(check_consent(chain, validators, signed)?)
+}
+
+/// As [`check_planned`], without the rules of the owners: a record that waits may lack their approvals, and its other
+/// signatures are too many to verify again at each height.
+///
+/// # Errors
+/// The first fault found.
+pub fn check_proposed(
     chain: &ChainRef,
     authorities: &Authorities,
     validators: &ValidatorSet,

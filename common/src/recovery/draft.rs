@@ -14,6 +14,7 @@ use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     ids::{ChainRef, Hash},
     membership::{EpochRecord, RecordKind, SignedRecord, ValidatorSet},
+    owners::{OwnerFault, check_succession},
 };
 
 /// What a recovery or forced record hands over from the epoch that was lost.
@@ -80,6 +81,9 @@ pub enum DraftError {
     /// The draft differs from what follows from its statements.
     #[error("{0}")]
     Contradiction(&'static str),
+    /// The owners of the seats do not allow the new validators.
+    #[error(transparent)]
+    Owners(#[from] OwnerFault),
     /// The acknowledgements are not sufficient.
     #[error(transparent)]
     Acknowledgements(#[from] AcknowledgementFault),
@@ -93,6 +97,7 @@ impl DraftError {
             Self::Statement(_) => "statement",
             Self::Obstacle(why) => why.code(),
             Self::Contradiction(_) => "contradiction",
+            Self::Owners(_) => "owners",
             Self::Acknowledgements(_) => "acknowledgements",
         }
     }
@@ -135,7 +140,7 @@ pub enum AcknowledgementFault {
 
 /// Checks that a draft of a recovery or forced record follows from its statements: the condition holds (a forced
 /// record is signed because it does not), the base and the preceding record are the right ones, the new set is as
-/// large as the old one, and every old member in it has sealed.
+/// large as the old one, every old member in it has sealed, and every seat stays with its owner.
 ///
 /// Whether the base is on this node's own chain is for the node to check.
 ///
@@ -196,6 +201,7 @@ pub fn check_draft(
             "the new validator set includes an old member that has not sealed",
         ));
     }
+    check_succession(chain, old, draft)?;
     Ok(finding)
 }
 

@@ -8,7 +8,7 @@
 //! 3. It succeeds the epoch that the chain up to the base gives, including a planned record in the adopted block,
 //!    which is executed for that.
 //! 4. It follows from its statements.
-//! 5. Enough nodes staged it, and the holders of the offline keys accepted a loss of data ([`place_record`] only).
+//! 5. Enough nodes staged it, and the holders of the offline keys and the owners accepted a loss of data ([`place_record`] only).
 //! 6. Its base is the end of this chain.
 //!
 //! The record of a [restart](super::restart) rests on no statements and was staged by nobody; it has rules of its own in the
@@ -36,6 +36,7 @@ use crate::{
         ValidatorSet, check_members,
     },
     mutant,
+    owners::{check_consent, check_succession},
 };
 
 /// Bytes of a record's EIP-7685 request besides its borsh form: the type.
@@ -291,7 +292,14 @@ fn place_restart(
         let mut known = view.sets.values();
         let is_of_chain = known.any(|set| set.record_hash() == record.succeeds);
         // The authority's signature alone, which may be a thief's, stops nobody.
-        return Err(match view.authorities.offline.is_some() && is_of_chain {
+        let is_answered_for = match view.validators.ownership() {
+            Some(_) => {
+                record.ownership.is_some()
+                    && check_consent(view.chain, view.validators, signed).is_ok()
+            }
+            None => view.authorities.offline.is_some(),
+        };
+        return Err(match is_answered_for && is_of_chain {
             true => conflict.into(),
             false => Void::from(RestartFault::ChainGoesOn).into(),
         });
@@ -300,6 +308,9 @@ fn place_restart(
         let epoch = view.validators.epoch();
         return Err(Void::Predecessor { epoch, base }.into());
     }
+    check_succession(view.chain, view.validators, record)
+        .and_then(|()| check_consent(view.chain, view.validators, signed))
+        .map_err(|fault| Void::from(RestartFault::from(fault)))?;
     match old_validator(&record.members, view.sets) {
         Some(old) => Err(Void::from(RestartFault::OldValidator(old.node_id.clone())).into()),
         None => Ok(Arc::clone(view.validators)),
@@ -320,7 +331,8 @@ fn check_founded<L: ExecuteAdopted>(
     if let Some(signed) = signed {
         ledger.check_acknowledgements(view.chain, signed, succeeded)?;
         let epoch = finding.governing;
-        if !view.authorities.consent_to(view.chain, signed, epoch) {
+        let consents = |lost| view.authorities.consent_to(view.chain, signed, lost);
+        if !sets.get(&epoch).is_some_and(consents) {
             return Err(Void::NotAccepted { epoch });
         }
     }
@@ -343,6 +355,9 @@ fn check_base<L: ExecuteAdopted>(
         let succeeded = known.find(|set| set.record_hash() == record.succeeds);
         let epoch = view.validators.epoch();
         let succeeded = succeeded.filter(|_| !mutant!(ConflictIgnored));
+        // One validator can found a forced record on an epoch from before the owners, who never consented to it.
+        let is_owned = |set: &ValidatorSet| set.ownership().is_some();
+        let succeeded = succeeded.filter(|set| is_owned(set) || !is_owned(view.validators));
         let succeeded = succeeded.ok_or(Void::Predecessor { epoch, base })?;
         check_founded(view, subject, (succeeded, view.sets), ledger)?;
     }

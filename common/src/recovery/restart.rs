@@ -4,7 +4,8 @@
 //! statements: people answer for it, and it says for ever that blocks above its base may be missing. The old keys and
 //! volumes may still exist somewhere. These rules keep them from continuing the old chain beside the new one unnoticed:
 //!
-//! 1. Where the genesis names offline keys, enough of their holders approve the record ([`check_restart`]).
+//! 1. Where the genesis names offline keys, enough of their holders approve the record ([`check_restart`]). So do the owners
+//!    of the seats, if they have any.
 //! 2. No member has the key or the volume of an earlier validator ([`old_validator`]): each vote counts on one side only.
 //! 3. A node whose chain has other blocks above the base does not follow. If holders of offline keys answer for the
 //!    record, the node stops, as after any conflict. Otherwise it refuses the record and shows the authority's key as
@@ -17,6 +18,7 @@ use crate::{
     authority::{Authorities, Decision},
     ids::{ChainRef, Epoch, Hash, Height, NodeId},
     membership::{EpochRecord, MAX_EPOCH_STEP, Member, RecordKind, SignedRecord, ValidatorSet},
+    owners::OwnerFault,
 };
 
 /// How far the number of a restart is above the epoch of the snapshot: above every epoch that the lost validators had
@@ -32,6 +34,9 @@ pub enum RestartFault {
     /// The genesis names offline keys, and too few of their holders approved the record.
     #[error("too few holders of offline keys approved the restart")]
     NotApproved,
+    /// The owners of the seats do not allow the restart.
+    #[error(transparent)]
+    Owners(#[from] OwnerFault),
     /// A member was a validator before.
     #[error("{0} has the key or the volume of an earlier validator; a restart needs new ones")]
     OldValidator(NodeId),
@@ -54,6 +59,7 @@ impl RestartFault {
         match self {
             Self::Handover => "restart_handover",
             Self::NotApproved => "restart_not_approved",
+            Self::Owners(_) => "restart_owners",
             Self::OldValidator(_) => "restart_old_validator",
             Self::ChainGoesOn => "restart_chain_goes_on",
             Self::Alone => "restart_alone",
@@ -86,6 +92,7 @@ pub fn restart_record(
             base,
             adopted: false,
         })),
+        ownership: None,
     }
 }
 

@@ -105,6 +105,7 @@ fn draft(n: usize, statements: usize, seen: Option<Hash>) -> EpochRecord {
             base: HASH,
             adopted: true,
         })),
+        ownership: None,
     }
 }
 

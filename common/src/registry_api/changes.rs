@@ -5,11 +5,24 @@ use utoipa::ToSchema;
 
 use super::Notice;
 use crate::{
+    crypto::PublicKey,
     forks::ForkChange,
     ids::{Epoch, Hash, NodeId},
     membership::{Member, RecordKind, SignedRecord, ValidatorSet},
+    owners::{OwnerName, Ownership, Share, deciders},
     params::ParamsChange,
 };
+
+/// A seat of a record with owners.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SeatReport {
+    /// Its owner.
+    pub owner: OwnerName,
+    /// Label of its member, which the authority chooses.
+    pub node_id: NodeId,
+    /// Key of its member.
+    pub public_key: PublicKey,
+}
 
 /// A planned record that waits for a block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -25,6 +38,18 @@ pub struct ChangeReport {
     /// What the record changes about the forks of the chain, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fork: Option<ForkChange>,
+    /// The owners once the record is in force; absent on a chain without owners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<Share>,
+    /// The seats once the record is in force; absent on a chain without owners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub seats: Vec<SeatReport>,
+    /// Whether the record gives the chain its first owners.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub first_owners: bool,
+    /// The owners who decide about the record; absent if it needs no approval of owners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deciders: Vec<Share>,
     /// What the record changes about the parameters of the chain, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<ParamsChange>,
@@ -49,6 +74,17 @@ impl ChangeReport {
             let members = members.iter().filter(is_new);
             members.map(|member| member.node_id.clone()).collect()
         };
+        let shares = |owners: Option<&Ownership>| owners.map(Ownership::shares).unwrap_or_default();
+        let seats = signed
+            .record
+            .ownership
+            .iter()
+            .flat_map(|owned| &owned.seats);
+        let seats = seats.zip(new).map(|(seat, member)| SeatReport {
+            owner: seat.owner.clone(),
+            node_id: member.node_id.clone(),
+            public_key: member.public_key,
+        });
         Self {
             epoch: signed.record.number,
             record: hash,
@@ -58,6 +94,10 @@ impl ChangeReport {
                 RecordKind::Fork(change) => Some(change),
                 _ => None,
             },
+            owners: shares(signed.record.ownership.as_deref()),
+            seats: seats.collect(),
+            first_owners: signed.record.ownership.is_some() && validators.ownership().is_none(),
+            deciders: shares(deciders(validators, &signed.record)),
             params: signed.record.kind.params().cloned(),
             approvals: signed.approvals.len(),
             waits_for,

@@ -35,8 +35,11 @@ pub struct PendingParams {
     pub epoch: Epoch,
     /// What it changes.
     pub change: ParamsChange,
-    /// Whether validators vote for it only once the offline keys approve.
+    /// Whether validators vote for it only once it is approved, by default by the offline keys.
     pub needs_approval: bool,
+    /// Whether the owners of the seats must approve it instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_owners: bool,
     /// Otherwise, the time after which they vote for it without an approval, seconds.
     pub delay_s: u64,
 }
@@ -45,6 +48,11 @@ impl std::fmt::Display for PendingParams {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { epoch, change, .. } = self;
         write!(f, "epoch {epoch} ({change}) waits for ")?;
+        if self.needs_owners {
+            return f.write_str(
+                "the owners of more than two thirds of the seats: axolotl owner changes",
+            );
+        }
         match (self.needs_approval, self.delay_s) {
             (false, 0) => return f.write_str("a block"),
             (false, delay) => write!(f, "the change delay of {delay} s, or for ")?,

@@ -338,6 +338,7 @@ fn a_record_in_a_block_names_the_next_validators() {
         base_height: Height(2),
         expiry_height: Some(Height(50)),
         handover: None,
+        ownership: None,
     };
     let signed = record.sign(&chain.spec().chain, &authority());
     append(&chain, block_txs(3), vec![encode_record(&signed)]);

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use axolotl_common::{
     Appointment, Approval, Authorities, ChainRef, Epoch, Fork, ForkSchedule, Height,
     ParamsSchedule, SignedRecord, ValidatorSet,
-    membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
+    membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_proposed},
+    owners::check_succession,
     params::FixedParams,
 };
 
@@ -181,6 +182,8 @@ impl PendingRecords {
             return Ok(Kept::InForce);
         }
         standing.check(signed).map_err(NotKept::Void)?;
+        check_succession(standing.chain, standing.validators, &signed.record)
+            .map_err(|fault| NotKept::Void(fault.into()))?;
         let mut kept = Arc::new(SignedRecord {
             approvals: Vec::new(),
             acknowledgements: Vec::new(),
@@ -258,7 +261,7 @@ impl Standing<'_> {
         self.authorities.signer(self.chain, signed).is_some()
     }
 
-    /// Adds valid approvals that the record lacks: of members that gain or lose a seat, and of holders of offline keys.
+    /// Adds valid approvals that the record lacks: of members that gain or lose a seat, of holders of offline keys, and of owners.
     /// Returns whether there are any.
     fn approve(&self, signed: &mut Arc<SignedRecord>, approvals: &[Approval]) -> bool {
         let news = self
@@ -272,7 +275,7 @@ impl Standing<'_> {
     }
 
     fn check(&self, signed: &SignedRecord) -> Result<(), PlannedFault> {
-        check_planned(
+        check_proposed(
             self.chain,
             self.authorities,
             self.validators,

@@ -14,11 +14,14 @@
 //!      record voids all that wait, so a stream of needless ones would keep a failed validator in its seat);
 //!    - as many nodes gain a seat as lose one, and each that loses its seat is silent here, or approves;
 //!    - nobody gains a seat, and each node that loses its seat approves;
-//!    - the holders of the offline keys approve;
+//!    - the holders of the offline keys approve, or the owners of the seats have had to;
 //!    - the record has been known here for the chain's change delay, in which they could have replaced the authority.
 //!
 //! So a quorum replaces a failed validator at once, because it is the quorum itself that finds the validator silent,
 //! and no signature takes a seat from a validator that votes.
+//!
+//! On a chain with owners the record must also be valid by [their rules](axolotl_common::owners). There a vacant seat, and that
+//! of a revoked node, is as free as a silent validator's, and a record that adds a revocation is not needless.
 //!
 //! These rules are not conditions of validity. A block that a quorum supports, and a block from sync, a replay or a
 //! recovery, is never judged by them: what one validator sees must not divide the chain. A proposer offers only records
@@ -31,6 +34,7 @@ use axolotl_common::{
     ValidatorSet,
     genesis::GenesisDocument,
     membership::{MovedSeats, RecordKind, leaves_room},
+    owners::{OwnerFault, Tenure, check_consent, deciders},
     params::FixedParams,
 };
 
@@ -89,6 +93,9 @@ pub enum SeatFault {
     /// A node that would gain a seat has not accepted it.
     #[error("{0} has not agreed to join the validator set")]
     NotAccepted(NodeId),
+    /// Too few owners have approved.
+    #[error(transparent)]
+    Owners(#[from] OwnerFault),
     /// The record has the highest number that is allowed.
     #[error("its number leaves no room for a recovery record")]
     LastNumber,
@@ -113,6 +120,7 @@ impl SeatFault {
             Self::Replaced { .. } => "authority_replaced",
             Self::UnknownFork { .. } => "unknown_fork",
             Self::NotAccepted(_) => "seat_not_accepted",
+            Self::Owners(_) => "owners_not_approved",
             Self::LastNumber => "last_number",
             Self::NotApproved => "approval_needed",
             Self::Early { .. } => "change_delay",
@@ -167,14 +175,37 @@ impl SeatView<'_> {
         let (old, new) = (self.validators.members(), &signed.record.members);
         let gains = || new.iter().filter(|member| !holds_seat(old, member));
         let loses = || old.iter().filter(|member| !holds_seat(new, member));
-        let stranger = gains().find(|member| !approves(member));
+        let ownership = signed.record.ownership.as_deref();
+        let is_placeholder = |member: &Member| {
+            let mut seats = new
+                .iter()
+                .zip(ownership.iter().flat_map(|owned| &owned.seats));
+            seats.any(|(holder, seat)| holder == member && seat.tenure == Tenure::Vacant)
+        };
+        let stranger = gains().find(|member| !approves(member) && !is_placeholder(member));
         if let Some(member) = stranger.filter(|_| !mutant!(SeatNotAccepted)) {
             return Err(SeatFault::NotAccepted(member.node_id.clone()));
         }
         if !leaves_room(signed.record.number, self.validators.epoch()) && !mutant!(LastNumberUsed) {
             return Err(SeatFault::LastNumber);
         }
-        let is_free = |member: &&Member| approves(member) || (self.is_silent)(&member.public_key);
+        check_consent(self.chain, self.validators, signed)?;
+        // The first owners' approval does not count here: a thief would name his own keys.
+        let in_force = self.validators.ownership();
+        if in_force.is_some() && deciders(self.validators, &signed.record).is_some() {
+            return Ok(());
+        }
+        let is_free = |member: &&Member| {
+            let key = &member.public_key;
+            approves(member)
+                || (self.is_silent)(key)
+                || self.validators.is_vacant(key)
+                || self.validators.is_revoked(key)
+        };
+        let adds_owners = in_force.is_none() && ownership.is_some();
+        let revokes = in_force
+            .zip(ownership)
+            .is_some_and(|(old, new)| new.revocations() > old.revocations());
         let change = MovedSeats {
             gained: gains().count(),
             lost: loses().count(),
@@ -199,10 +230,12 @@ impl SeatView<'_> {
         let left = self.rules.change_delay.saturating_sub(known);
         let is_needless = signed.record.kind == RecordKind::Planned
             && change.gained + change.lost == 0
+            && !revokes
             && !old.iter().any(|member| approves(&member))
             && !mutant!(RenumberedAtOnce);
-        let is_immediate = (!changes_rules && !is_needless && change.is_immediate())
-            || mutant!(ChangeDelayIgnored);
+        let is_immediate =
+            (!changes_rules && !adds_owners && !is_needless && change.is_immediate())
+                || mutant!(ChangeDelayIgnored);
         if left.is_zero() || is_immediate || is_approved() {
             return Ok(());
         }

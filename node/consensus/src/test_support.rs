@@ -33,6 +33,7 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
         base_height: Height(0),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     ValidatorSet::new(&chain(), &record, QuorumRule::Byzantine)
 }

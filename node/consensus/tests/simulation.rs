@@ -16,6 +16,7 @@ mod fleets;
 mod formats;
 mod liars;
 mod lost_votes;
+mod owners;
 mod quorum_loss;
 mod replicas;
 mod scale;

@@ -23,6 +23,8 @@ pub const RECORD_REQUEST_TYPE: u8 = 0xa1;
 /// The same of a record about a fork ([`RecordKind::Fork`]), which earlier releases do not know: they ignore it, and do not
 /// vote for a block that carries it.
 pub const FORK_REQUEST_TYPE: u8 = 0xa2;
+/// The same of any record of a chain with owners.
+pub const OWNED_REQUEST_TYPE: u8 = 0xa4;
 /// The same of a record about parameters ([`RecordKind::Params`]).
 pub const PARAMS_REQUEST_TYPE: u8 = 0xa3;
 /// Most requests in one block: one epoch record.
@@ -297,6 +299,7 @@ pub fn beneficiary_of(builder: &PublicKey) -> Address {
 
 fn request_type(record: &SignedRecord) -> u8 {
     match record.record.kind {
+        _ if record.record.ownership.is_some() => OWNED_REQUEST_TYPE,
         RecordKind::Fork(_) => FORK_REQUEST_TYPE,
         RecordKind::Params(_) => PARAMS_REQUEST_TYPE,
         _ => RECORD_REQUEST_TYPE,
@@ -313,7 +316,14 @@ pub fn encode_record(record: &SignedRecord) -> Bytes {
 /// The record that a request carries.
 pub fn decode_record(request: &[u8]) -> Option<SignedRecord> {
     let (kind, data) = request.split_first()?;
-    if ![RECORD_REQUEST_TYPE, FORK_REQUEST_TYPE, PARAMS_REQUEST_TYPE].contains(kind) {
+    if ![
+        RECORD_REQUEST_TYPE,
+        FORK_REQUEST_TYPE,
+        PARAMS_REQUEST_TYPE,
+        OWNED_REQUEST_TYPE,
+    ]
+    .contains(kind)
+    {
         return None;
     }
     let record = legacy::decode_record(data).ok()?;

@@ -105,18 +105,23 @@ impl TemplateFile {
     }
 }
 
-/// Returns the parameters of a chain formed from a template at this time, seconds since 1970. Its validator is a
-/// stand-in: no rule about accounts or limits depends on who validates.
+/// Returns the parameters of a chain formed from a template at this time, seconds since 1970. Its validators are
+/// stand-ins: no rule about accounts or limits depends on who validates.
 fn check_template(
     template: &GenesisTemplate,
     timestamp: u64,
 ) -> Result<Arc<ChainSpec>, TemplateError> {
-    let validator = Member {
-        node_id: NodeId::numbered(1),
-        public_key: PublicKey([0; 32]),
-        volume_id: VolumeId([0; 16]),
+    let mut keys = template.validator_keys();
+    if keys.is_empty() {
+        keys.push(PublicKey([0; 32]));
+    }
+    let stand_in = |(public_key, number): (PublicKey, u64)| Member {
+        node_id: NodeId::numbered(number),
+        public_key,
+        volume_id: VolumeId(u128::from(number - 1).to_be_bytes()),
     };
-    let document = template.form(&[validator], &PublicKey([0; 32]), timestamp)?;
+    let validators: Vec<Member> = keys.into_iter().zip(1..).map(stand_in).collect();
+    let document = template.form(&validators, &PublicKey([0; 32]), timestamp)?;
     Ok(ChainSpec::from_document(document)?.0)
 }
 

@@ -35,6 +35,7 @@ fn record(chain: &TestChain, change: ForkChange) -> EpochRecord {
         base_height: Height(chain.head.number),
         expiry_height: None,
         handover: None,
+        ownership: None,
     }
 }
 

@@ -40,6 +40,7 @@ fn record(chain: &TestChain, change: ParamsChange) -> (EpochRecord, Bytes) {
         base_height: Height(chain.head.number),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     let request = encode_record(&record.clone().sign(&chain.spec.chain, &authority()));
     (record, request)

@@ -24,6 +24,7 @@ fn record(chain: &TestChain) -> EpochRecord {
         base_height: Height(0),
         expiry_height: Some(Height(2)),
         handover: None,
+        ownership: None,
     }
 }
 

@@ -237,6 +237,7 @@ mod tests {
                 base_height: Height(7),
                 expiry_height: None,
                 handover: None,
+                ownership: None,
             };
             Directive::EpochRecord {
                 record: record.sign(&chain, &authority),

@@ -2,6 +2,7 @@
 
 pub(crate) mod announce;
 pub(crate) mod disks;
+pub(crate) mod endorsing;
 pub(crate) mod healing;
 pub(crate) mod heartbeats;
 pub(crate) mod instances;
@@ -11,6 +12,7 @@ pub(crate) mod monitoring;
 pub(crate) mod notices;
 pub(crate) mod operator;
 pub(crate) mod planning;
+pub(crate) mod proposals;
 pub(crate) mod records;
 pub(crate) mod registrar;
 pub(crate) mod registration;

@@ -37,6 +37,7 @@
 //! depend on it, and a process that starts continues from any prefix of the writes.
 
 mod backups;
+pub mod endorsements;
 pub mod failover;
 pub mod fleet;
 mod handlers;

@@ -12,6 +12,7 @@ pub mod votes;
 use axolotl_common::{
     Epoch, Hash, Height, PublicKey, Signature, SignedRecord, ValidatorSet,
     genesis::{GenesisDocument, GenesisError},
+    owners::Ownership,
     recovery::Ballot,
 };
 
@@ -83,9 +84,16 @@ impl Membership {
         self.foreign
     }
 
-    /// Returns the desired number of validators: the setting, or an operator's later request.
+    /// Returns the desired number of validators: the setting, or an operator's later request. With owners it is the number of
+    /// their seats.
     pub fn target(&self) -> usize {
-        self.target
+        self.ownership()
+            .map_or(self.target, |owned| owned.seats.len())
+    }
+
+    /// Returns the owners in force; `None` on a chain without owners.
+    pub fn ownership(&self) -> Option<&Ownership> {
+        self.chain.as_ref()?.validators.ownership()
     }
 
     /// Returns the epoch in force, and the head when this process first saw it in force.

@@ -10,6 +10,7 @@ pub(crate) mod forming;
 pub(crate) mod full_copies;
 pub(crate) mod history;
 pub(crate) mod load;
+pub(crate) mod owners;
 pub(crate) mod places;
 pub(crate) mod refusals;
 pub(crate) mod rollout;

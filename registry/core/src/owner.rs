@@ -7,10 +7,10 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
         BackupSource, BackupSuccess, Coded, ConsensusFailure, ControlAnswer, DiscoverResponse,
-        Event, HealthResponse, Heartbeat, IncidentsResponse, MembershipResponse, Notice,
-        PlanResponse, RecoverRequest, RegisterRequest, RegisterResponse, ReplicaStatus,
-        SampleRange, SamplesResponse, SignedDirective, StatusResponse, TokensResponse,
-        UpgradeRequest, refusal_sign_bytes,
+        EndorsementRequest, Event, HealthResponse, Heartbeat, IncidentsResponse,
+        MembershipResponse, Notice, OwnerChange, PlanResponse, RecoverRequest, RegisterRequest,
+        RegisterResponse, ReplicaStatus, SampleRange, SamplesResponse, SignedDirective,
+        StatusResponse, TokensResponse, UpgradeRequest, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -19,14 +19,14 @@ use crate::{
     Now,
     handlers::{
         announce::{Announced, Announcer},
-        disks as disk_reports, healing,
+        disks as disk_reports, endorsing, healing,
         healing::{Healing, Progress},
         instances::Instances,
         inventory::{Inventory, Sightings},
         misconduct,
         monitoring::Monitor,
         operator::Operator,
-        planning, records,
+        planning, proposals, records,
         records::Records,
         registrar::Registrar,
         streams::{ControlStream, Sent, Streams},
@@ -112,7 +112,8 @@ impl Core {
             stored.join_token = Some(token);
         }
         let recovery = Recovery::new(stored.recovery(), settings.rules.timings);
-        let state = State::restored(stored, &settings.rules, at.wall_ms)?;
+        let mut state = State::restored(stored, &settings.rules, at.wall_ms)?;
+        state.founders = settings.genesis.validator_keys();
         let mut core = Self {
             sightings: Sightings::new(&state),
             monitor: Monitor::restored(&state, &[]),
@@ -882,6 +883,34 @@ impl Core {
             }
             let decided = core.records(out).change_rules(why)?;
             Ok(core.operator(out).plan_response(&decided))
+        })
+    }
+
+    /// `POST /owners`: signs a record that changes the owners, once they approve it.
+    pub fn change_owners(
+        &mut self,
+        at: Moment,
+        change: OwnerChange,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| {
+            if fences::fence(&core.state, &core.recovery, at.now).is_some()
+                || core.state.provenance.is_unconfirmed()
+            {
+                return Err(Refusal::ValidatorsChange.into());
+            }
+            let decided = proposals::propose(&mut core.state, &core.settings, change, out)?;
+            Ok(core.operator(out).plan_response(&decided))
+        })
+    }
+
+    /// `POST /endorsements`.
+    pub fn endorse(
+        &mut self,
+        at: Moment,
+        request: EndorsementRequest,
+    ) -> Outcome<Result<Notice, CallError>> {
+        self.turn(at, |core, out| {
+            Ok(endorsing::submit(&mut core.state, request, out)?)
         })
     }
 

@@ -31,11 +31,13 @@
 //! 18. The same holds for a restored or adopted store until it has taken over.
 //! 19. No node is added while the runtime cannot start one.
 //! 20. Spares are kept beyond the nodes that are needed, and added only while no seat is to be filled ([`spares`]).
+//! 21. An owned seat passes only to a spare of its owner (`planner/owners.rs`).
 
 pub mod desired;
 pub mod lost_votes;
 pub mod observed;
 mod observers;
+mod owners;
 pub mod placement;
 pub mod spares;
 mod upgrades;
@@ -264,7 +266,10 @@ fn membership(view: View<'_>, plan: &mut Plan) {
         needed
     };
     let needed = needed.max(vacancies::of_locked_record(observed));
-    spawn_missing(view, &victims, needed, plan);
+    match &observed.owners {
+        Some(owned) => owners::report(observed, owned, &victims, plan),
+        None => spawn_missing(view, &victims, needed, plan),
+    }
     if let Some(recovering) = &observed.recovering {
         plan.waiting.push(Waiting::Recovery(recovering.clone()));
         return;
@@ -402,7 +407,9 @@ fn change(
         let stays = |member: &&Member| member.public_key != leaver.member.public_key;
         members().filter(stays).cloned().collect()
     };
-    if let Some(victim) = victims.first() {
+    if let Some(owned) = &observed.owners {
+        owners::change(observed, owned, victims, plan);
+    } else if let Some(victim) = victims.first() {
         let node = victim.member.node_id.clone();
         // No other node is available: a set may shrink to the lower bound for a node that leaves.
         let alone = !observed.runs_nodes && observed.candidates.is_empty();
@@ -613,6 +620,14 @@ pub fn surplus(desired: &Desired, observed: &Observed) -> Vec<NodeId> {
         .candidates
         .iter()
         .skip(needed + observed.rules.spare_nodes);
+    // An owner's spare is kept for its seat, and is never removed.
+    let is_endorsed = |candidate: &Candidate| {
+        observed
+            .owners
+            .as_ref()
+            .is_some_and(|owned| owned.of(candidate).is_some())
+    };
+    let rest = rest.filter(|candidate| !is_endorsed(candidate));
     rest.map(|candidate| candidate.label.clone()).collect()
 }
 

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use axolotl_common::{Height, NodeId, PublicKey, Zone, genesis::GenesisError, registry_api::Role};
+use axolotl_common::{
+    Height, Member, NodeId, PublicKey, Zone, genesis::GenesisError, registry_api::Role,
+};
 
 use crate::{
     Now,
     backups::Backups,
+    endorsements::Endorsements,
     fleet::{Fleet, lifecycle::Managed, retention::Retention, scaling::Scaling, spares::Spares},
     membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
     mutant,
@@ -45,6 +48,9 @@ pub struct State {
     /// The desired number of observers.
     pub scaling: Scaling,
     pub(crate) spares: Spares,
+    pub(crate) endorsements: Endorsements,
+    /// The validators that the owners in the genesis template name, in their order.
+    pub(crate) founders: Vec<PublicKey>,
     /// The recovery under way.
     pub(crate) recovering: Option<Recovering>,
     pub(crate) provenance: Provenance,
@@ -75,6 +81,8 @@ impl State {
             retention: Retention::restored(stored.kept.into_values(), rules.keep_replaced, wall_ms),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
             spares: Spares::default(),
+            endorsements: stored.endorsements,
+            founders: Vec::new(),
             rules: rules.clone(),
             disruption: Disruption::default(),
             recovering: None,
@@ -154,7 +162,9 @@ impl State {
         let mut nodes = members.filter_map(|member| self.nodes.by_key(&member.public_key));
         let versions = &record.versions;
         let knows_rules = |chain: &Chain| {
-            chain.newest_fork() <= versions.fork && chain.params_version() <= versions.params
+            chain.newest_fork() <= versions.fork
+                && chain.params_version() <= versions.params
+                && (versions.owners || chain.ownerships().next().is_none())
         };
         self.membership.chain().is_none_or(knows_rules)
             && nodes.all(|node| node.record.versions.speaks_with(versions))
@@ -201,8 +211,31 @@ impl State {
             Standing::Undecided => {
                 record.instance.as_ref().is_some_and(is_managed)
                     || self.rules.approved_keys.contains(key)
-                    || self.membership.has_named(key)
+                    || self.is_endorsed(&record.as_member())
+                    // With owners, a former seat is no right: its owner may have left, or revoked the node.
+                    || match self.membership.ownership() {
+                        Some(_) => self.membership.has_or_gets_seat(key),
+                        None => self.membership.has_named(key),
+                    }
             }
+        }
+    }
+
+    /// Whether an owner vouches for a node: by an endorsement, or before the genesis by naming it in the template.
+    pub(crate) fn is_endorsed(&self, node: &Member) -> bool {
+        match self.membership.chain() {
+            None => self.founders.contains(&node.public_key),
+            Some(chain) => chain
+                .ownerships()
+                .any(|owners| self.endorsements.endorser(owners, node).is_some()),
+        }
+    }
+
+    /// Returns the number of validators in a genesis that is formed here.
+    pub(crate) fn genesis_size(&self) -> usize {
+        match self.founders.len() {
+            0 => self.rules.genesis_nodes,
+            named => named,
         }
     }
 
@@ -274,7 +307,8 @@ impl State {
             Some(chain) if !chain.validators.contains(&record.public_key) => {
                 let level = |node: &Node| node.live.caught_up_since.is_some();
                 let is_idle = self.fleet.surplus().contains_key(&record.label)
-                    || self.spares.is_kept(&record.label);
+                    || self.spares.is_kept(&record.label)
+                    || self.is_endorsed(&record.as_member());
                 if is_idle && self.nodes.all().get(&record.label).is_some_and(level) {
                     Role::Standby
                 } else {

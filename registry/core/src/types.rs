@@ -11,6 +11,7 @@ pub mod milestone;
 pub mod node;
 pub mod observers;
 pub mod occurrence;
+pub mod owner_refusal;
 pub mod plan;
 pub mod rate;
 pub mod reason;

@@ -31,6 +31,8 @@ const CRITICAL_WARNINGS: [&str; 2] = ["cannot_heal", "data_lost"];
 const UNDELIVERED_WARNING: &str = "alerts_undelivered";
 /// The warning that the next replacement has to wait for a state sync.
 const SPARES_WARNING: &str = "spares_missing";
+/// The warning that a seat waits for its owner. There is one for each such seat.
+const SEAT_WARNING: &str = "seat_waits";
 
 /// How much a person is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -241,11 +243,14 @@ pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
     }
     for warning in &status.warnings {
         let severity = severity_of_warning(&warning.code);
-        found.push(Alert::firing(
-            severity,
-            &warning.code,
-            warning.message.clone(),
-        ));
+        let seat = warning
+            .data
+            .as_ref()
+            .filter(|_| warning.code == SEAT_WARNING);
+        found.push(Alert {
+            node: seat.and_then(|data| data["node"].as_str()?.parse().ok()),
+            ..Alert::firing(severity, &warning.code, warning.message.clone())
+        });
     }
     let lost = lost_zones(status);
     for (zone, nodes) in &lost {

@@ -354,6 +354,7 @@ impl From<Refusal> for ApiError {
             | Refusal::ForkUnknown { .. }
             | Refusal::ForkTooSoon { .. }
             | Refusal::ForkRefused { .. }
+            | Refusal::Owners { .. }
             | Refusal::ParamsBetween
             | Refusal::ParamsUnknown { .. }
             | Refusal::ParamsTooSoon { .. }

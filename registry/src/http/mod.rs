@@ -25,6 +25,7 @@ mod live;
 mod monitoring;
 mod nodes;
 mod operator;
+mod owners;
 mod params;
 mod probes;
 mod reader;

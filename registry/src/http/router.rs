@@ -23,8 +23,8 @@ use super::{
     call::{self, OnControlSocket, Signer},
     control, dashboard,
     error::{ApiError, RequestFault},
-    events, failures, forks, genesis, host, live, monitoring, nodes, operator, params, probes,
-    status, targets, upgrades,
+    events, failures, forks, genesis, host, live, monitoring, nodes, operator, owners, params,
+    probes, status, targets, upgrades,
 };
 
 fn table() -> OpenApiRouter<Api> {
@@ -71,6 +71,8 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(upgrades::resume))
         .routes(routes!(upgrades::abort))
         .routes(routes!(forks::activate, forks::cancel))
+        .routes(routes!(owners::propose))
+        .routes(routes!(owners::endorse))
         .routes(routes!(params::set_params, params::cancel_params))
         .routes(routes!(probes::livez))
         .routes(routes!(probes::healthz))

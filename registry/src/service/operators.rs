@@ -5,8 +5,8 @@ use axolotl_common::{
     params::ParamsRequest,
     recovery::StartId,
     registry_api::{
-        MAX_TOKEN_LIFETIME_S, Notice, PlanResponse, RecoverRequest, TokenIssued, TokenRequest,
-        TokensResponse, UpgradeRequest,
+        EndorsementRequest, MAX_TOKEN_LIFETIME_S, Notice, OwnerChange, PlanResponse,
+        RecoverRequest, TokenIssued, TokenRequest, TokensResponse, UpgradeRequest,
     },
     tokens::TokenId,
 };
@@ -69,6 +69,17 @@ impl Registry {
     /// `DELETE /params`.
     pub async fn cancel_params(&self) -> Result<PlanResponse, ServiceError> {
         self.call(|core, at| core.cancel_params(at)).await
+    }
+
+    /// `POST /owners`.
+    pub async fn change_owners(&self, change: OwnerChange) -> Result<PlanResponse, ServiceError> {
+        self.call(move |core, at| core.change_owners(at, change))
+            .await
+    }
+
+    /// `POST /endorsements`.
+    pub async fn endorse(&self, request: EndorsementRequest) -> Result<Notice, ServiceError> {
+        self.call(move |core, at| core.endorse(at, request)).await
     }
 
     /// Takes a node out of the validators and then stops it.

@@ -58,6 +58,7 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
         Write::RevokeToken(id) => batch.remove(Table::Tokens, id.to_string()),
         Write::Target(target) => batch.put_meta("target", target),
         Write::Observers(requested) => batch.put_meta("observers", requested),
+        Write::Endorsements(all) => batch.put_meta("endorsements", all),
         Write::Backup(backup) => batch.put_meta("backup", backup),
         Write::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
         Write::Epoch(epoch) => batch.put_meta("epoch", epoch),

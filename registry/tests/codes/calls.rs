@@ -1,3 +1,5 @@
+use axolotl_registry_core::types::owner_refusal::OwnerRefusal;
+
 use super::*;
 
 pub(crate) fn refusals() -> Vec<Notice> {
@@ -97,6 +99,9 @@ pub(crate) fn refusals() -> Vec<Notice> {
         Refusal::ForkUnknown {
             fork: Fork::OSAKA,
             nodes: vec![self::node(3)],
+        },
+        Refusal::Owners {
+            why: OwnerRefusal::NoSuchOwner { owner: owner() },
         },
         Refusal::ForkTooSoon {
             height: Height(95),

@@ -1,5 +1,7 @@
 use std::path::PathBuf;
 
+use axolotl_common::{PublicKey, registry_api::OwnerChange};
+
 use super::*;
 
 pub(crate) fn reasons() -> Vec<Notice> {
@@ -8,6 +10,8 @@ pub(crate) fn reasons() -> Vec<Notice> {
     notices([
         Reason::DataLost,
         Reason::KeyReplaced { by: node(5) },
+        Reason::Vacant,
+        Reason::RevokedByOwner,
         Reason::Unregistered,
         Reason::NotRegisteredYet,
         Reason::NoHeartbeatYet,
@@ -130,6 +134,10 @@ pub(crate) fn waiting() -> Vec<Notice> {
             node: node(3),
             minutes: 8,
         },
+        Waiting::SeatWaits {
+            node: node(2),
+            owner: owner(),
+        },
         Waiting::SameSymptom { node: node(5) },
         Waiting::Record { epoch: Epoch(2) },
         Waiting::Quorum { change, lack },
@@ -200,6 +208,10 @@ pub(crate) fn changes() -> Vec<Notice> {
             have: 5,
             wanted: 4,
         },
+        SeatChange::Owners {
+            change: OwnerChange::Remove { name: owner() },
+        },
+        SeatChange::Revocations,
         SeatChange::Renumbered,
         SeatChange::Fork {
             change: ForkChange::Activate(ForkActivation {
@@ -238,6 +250,11 @@ pub(crate) fn warnings() -> Vec<Notice> {
         },
         Warning::AlertsUndelivered {
             cause: "connection refused".to_owned(),
+        },
+        Warning::OwnerShare {
+            owner: owner(),
+            seats: 2,
+            n: 5,
         },
         Warning::NoStandby,
         Warning::StaleSettings {
@@ -506,6 +523,14 @@ pub(crate) fn occurrences() -> Vec<Notice> {
         Occurrence::KillRequested { node: node(3) },
         Occurrence::Approved { node: node(7) },
         Occurrence::Revoked { node: node(7) },
+        Occurrence::Endorsed {
+            owner: owner(),
+            key: PublicKey([7; 32]),
+        },
+        Occurrence::EndorsementRevoked {
+            owner: owner(),
+            key: PublicKey([7; 32]),
+        },
         Occurrence::JoinTokenReplaced,
         Occurrence::TokenIssued { id: token() },
         Occurrence::TokenRevoked { id: token() },

@@ -60,6 +60,10 @@ fn node(number: u64) -> NodeId {
     NodeId::numbered(number)
 }
 
+fn owner() -> axolotl_common::owners::OwnerName {
+    "acme".parse().unwrap()
+}
+
 fn genesis() -> Hash {
     Hash([7; 32])
 }

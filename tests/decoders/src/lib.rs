@@ -14,7 +14,7 @@ pub use mutate::mutated;
 
 use axolotl_chain::{SnapshotAnswer, SnapshotRequest};
 use axolotl_common::{
-    BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord,
+    BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord, ValidatorSet,
     genesis::{DEV_CHAIN_ID, GenesisDocument},
     json,
     recovery::{Ballot, Promises, SealNote},
@@ -373,6 +373,13 @@ pub const DECODERS: &[Decoder] = &[
         is_canonical: true,
     },
     Decoder {
+        name: "validator-set",
+        covers: &["common/src/membership.rs"],
+        samples: samples::validator_sets,
+        recode: borsh::<ValidatorSet>,
+        is_canonical: true,
+    },
+    Decoder {
         name: "record-to-sign",
         covers: &["common/src/membership.rs"],
         samples: samples::record_to_sign,
@@ -529,6 +536,20 @@ pub const DECODERS: &[Decoder] = &[
         covers: &["registry/src/http/call.rs"],
         samples: || samples::named("register"),
         recode: json::<api::RegisterRequest>,
+        is_canonical: false,
+    },
+    Decoder {
+        name: "endorsement",
+        covers: &["registry/src/http/call.rs"],
+        samples: samples::endorsements,
+        recode: json::<api::EndorsementRequest>,
+        is_canonical: false,
+    },
+    Decoder {
+        name: "owner-change",
+        covers: &["registry/src/http/call.rs"],
+        samples: samples::owner_changes,
+        recode: json::<api::OwnerChange>,
         is_canonical: false,
     },
     Decoder {

@@ -15,13 +15,15 @@ use axolotl_common::{
     ValidatorSet, VolumeId, VoteKind,
     genesis::{AxolotlGenesis, DEV_CHAIN_ID, GenesisDocument, dev_genesis},
     membership::RecordKind,
+    owners::{Endorsement, Founder, Revocation, Tenure},
     params::{AccountAddress, ParamsChange, ParamsRequest, ParamsUpdate, Wei},
     recovery::{
         Acknowledgement, Ballot, Handover, Promises, RegistryStart, SignedStatement, StartId,
         StatedLock, Statement,
     },
     registry_api::{
-        ControlAnswer, Directive, Notice, PeerEntry, RecoveryAnswer, SignedDirective, StopReason,
+        ControlAnswer, Directive, EndorsementRequest, Notice, OwnerChange, PeerEntry,
+        RecoveryAnswer, SignedDirective, StopReason,
     },
     text_hash::TextHasher,
     tokens::{Token, TokenId, TokenKey},
@@ -166,6 +168,7 @@ fn draft() -> EpochRecord {
             base: BLOCK,
             adopted: true,
         })),
+        ownership: None,
     }
 }
 
@@ -202,7 +205,57 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
         (record.kind, record.handover) = (kind, None);
         record.sign(&chain(), &key(9))
     });
-    [record()].iter().chain(&signed).map(borsh).collect()
+    let owned = owned_draft().sign(&chain(), &key(9));
+    [record(), owned].iter().chain(&signed).map(borsh).collect()
+}
+
+fn founder() -> Founder {
+    Founder {
+        name: "acme".parse().expect("it is a name"),
+        key: key(20).public(),
+        validators: (1..=4).map(|seed| key(seed).public()).collect(),
+    }
+}
+
+fn owned_draft() -> EpochRecord {
+    let mut record = draft();
+    let mut ownership =
+        Founder::ownership(&[founder()], &record.members).expect("it lists the members");
+    ownership.owners[0].revoked = vec![Revocation::new(&chain(), key(5).public(), &key(20))];
+    ownership.seats[1].tenure =
+        Tenure::Endorsed(Endorsement::new(&chain(), &member(2), &key(20)).signature);
+    ownership.seats[2].tenure = Tenure::Vacant;
+    record.ownership = Some(Box::new(ownership));
+    record
+}
+
+pub(crate) fn validator_sets() -> Vec<Vec<u8>> {
+    let set = |record| borsh(&ValidatorSet::new(&chain(), &record, QuorumRule::default()));
+    [draft(), owned_draft()].map(set).into()
+}
+
+pub(crate) fn endorsements() -> Vec<Vec<u8>> {
+    let requests = [
+        EndorsementRequest::Endorse(Endorsement::new(&chain(), &member(5), &key(20))),
+        EndorsementRequest::Revoke(Revocation::new(&chain(), key(5).public(), &key(20))),
+    ];
+    requests.iter().map(text).collect()
+}
+
+pub(crate) fn owner_changes() -> Vec<Vec<u8>> {
+    let Founder { name, key, .. } = founder();
+    let changes = [
+        OwnerChange::Init {
+            owners: vec![founder()],
+        },
+        OwnerChange::Add {
+            name,
+            key,
+            seats: 1,
+        },
+        OwnerChange::Withdraw,
+    ];
+    changes.iter().map(text).collect()
 }
 
 pub(crate) fn record_to_sign() -> Vec<Vec<u8>> {

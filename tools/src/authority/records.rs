@@ -30,7 +30,7 @@ impl RecordsArgs {
     ///
     /// # Errors
     /// When the key has signed another one with this number, or the directory cannot be written.
-    pub(super) fn reserve_epoch(
+    pub(crate) fn reserve_epoch(
         &self,
         key: &Path,
         chain: &ChainRef,

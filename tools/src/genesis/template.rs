@@ -95,11 +95,17 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
         None => output::print(&text)?,
         Some(path) => {
             write_new(path, text.as_bytes(), 0o644)?;
-            output::note(&format!(
-                "{0} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {0}`, and add --docker for \
-                 containers",
-                path.display()
-            ));
+            let file = path.display();
+            output::note(&match args.offline.owners.is_empty() {
+                true => format!(
+                    "{file} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {file}`, and add --docker \
+                     for containers"
+                ),
+                false => format!(
+                    "{file} is the genesis of chain {chain_id}. Start its registry with RUNTIME=none and \
+                     GENESIS_TEMPLATE_FILE={file}; each owner then starts its own validators"
+                ),
+            });
         }
     }
     if args.alloc.dev {

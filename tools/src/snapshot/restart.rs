@@ -9,7 +9,9 @@ use axolotl_chain::{Activated, Chain, GenesisState};
 use axolotl_common::{
     Appointment, Epoch, Hash, Height, KeyPair, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
+    owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession},
     recovery::{RestartFault, old_validator, restart_record},
+    registry_api::EndorsementRequest,
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_service::user_file;
@@ -24,6 +26,7 @@ use crate::{
     keys::{KeyPasswordArgs, check_data_dir},
     options::OutputArgs,
     output::{self, Usage},
+    owner::read_signed,
     table,
     wallet::store::write_new,
 };
@@ -62,6 +65,9 @@ pub struct SignArgs {
     /// earlier validator.
     #[arg(long = "validator", required = true, value_name = "LABEL,KEY,VOLUME", value_parser = read_validator)]
     pub validators: Vec<Member>,
+    /// On a chain with owners: a file that `axolotl owner endorse --out` wrote. Repeat for each validator.
+    #[arg(long = "endorsement", value_name = "FILE")]
+    pub endorsements: Vec<PathBuf>,
     /// File with the authority key of the chain.
     #[arg(long, value_name = "FILE")]
     pub authority_key: PathBuf,
@@ -170,6 +176,7 @@ pub(crate) fn check_authority(
 /// What the operator chooses about a restart.
 pub(crate) struct Restart {
     pub(crate) validators: Vec<Member>,
+    pub(crate) endorsements: Vec<Endorsement>,
     pub(crate) epoch: Option<u64>,
     pub(crate) appointment: Option<Appointment>,
 }
@@ -192,11 +199,47 @@ impl Restart {
         if let Some(old) = old_validator(&record.members, &chain.sets()) {
             bail!(RestartFault::OldValidator(old.node_id.clone()));
         }
+        if let Some(ownership) = head.validators.ownership() {
+            let seat = |member| endorsed_seat(ownership, &self.endorsements, member);
+            record.ownership = Some(Box::new(Ownership {
+                owners: ownership.owners.clone(),
+                seats: record
+                    .members
+                    .iter()
+                    .map(seat)
+                    .collect::<anyhow::Result<_>>()?,
+            }));
+        }
+        check_succession(&chain.spec().chain, &head.validators, &record)?;
         Ok(SignedRecord {
             appointment: self.appointment.map(Box::new),
             ..record.sign(&chain.spec().chain, key)
         })
     }
+}
+
+/// Returns the seat of a new validator, whose owner is the one that endorsed it.
+fn endorsed_seat(
+    ownership: &Ownership,
+    endorsements: &[Endorsement],
+    member: &Member,
+) -> anyhow::Result<OwnedSeat> {
+    let mut own = endorsements
+        .iter()
+        .filter(|endorsement| endorsement.node == member.public_key);
+    let seat = own.find_map(|endorsement| {
+        Some(OwnedSeat {
+            owner: ownership.owner_with(&endorsement.owner)?.name.clone(),
+            tenure: Tenure::Endorsed(endorsement.signature),
+        })
+    });
+    seat.with_context(|| {
+        format!(
+            "{}: the seats of this chain have owners, and none has endorsed this node; pass its endorsement to \
+             `axolotl snapshot restart sign --endorsement` (docs/consortium.md)",
+            member.node_id
+        )
+    })
 }
 
 /// Puts a restart into force in a data directory; returns whether it was new there.
@@ -213,8 +256,19 @@ pub(crate) fn activate(
 
 fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let key = read_key(&args.authority_key)?;
+    let endorsement = |file: &PathBuf| match read_signed(file)? {
+        EndorsementRequest::Endorse(endorsement) => Ok(endorsement),
+        EndorsementRequest::Revoke(_) => {
+            bail!("{}: a revocation, not an endorsement", file.display())
+        }
+    };
     let restart = Restart {
         validators: args.validators.clone(),
+        endorsements: args
+            .endorsements
+            .iter()
+            .map(endorsement)
+            .collect::<anyhow::Result<_>>()?,
         epoch: args.epoch,
         appointment: args.appointment.as_deref().map(read_json).transpose()?,
     };
@@ -231,16 +285,24 @@ fn sign(args: &SignArgs) -> anyhow::Result<()> {
 
     let offline = spec.authorities.offline.as_ref();
     let missing = offline.map_or(0, |offline| offline.threshold);
+    let seats = head
+        .validators
+        .ownership()
+        .map_or(0, Ownership::supermajority);
     if args.output.json {
         return output::print_json(&json!({
             "file": args.file, "epoch": number, "height": base.0, "block_hash": base.1, "missing": missing,
+            "missing_seats": seats,
         }));
     }
-    let next = match missing {
-        0 => "axolotl snapshot restart apply, on each new machine".to_owned(),
-        holders => {
-            format!("axolotl authority approve-restart, by {holders} holders of offline keys")
-        }
+    let holders =
+        format!("axolotl authority approve-restart, by {missing} holders of offline keys");
+    let owners = format!("axolotl owner approve-restart, by the owners of {seats} seats");
+    let next = match (missing, seats) {
+        (0, 0) => "axolotl snapshot restart apply, on each new machine".to_owned(),
+        (_, 0) => holders,
+        (0, _) => owners,
+        _ => format!("{holders}; {owners}"),
     };
     output::print(&table::facts(&[
         ("Record", args.file.display().to_string()),

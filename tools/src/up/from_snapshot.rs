@@ -262,6 +262,7 @@ impl NewSite<'_> {
         }
         let chain = restart::read_chain(&self.data_dir(&NodeId::numbered(1)), &password)?;
         let restart = Restart {
+            endorsements: Vec::new(),
             validators,
             epoch: self.args.restart.epoch,
             appointment: signer.appointment.clone(),

@@ -4,6 +4,7 @@ use super::super::{Ballot, DraftError, RestartFault};
 use crate::{
     ids::{Epoch, Hash, Height},
     membership::{MAX_DRAFT_BYTES, MAX_EPOCH_STEP, MAX_RECORD_BYTES, MembersFault, RecordKind},
+    owners::OwnerFault,
 };
 
 /// Why a record or draft has no place on a chain. The chain is unchanged.
@@ -98,8 +99,8 @@ pub enum Void {
     /// The record does not follow from its statements, or too few nodes staged it.
     #[error(transparent)]
     Draft(#[from] DraftError),
-    /// The genesis names offline keys, and too few of their holders accepted the loss.
-    #[error("too few holders of offline keys accepted data loss in epoch {epoch}")]
+    /// Too few holders of offline keys, or too few owners of seats, accepted the loss.
+    #[error("too few holders of offline keys or owners accepted data loss in epoch {epoch}")]
     NotAccepted {
         /// The epoch that lost its quorum.
         epoch: Epoch,
@@ -226,6 +227,7 @@ impl Void {
             Self::Members(_) => "members",
             Self::Predecessor { .. } => "predecessor",
             Self::Draft(DraftError::Acknowledgements(_)) => "acknowledgements",
+            Self::Draft(DraftError::Owners(_)) => "owners",
             Self::Draft(_) => "statements",
             Self::NotAccepted { .. } => "loss_not_accepted",
             Self::Restart(why) => why.code(),
@@ -239,7 +241,10 @@ impl Void {
             self,
             Self::Draft(DraftError::Acknowledgements(_))
                 | Self::NotAccepted { .. }
-                | Self::Restart(RestartFault::NotApproved)
+                | Self::Restart(
+                    RestartFault::NotApproved
+                        | RestartFault::Owners(OwnerFault::NotApproved { .. })
+                )
         )
     }
 

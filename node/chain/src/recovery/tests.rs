@@ -351,6 +351,7 @@ fn planned_request(chain: &Chain) -> (Hash, Bytes) {
         base_height: chain.head().height(),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     let chain = &chain.spec().chain;
     let hash = record.hash(chain);

@@ -52,6 +52,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
         base_height: Height(3),
         expiry_height: Some(Height(50)),
         handover: None,
+        ownership: None,
     };
     let signed = record.sign(&chain.spec().chain, &authority());
     let block = built(&chain, block_txs(4), vec![encode_record(&signed)]);

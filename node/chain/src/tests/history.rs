@@ -280,6 +280,7 @@ fn old_blocks_are_dropped_and_those_that_change_the_validators_stay() {
         base_height: Height(2),
         expiry_height: Some(Height(50)),
         handover: None,
+        ownership: None,
     };
     let signed = record.sign(&chain.spec().chain, &authority());
     append(&chain, block_txs(3), vec![encode_record(&signed)]);

@@ -37,6 +37,7 @@ fn planned(chain: &Chain, number: u64, members: [u8; 4]) -> EpochRecord {
         base_height: head.height(),
         expiry_height: None,
         handover: None,
+        ownership: None,
     }
 }
 

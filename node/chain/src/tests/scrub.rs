@@ -47,6 +47,7 @@ fn decided(dir: &Path) -> Chain {
             base_height: Height(1),
             expiry_height: Some(Height(50)),
             handover: None,
+            ownership: None,
         };
         let signed = record.sign(&chain.spec().chain, &authority());
         let requests = if height == 6 {

@@ -22,7 +22,7 @@ use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
     budgets, byzantine::ActorKind, failovers, failovers::Witnesses, fleets, losses::random_loss,
-    lost_votes, outages, random_setup, run, schedules, thefts, vetoes, world::Setup,
+    lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -303,6 +303,26 @@ fn a_forced_record_rests_on_a_survivor() {
 #[test]
 fn no_node_leaves_a_living_chain_for_a_restart() {
     finds(Mutant::RestartAlone, "progress", 5, thefts::sabotaged);
+}
+
+#[test]
+fn a_planned_record_gives_an_owner_no_second_seat() {
+    for rule in [
+        OfAll::EndorsementUnchecked,
+        OfAll::OwnersNotAsked,
+        OfAll::OwnersDropped,
+        OfAll::RevocationIgnored,
+        OfAll::RevocationDropped,
+    ] {
+        finds(rule, "owners", 8, owners::annexed);
+    }
+}
+
+#[test]
+fn a_recovery_gives_an_owner_no_second_seat() {
+    for rule in [OfAll::EndorsementUnchecked, OfAll::RecoveryMovesSeats] {
+        finds(rule, "owners", 8, owners::recovered);
+    }
 }
 
 #[test]

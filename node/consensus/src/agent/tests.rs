@@ -164,6 +164,7 @@ fn record(bench: &Bench, adopted: bool) -> EpochRecord {
             base: Hash([if adopted { 5 } else { 4 }; 32]),
             adopted,
         })),
+        ownership: None,
     }
 }
 

@@ -125,6 +125,7 @@ fn a_node_with_another_volume_than_the_records_signs_nothing_in_that_epoch() {
             base_height: Height(0),
             expiry_height: None,
             handover: None,
+            ownership: None,
         };
         let rule = QuorumRule::Byzantine;
         Arc::new(ValidatorSet::new(&chain(), &record, rule))

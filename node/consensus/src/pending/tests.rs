@@ -41,6 +41,7 @@ fn record(validators: &ValidatorSet, number: u64, expiry: Option<u64>) -> EpochR
         base_height: Height(9),
         expiry_height: expiry.map(Height),
         handover: None,
+        ownership: None,
     }
 }
 

@@ -28,6 +28,7 @@ fn change(members: Vec<Member>, approving: &[u8]) -> SignedRecord {
         base_height: Height(9),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     approved(record.sign(&chain(), &key(99)), approving)
 }

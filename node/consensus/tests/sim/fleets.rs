@@ -422,6 +422,7 @@ pub(super) fn setup(
         gone: Vec::new(),
         confused: false,
         guarded: false,
+        owned: false,
         copying: None,
         traced: false,
     }

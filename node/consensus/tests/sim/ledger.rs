@@ -183,7 +183,11 @@ pub(crate) struct Chain {
 
 impl Chain {
     pub(crate) fn new(n: usize, rule: QuorumRule) -> Self {
-        let record = genesis_record(n);
+        Self::of(genesis_record(n), rule)
+    }
+
+    /// Returns the chain that has only this record of epoch 0.
+    pub(crate) fn of(record: EpochRecord, rule: QuorumRule) -> Self {
         let set = ValidatorSet::new(&chain_ref(), &record, rule);
         Self {
             blocks: Vec::new(),

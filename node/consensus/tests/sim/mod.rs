@@ -19,6 +19,7 @@ pub(crate) mod machine;
 pub(crate) mod net;
 pub(crate) mod node;
 pub(crate) mod outages;
+pub(crate) mod owners;
 pub(crate) mod registry;
 pub(crate) mod schedules;
 pub(crate) mod survivors;
@@ -63,6 +64,7 @@ pub(crate) fn random_setup(seed: u64, n: usize, byzantine: usize) -> Setup {
         gone: Vec::new(),
         confused: false,
         guarded: false,
+        owned: false,
         copying: None,
         traced: false,
     }

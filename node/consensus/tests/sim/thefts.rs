@@ -38,6 +38,8 @@ pub(crate) enum Theft {
     Gossip,
     /// Has the first learner report a record to the registry that names only this learner.
     Forge,
+    /// Signs records that give a second seat to the owner whose key he has too.
+    Annex,
 }
 
 fn at(time: Micros, fault: LossFault) -> (Micros, Fault) {

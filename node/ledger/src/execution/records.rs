@@ -4,6 +4,7 @@ use alloy_primitives::Bytes;
 use axolotl_common::{
     Epoch, Height, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
+    owners::check_consent,
     recovery::{DraftError, RestartFault, check_acknowledgements, check_restart},
 };
 
@@ -69,6 +70,9 @@ pub enum RequestFault {
     /// Too few nodes have staged the record.
     #[error(transparent)]
     Acknowledgements(#[from] DraftError),
+    /// A forced record lacks the approvals of the owners.
+    #[error("too few owners accepted data loss in epoch {0}")]
+    LossNotAccepted(Epoch),
     /// The record of a restart is refused.
     #[error(transparent)]
     Restart(#[from] RestartFault),
@@ -127,8 +131,28 @@ fn check_due(
     }
     check_authority(spec, &signed)?;
     match signed.record.kind {
-        RecordKind::Restart => check_restart(&spec.chain, &spec.authorities, &signed)?,
+        RecordKind::Restart => {
+            check_restart(&spec.chain, &spec.authorities, &signed)?;
+            check_consent(&spec.chain, due.succeeded, &signed).map_err(RestartFault::from)?;
+        }
         _ => check_acknowledgements(&spec.chain, &signed, due.succeeded)?,
+    }
+    // Nodes serve the record from this block, so it must keep the owners' consent. If the adopted block began the succeeded epoch,
+    // that consent is of the epoch before, which is not at hand here.
+    let epoch = due.succeeded.epoch();
+    let statements = signed
+        .record
+        .handover
+        .iter()
+        .flat_map(|handover| &handover.statements);
+    let mut locks = statements.filter_map(|signed| signed.statement.lock.as_ref());
+    if due.succeeded.ownership().is_some()
+        && locks.all(|lock| lock.carries != Some(epoch))
+        && !spec
+            .authorities
+            .consent_to(&spec.chain, &signed, due.succeeded)
+    {
+        return Err(RequestFault::LossNotAccepted(epoch));
     }
     Ok(())
 }

@@ -68,6 +68,7 @@ fn record() -> SignedRecord {
             base: Hash([6; 32]),
             adopted: true,
         })),
+        ownership: None,
     };
     let chain = status().chain;
     let draft = record.hash(&chain);

@@ -24,6 +24,7 @@ use crate::{
         kept::DataStep,
         node::{Leaving, NodeRecord},
         occurrence::Occurrence,
+        owner_refusal::OwnerRefusal,
         plan::{Action, Plan},
         reason::Fence,
         refusal::Refusal,
@@ -68,6 +69,9 @@ impl Operator<'_> {
         let Some(chain) = self.state.membership.chain() else {
             return Err(Refusal::StillForming.into());
         };
+        if chain.validators.ownership().is_some() {
+            return Err(Refusal::from(OwnerRefusal::Owned).into());
+        }
         let rules = &self.state.rules;
         let (min, max, setting) = (rules.min_nodes, rules.max_nodes, rules.target_nodes);
         if !(min..=max).contains(&target) {

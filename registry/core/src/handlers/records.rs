@@ -1,6 +1,8 @@
 //! Signs planned records, and follows the epochs that nodes report.
 
-use axolotl_common::{Member, PublicKey, SignedRecord, registry_api::Directive};
+use axolotl_common::{
+    Member, PublicKey, SignedRecord, owners::check_succession, registry_api::Directive,
+};
 
 use crate::{
     membership::{Source, disruption::Budget},
@@ -92,11 +94,24 @@ impl Records<'_> {
         };
         let signed = match why.rules() {
             Some(kind) => chain.sign_rules(kind, head, self.settings),
-            None => chain.sign_next(members, head, self.settings),
+            None => {
+                let ownership = self
+                    .state
+                    .endorsements
+                    .successor(&chain.validators, &members);
+                chain.sign_next(members, ownership, head, self.settings)
+            }
         };
         let Some(signed) = signed else {
             return;
         };
+        // An owner may have revoked the newcomer since the plan was made.
+        if let Err(fault) =
+            check_succession(&chain.document.chain(), &chain.validators, &signed.record)
+        {
+            tracing::warn!(%fault, "a planned change of the validators is dropped");
+            return;
+        }
         let epoch = signed.record.number;
         self.state.membership.add(signed, Source::Planner, self.out);
         self.out.event(&Occurrence::EpochSigned { epoch, why });

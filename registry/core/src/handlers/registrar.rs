@@ -64,7 +64,9 @@ impl Registrar<'_> {
         let starts = heard.map(|node| node.record.incarnation) != Some(request.incarnation);
         if known.is_none() {
             let is_own = matches!(grant, Some(Grant::Instance(_)))
-                || self.state.membership.has_named(&signed.key);
+                || self.state.membership.has_named(&signed.key)
+                || self.state.founders.contains(&signed.key)
+                || self.state.endorsements.endorsed.contains_key(&signed.key);
             self.state.nodes.count_unknown(now, is_own)?;
         } else if !is_new {
             self.state.nodes.count(now, &signed.key, signed.counter)?;
@@ -162,6 +164,9 @@ impl Registrar<'_> {
             _ if !is_approved && node.record.observer => format!(
                 "{welcome}; gateways and Prometheus use this node once an operator approves it: axolotl registry nodes approve \
                  {label}"
+            ),
+            _ if !is_approved && self.state.membership.ownership().is_some() => format!(
+                "{welcome}; this node may become a validator once an owner endorses it: axolotl owner endorse"
             ),
             _ if !is_approved => format!(
                 "{welcome}; this node may become a validator once an operator approves it: axolotl registry nodes approve {label}"

@@ -5,7 +5,7 @@
 //! | known, same volume, incarnation not lower | any | welcome back, under its own label |
 //! | known, other volume or lower incarnation | any | refused |
 //! | known, while another process lives, or was started no less often | any | refused, signed |
-//! | unknown, without a token | any | refused, unless registration is open |
+//! | unknown, without a token | any | refused, unless an owner vouches for it or registration is open |
 //! | unknown to this store, in a record | any | its label in the record |
 //! | unknown | none requested | `node{max+1}` |
 //! | unknown | free | as requested |
@@ -79,9 +79,6 @@ pub(crate) fn register(
     let known = state.nodes.by_key(&caller.key);
     check_chain(state, request)?;
     let is_known = known.is_some() || state.membership.has_named(&caller.key);
-    if !is_known && caller.grant.is_none() && !state.rules.open_registration {
-        return Err(Refusal::JoinToken);
-    }
     let mut record = NodeRecord {
         label: NodeId::numbered(0),
         number: 0,
@@ -111,6 +108,10 @@ pub(crate) fn register(
         full_copy_bytes: known.map_or(0, |node| node.record.full_copy_bytes),
         growth: known.and_then(|node| node.record.growth),
     };
+    let is_admitted = is_known || caller.grant.is_some() || state.is_endorsed(&record.as_member());
+    if !is_admitted && !state.rules.open_registration {
+        return Err(Refusal::JoinToken);
+    }
     let registered = match known {
         Some(node) => {
             let old = &node.record;

@@ -132,6 +132,7 @@ impl Streams<'_> {
         let to = node.record.public_key;
         // Earlier releases cannot read a record about a fork, or about parameters.
         let reads_forks = node.record.versions.fork > Fork::PRAGUE;
+        let reads_owners = node.record.versions.owners;
         let reads_params = node.record.versions.params > 0;
         let mut orders = Vec::new();
         // Sent first: the node judges by it whether it accepts the rest.
@@ -166,7 +167,9 @@ impl Streams<'_> {
                 RecordKind::Params(_) => reads_params,
                 _ => true,
             };
-            is_known && !signed.signature.is_missing()
+            is_known
+                && (reads_owners || signed.record.ownership.is_none())
+                && !signed.signature.is_missing()
         };
         let pending = pending.filter(is_readable);
         let number = pending.map(|signed| signed.record.number);

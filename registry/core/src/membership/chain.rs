@@ -8,6 +8,7 @@ use axolotl_common::{
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind},
+    owners::{Ownership, deciders},
     params::PARAMS_VERSION,
     recovery::Sets,
 };
@@ -20,6 +21,8 @@ pub const RECORD_LIFETIME_BLOCKS: u64 = 1_000;
 /// Most blocks per second that a chain makes: for so many more blocks a record lives while its change must be known
 /// before the validators vote for it.
 const MAX_BLOCKS_PER_SECOND: u64 = 100;
+/// Further lifetime of a record that owners must approve: a day at the highest rate of blocks.
+const APPROVAL_BLOCKS: u64 = 86_400 * MAX_BLOCKS_PER_SECOND;
 /// A record that no block has carried within this time may be replaced: a block carries it at once if the validators
 /// agree to it.
 pub const RECORD_TIMEOUT: Now = Now::from_secs(3);
@@ -262,6 +265,13 @@ impl Chain {
         records.flat_map(|signed| &signed.record.members)
     }
 
+    /// Returns the owners in force, then those of the pending record.
+    pub fn ownerships(&self) -> impl Iterator<Item = &Ownership> {
+        let pending = self.pending.as_ref();
+        let pending = pending.and_then(|signed| signed.record.ownership.as_deref());
+        self.validators.ownership().into_iter().chain(pending)
+    }
+
     /// Returns the pending record if it waits for its signature.
     pub fn unsigned(&self) -> Option<&SignedRecord> {
         let pending = self.pending.as_ref();
@@ -323,23 +333,27 @@ impl Chain {
     }
 
     /// Signs the record of the next epoch. Its number is above every one that was ever signed. Returns `None` when the
-    /// pending record names the same members, or needs no block.
+    /// pending record names the same members and owners, or needs no block.
     pub fn sign_next(
         &self,
         members: Vec<Member>,
+        ownership: Option<Box<Ownership>>,
         head: Height,
         settings: &Settings,
     ) -> Option<SignedRecord> {
         let pending = self.pending.as_ref().map(|signed| &signed.record);
         // A parameter record may wait for an approval that never comes.
-        let has_them =
-            |record: &EpochRecord| record.members == members && record.kind.params().is_none();
+        let has_them = |record: &EpochRecord| {
+            let awaits_approval = record.kind.params().is_some()
+                || (record.kind.changes_rules() && ownership.is_some());
+            record.members == members && record.ownership == ownership && !awaits_approval
+        };
         if pending.is_some_and(|record| record.kind.stands_alone() || has_them(record)) {
             return None;
         }
         // Records expire in the order in which they were signed.
         let head = pending.map_or(head, |record| head.max(record.base_height));
-        Some(self.sign(RecordKind::Planned, members, head, settings))
+        Some(self.sign_owned(RecordKind::Planned, members, ownership, head, settings))
     }
 
     /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` when another record
@@ -365,7 +379,10 @@ impl Chain {
     /// Returns the height from which a record that is signed now is void.
     fn expiry(&self, kind: &RecordKind, head: Height) -> Height {
         let delay = self.document.axolotl().change_delay().as_secs();
-        let lifetime = RECORD_LIFETIME_BLOCKS + delay * MAX_BLOCKS_PER_SECOND;
+        let mut lifetime = RECORD_LIFETIME_BLOCKS + delay * MAX_BLOCKS_PER_SECOND;
+        if kind.changes_rules() && self.validators.ownership().is_some() {
+            lifetime += APPROVAL_BLOCKS;
+        }
         // Once a height has come, no block may carry the record that names it, nor cancel that.
         let void_from = match kind {
             RecordKind::Fork(ForkChange::Activate(next)) => Some(next.height),
@@ -384,9 +401,21 @@ impl Chain {
         head: Height,
         settings: &Settings,
     ) -> SignedRecord {
+        let ownership = self.validators.ownership().map(Ownership::continued);
+        self.sign_owned(kind, members, ownership.map(Box::new), head, settings)
+    }
+
+    fn sign_owned(
+        &self,
+        kind: RecordKind,
+        members: Vec<Member>,
+        ownership: Option<Box<Ownership>>,
+        head: Height,
+        settings: &Settings,
+    ) -> SignedRecord {
         let newest = self.records.keys().next_back().copied().unwrap_or_default();
         let expiry = self.expiry(&kind, head);
-        let record = EpochRecord {
+        let mut record = EpochRecord {
             number: Epoch(newest.0 + 1),
             kind,
             succeeds: self.validators.record_hash(),
@@ -394,7 +423,16 @@ impl Chain {
             base_height: head,
             expiry_height: Some(expiry),
             handover: None,
+            ownership,
         };
+        if record.kind == RecordKind::Planned {
+            let approval = deciders(&self.validators, &record).map_or(0, |_| APPROVAL_BLOCKS);
+            // A proposal that this record replaces may still be carried, and is tracked only while this one is pending.
+            let replaced = self.pending.as_ref().map(|signed| &signed.record);
+            let replaced = replaced.filter(|replaced| replaced.ownership.is_some());
+            let inherited = replaced.and_then(|replaced| replaced.expiry_height);
+            record.expiry_height = Some(Height(expiry.0 + approval)).max(inherited);
+        }
         settings.sign(&self.document.chain(), record)
     }
 

@@ -23,6 +23,7 @@ pub(crate) fn candidates(state: &State) -> Vec<&NodeRecord> {
         .map(|node| &node.record)
         .filter(|record| !record.observer && record.superseded_by.is_none())
         .filter(|record| state.may_validate(record))
+        .filter(|record| state.founders.is_empty() || state.founders.contains(&record.public_key))
         .collect();
     candidates.sort_by_key(|record| (!record.is_leader, record.number));
     candidates
@@ -35,7 +36,7 @@ pub(crate) fn validators(state: &State) -> Option<Vec<Member>> {
         return None;
     }
     let candidates = candidates(state);
-    let wanted = state.rules.genesis_nodes;
+    let wanted = state.genesis_size();
     if candidates.len() < wanted {
         return None;
     }
@@ -53,7 +54,7 @@ pub(crate) fn waiting_for(state: &State) -> usize {
         return 0;
     }
     let registered = candidates(state).len();
-    state.rules.genesis_nodes.saturating_sub(registered)
+    state.genesis_size().saturating_sub(registered)
 }
 
 /// Why there is no genesis yet.
@@ -128,7 +129,7 @@ pub(crate) fn awaited(state: &State) -> Option<Forming> {
     let started = labels.filter(|label| state.nodes.node_run_by(label).is_none());
     Some(Forming::NodesAwaited {
         registered: candidates(state).len(),
-        wanted: state.rules.genesis_nodes,
+        wanted: state.genesis_size(),
         missing: waiting_for(state),
         started: started.cloned().collect(),
         unapproved: unapproved(state, |_| true),
@@ -137,6 +138,10 @@ pub(crate) fn awaited(state: &State) -> Option<Forming> {
 
 /// Returns the nodes that could become validators once an operator approved them.
 pub(crate) fn unapproved(state: &State, is_ready: impl Fn(&Node) -> bool) -> Vec<NodeId> {
+    // An operator's approval gives no owned seat.
+    if state.membership.ownership().is_some() || !state.founders.is_empty() {
+        return Vec::new();
+    }
     let waits = |node: &&Node| {
         let record = &node.record;
         !record.observer

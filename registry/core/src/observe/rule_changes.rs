@@ -19,7 +19,11 @@ const NOTICE_BLOCKS: u64 = 10;
 
 /// Returns the change of forks or parameters that is to be signed again, because another record was carried in its place.
 pub(crate) fn displaced(state: &State, now: Now) -> Option<SeatChange> {
-    let chain = state.membership.chain()?;
+    // The owners' approvals are void by then, and the operator may have withdrawn the change.
+    let chain = state
+        .membership
+        .chain()
+        .filter(|chain| chain.validators.ownership().is_none())?;
     let forks = chain.displaced(|kind| matches!(kind, RecordKind::Fork(_)));
     let params = chain.displaced(|kind| kind.params().is_some());
     let mut changes = forks
@@ -117,7 +121,7 @@ pub(crate) fn params(state: &State, chain: &Chain) -> ParamsSchedule {
 
 /// Returns the validators whose release is too old, or unknown.
 fn lacking(state: &State, chain: &Chain, is_old: impl Fn(&Versions) -> bool) -> Vec<NodeId> {
-    let members = chain.validators.members().iter();
+    let members = chain.validators.occupants();
     let lack = members.filter(|member| {
         let node = state.nodes.by_key(&member.public_key);
         node.is_none_or(|node| is_old(&node.record.versions))

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | another key took its label's place, or it says that it is unfit | failed |
 //! | it signed two conflicting messages, or its data directory vanished | failed, even while it votes |
+//! | the seat is vacant, or its owner has revoked the node | failed, even while it votes |
 //! | the operator wants it out | leaving |
 //! | it crashed three times within a minute | failed, even while it votes |
 //! | heard in time, its votes do not reach the others | waited for, failed in the end ([`crate::planner::lost_votes`]) |
@@ -18,6 +19,7 @@
 
 use axolotl_common::{Member, registry_api::NodeState};
 
+use super::owners;
 use crate::{
     Now,
     fleet::lifecycle::Managed,
@@ -45,13 +47,25 @@ pub(crate) fn seat(
     let heard = node.and_then(|node| node.live.heard);
     let beat = node.and_then(|node| node.live.beat.as_ref());
     let silence = state.conduct.silences().get(&member.public_key).cloned();
+    let chain = state.membership.chain();
+    let mut condition = condition(state, node, managed, verdict, now);
+    let failed = |why, votes| Condition::Failed {
+        why,
+        since: Now::ZERO,
+        votes,
+    };
+    if chain.is_some_and(|chain| chain.validators.is_vacant(&member.public_key)) {
+        condition = failed(Reason::Vacant, false);
+    } else if owners::is_revoked(state, member) {
+        condition = failed(Reason::RevokedByOwner, condition.votes());
+    }
     Seat {
         number: node.map_or_else(
             || member.node_id.number().unwrap_or_default(),
             |node| node.record.number,
         ),
         zone: node.and_then(|node| state.zone_of(&node.record)).cloned(),
-        condition: condition(state, node, managed, verdict, now),
+        condition,
         leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
         heard,
         lately: heard

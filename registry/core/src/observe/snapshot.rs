@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{Height, NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, candidates, candidates::stage, exits, expiry, fences, forming, history, load, places,
-    refusals, rollout, rule_changes, seats, spares,
+    archives, candidates, candidates::stage, exits, expiry, fences, forming, history, load, owners,
+    places, refusals, rollout, rule_changes, seats, spares,
 };
 use crate::{
     Now,
@@ -90,6 +90,7 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
         }),
         displaced_rules: rule_changes::displaced(state, now),
         recovering: state.recovering.clone(),
+        owners: owners::observed(state, &candidates),
         candidates,
         places: state
             .fleet
@@ -169,6 +170,7 @@ pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen
         epochs: chain.epochs(),
         nodes,
         trust: state.rules.trust,
+        endorsements: state.endorsements.clone(),
         exits_proven: exits::are_proven(state, now),
         awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),
         fence,

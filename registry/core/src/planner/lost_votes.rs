@@ -18,7 +18,10 @@ use std::time::Duration;
 
 use axolotl_common::{NodeId, registry_api::SILENT_AFTER};
 
-use super::observed::{Condition, Observed};
+use super::{
+    observed::{Condition, Observed, Seat},
+    owners::spares,
+};
 use crate::{
     Now,
     membership::conduct::{LastSwap, SWAP_INTERVAL},
@@ -56,10 +59,24 @@ impl Observed {
         let is_gone = |condition: &Condition| {
             matches!(condition, Condition::Failed { .. }) && !mutant!(SilentBeforeGone)
         };
-        let another = self.seats.iter().find(|seat| is_gone(&seat.condition));
+        // A seat whose owner has no spare may wait for days.
+        let has_spare = |seat: &&Seat| {
+            self.owners
+                .as_ref()
+                .is_none_or(|owned| spares(self, owned, seat).next().is_some())
+        };
+        let another = self
+            .seats
+            .iter()
+            .filter(has_spare)
+            .find(|seat| is_gone(&seat.condition));
         let another = another.map(|seat| seat.member.node_id.clone());
         let has_quorum = self.voting_lately() >= self.quorum_now();
-        let is_busy = self.pending.is_some() || self.recovering.is_some();
+        let is_proposal = self
+            .owners
+            .as_ref()
+            .is_some_and(|owned| owned.awaits_approval);
+        let is_busy = (self.pending.is_some() && !is_proposal) || self.recovering.is_some();
         let Some(seat) = self.seats.get_mut(place) else {
             return;
         };

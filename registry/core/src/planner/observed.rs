@@ -1,9 +1,15 @@
 //! The observed state of the cluster at one moment, the input of the planner. Built for each plan, never
 //! changed.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use axolotl_common::{Epoch, Member, NodeId, QuorumRule, Zone, registry_api::UpgradePhase};
+use axolotl_common::{
+    Epoch, Member, NodeId, PublicKey, QuorumRule, Zone, owners::OwnerName,
+    registry_api::UpgradePhase,
+};
 
 pub use crate::types::kept::KeptStep;
 use crate::{
@@ -206,6 +212,8 @@ pub struct Observed {
     pub recovering: Option<Recovering>,
     /// Nodes that may become validators, in the order in which they are used.
     pub candidates: Vec<Candidate>,
+    /// Who owns the seats and the candidates; `None` on a chain without owners.
+    pub owners: Option<NodeOwners>,
     /// Instances of the runtime.
     pub places: Vec<Place>,
     /// Data of removed nodes.
@@ -287,6 +295,24 @@ impl Observed {
     pub fn is_confirmed(&self, since: Now) -> bool {
         let heard = |seat: &Seat| seat.heard.is_some_and(|at| at >= since);
         self.seats.iter().any(heard) || !self.seats.iter().any(|seat| seat.running == Some(true))
+    }
+}
+
+/// Who owns the seats and the candidates.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeOwners {
+    /// The owner of each member's seat, and of each endorsed candidate.
+    pub by_key: BTreeMap<PublicKey, OwnerName>,
+    /// Whether owners have revoked nodes that no signed record lists.
+    pub has_revocations: bool,
+    /// Whether the pending record waits for the owners, which may take days.
+    pub awaits_approval: bool,
+}
+
+impl NodeOwners {
+    /// Returns the owner who has endorsed a candidate.
+    pub fn of(&self, candidate: &Candidate) -> Option<&OwnerName> {
+        self.by_key.get(&candidate.member.as_ref()?.public_key)
     }
 }
 

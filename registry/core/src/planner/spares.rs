@@ -123,6 +123,7 @@ fn rebalance(view: View<'_>, plan: &mut Plan) {
     } = view;
     let votes = |seat: &Seat| seat.lately && seat.condition == Condition::Live;
     let is_at_rest = observed.pending.is_none()
+        && observed.owners.is_none()
         && observed.rollout.is_none()
         && plan
             .actions

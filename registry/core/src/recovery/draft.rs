@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use axolotl_common::{
     Epoch, EpochRecord, Member, PublicKey, ValidatorSet,
     membership::{MAX_DRAFT_BYTES, RecordKind},
+    owners::{Ownership, placeholder},
     recovery::{
         Finding, Handover, Obstacle, SignedStatement, Statement, check_draft, condition_margin,
         fewest_survivors, judge, judge_forced,
@@ -175,6 +176,15 @@ fn new_set(
     let mut newcomers: Vec<&Facts> = seen.nodes.values().filter(newcomer).collect();
     let order = |facts: &Facts| (!ready(facts), facts.label().number(), facts.label().clone());
     newcomers.sort_by_key(|facts| order(facts));
+    if let Some(ownership) = old.ownership() {
+        newcomers.retain(|facts| ready(facts));
+        return Ok(owned_set(
+            seen,
+            (old, ownership),
+            (sealed, reached),
+            newcomers,
+        ));
+    }
     let level = newcomers.iter().filter(|facts| ready(facts)).count();
     let absent = old.members().iter();
     let absent = absent.filter(|m| sealed.contains(&m.public_key) && !stays(&m.public_key));
@@ -203,6 +213,40 @@ fn new_set(
         }
     }
     Ok((members, staying + level.min(free), staying))
+}
+
+/// As [`new_set`], where the seats have owners. A seat without a survivor goes to one of `spares` that its owner endorsed, else
+/// stays with a sealed member that cannot be reached, else becomes vacant.
+fn owned_set(
+    seen: &Seen<'_>,
+    (old, ownership): (&ValidatorSet, &Ownership),
+    (sealed, reached): (&BTreeSet<PublicKey>, &Reached),
+    mut spares: Vec<&Facts>,
+) -> (Vec<Member>, usize, usize) {
+    // A spare with the label or the volume of a placeholder would spoil the draft after the seals.
+    for vacant in (0..old.len()).map(|position| placeholder(&old.record_hash(), position)) {
+        spares.retain(|spare| {
+            *spare.label() != vacant.node_id && spare.member.volume_id != vacant.volume_id
+        });
+    }
+    let (mut members, mut living, mut staying) = (Vec::new(), 0, 0);
+    for (position, (member, seat)) in old.members().iter().zip(&ownership.seats).enumerate() {
+        let is_sealed = sealed.contains(&member.public_key);
+        let stays = is_sealed && reached.contains(&member.public_key);
+        let is_endorsed = |spare: &&Facts| {
+            let endorser = seen.endorsements.endorser(ownership, &spare.member);
+            endorser.is_some_and(|owner| owner.name == seat.owner)
+        };
+        let spare = spares.iter().position(is_endorsed).filter(|_| !stays);
+        staying += usize::from(stays);
+        living += usize::from(stays || spare.is_some());
+        members.push(match spare {
+            Some(place) => spares.remove(place).member.clone(),
+            None if is_sealed => member.clone(),
+            None => placeholder(&old.record_hash(), position),
+        });
+    }
+    (members, living, staying)
 }
 
 /// Returns the record of a prospect, without acknowledgements, checked as every node will check it.
@@ -241,6 +285,7 @@ pub(super) fn record(
             base,
             adopted: prospect.finding.adopted.is_some(),
         })),
+        ownership: seen.endorsements.successor(old, &prospect.members),
     };
     let bytes = draft.size();
     if bytes > MAX_DRAFT_BYTES {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axolotl_common::{
     Epoch, EpochRecord, Hash, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
     membership::Member,
+    owners::Ownership,
     recovery::{Ballot, RegistryStart, fewest_survivors},
     registry_api::{Directive, Notice, RecoveryAnswer, RecoveryPhase},
 };
@@ -448,7 +449,17 @@ impl Recovery {
     ) -> Step {
         if self.alive(seen, set) >= set.quorum() {
             self.lost_since = None;
-            if self.memory.ledger.heal_above.is_some() && seen.epochs.planned.is_none() {
+            // A change of the owners may wait for days, and must not keep a sealed validator from voting.
+            let shares = |set: &ValidatorSet| set.ownership().map(Ownership::shares);
+            let is_proposal = |epoch| {
+                seen.epochs
+                    .sets
+                    .get(&epoch)
+                    .is_some_and(|next| shares(next) != shares(set))
+            };
+            if self.memory.ledger.heal_above.is_some()
+                && seen.epochs.planned.is_none_or(is_proposal)
+            {
                 return Step::Write {
                     change: Change::Propose {
                         members: set.members().to_vec(),

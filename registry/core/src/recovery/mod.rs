@@ -51,7 +51,10 @@ pub use self::{
     report::{Advice, Lack, Objection, Summary},
     shown::Shown,
 };
-use crate::types::{ledger::Ledger, milestone::Milestone, reason::Fence, rules::Trust};
+use crate::{
+    endorsements::Endorsements,
+    types::{ledger::Ledger, milestone::Milestone, reason::Fence, rules::Trust},
+};
 
 /// A directive without an answer is sent again after this time.
 pub const ASK_AGAIN: Duration = Duration::from_secs(1);
@@ -147,6 +150,8 @@ pub struct Seen<'a> {
     pub epochs: Epochs<'a>,
     /// Registered nodes whose volume can be trusted, by key.
     pub nodes: BTreeMap<PublicKey, Facts>,
+    /// What the owners of the seats have signed about their nodes.
+    pub endorsements: Endorsements,
     /// How far survivors are trusted.
     pub trust: Trust,
     /// Whether the runtime proves that too many validators have exited for a quorum: then there is no probe.

@@ -67,18 +67,20 @@ impl Recovery {
         if forced {
             let (epochs, approvals) = (&seen.epochs, &request.approvals);
             let decision = Decision::DataLoss { epoch: in_force };
-            let approved = epochs
+            if !epochs
                 .authorities
-                .approve(&epochs.chain, &decision, approvals);
-            if approved == Some(false) {
+                .accepts_loss(&epochs.chain, set, approvals)
+            {
                 return Err(Refused::NotApproved { epoch: in_force });
             }
-            // One of each holder: with more, nodes would take the record for a padded one.
-            let holders = epochs
+            // One of each holder and owner: with more, nodes would take the record for a padded one.
+            let offline = epochs
                 .authorities
                 .offline
                 .iter()
                 .flat_map(|offline| &offline.keys);
+            let owners = set.ownership().into_iter().flat_map(|owned| &owned.owners);
+            let holders = offline.chain(owners.map(|owner| &owner.key));
             let valid = holders.filter_map(|key| {
                 approvals
                     .iter()

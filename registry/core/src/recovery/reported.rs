@@ -45,7 +45,9 @@ impl Epochs<'_> {
             && record.members.len() == old.len()
             && check_acknowledgements(chain, signed, old).is_ok()
             && check_draft(chain, record, self.sets)
-                .is_ok_and(|found| self.authorities.consent_to(chain, signed, found.governing))
+                .ok()
+                .and_then(|found| self.sets.get(&found.governing))
+                .is_some_and(|lost| self.authorities.consent_to(chain, signed, lost))
     }
 
     /// Returns the position of a statement's author. Whether `locked` is really in the block is checked by the nodes that stage it.

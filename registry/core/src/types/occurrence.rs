@@ -5,7 +5,8 @@ mod scaled;
 use std::{fmt, time::Duration};
 
 use axolotl_common::{
-    ChainId, Epoch, Hash, Height, NodeId, Round,
+    ChainId, Epoch, Hash, Height, NodeId, PublicKey, Round,
+    owners::OwnerName,
     registry_api::{EventKind, Notice, RuntimeInfo, Symptom},
     tokens::TokenId,
 };
@@ -296,6 +297,20 @@ pub enum Occurrence {
         /// Label of the node.
         node: NodeId,
     },
+    /// An owner endorsed a node.
+    Endorsed {
+        /// The owner.
+        owner: OwnerName,
+        /// Key of the node.
+        key: PublicKey,
+    },
+    /// An owner revoked a node.
+    EndorsementRevoked {
+        /// The owner.
+        owner: OwnerName,
+        /// Key of the node.
+        key: PublicKey,
+    },
     /// The token with which any node may connect was replaced.
     JoinTokenReplaced,
     /// A token for a validator was issued.
@@ -407,6 +422,8 @@ impl Occurrence {
             | Self::StartRequested { .. }
             | Self::Approved { .. }
             | Self::Revoked { .. }
+            | Self::Endorsed { .. }
+            | Self::EndorsementRevoked { .. }
             | Self::JoinTokenReplaced
             | Self::TokenIssued { .. }
             | Self::TokenRevoked { .. }
@@ -464,6 +481,8 @@ impl Occurrence {
             | Self::Scaled { .. }
             | Self::ShuttingDown { .. }
             | Self::Observers(_)
+            | Self::Endorsed { .. }
+            | Self::EndorsementRevoked { .. }
             | Self::JoinTokenReplaced
             | Self::TokenIssued { .. }
             | Self::TokenRevoked { .. }
@@ -629,6 +648,8 @@ impl fmt::Display for Occurrence {
             Self::Revoked { node } => {
                 write!(f, "{node} is no longer eligible to become a validator")
             }
+            Self::Endorsed { owner, key } => write!(f, "{owner} has endorsed node {key}"),
+            Self::EndorsementRevoked { owner, key } => write!(f, "{owner} has revoked node {key}"),
             Self::JoinTokenReplaced => {
                 f.write_str("the join token was rotated: the old one is no longer valid")
             }

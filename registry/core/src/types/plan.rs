@@ -5,7 +5,8 @@ use std::fmt;
 use axolotl_common::{
     Epoch, ForkChange, Member, NodeId, ParamsChange, PublicKey,
     membership::RecordKind,
-    registry_api::{Notice, RecoveryPhase},
+    owners::OwnerName,
+    registry_api::{Notice, OwnerChange, RecoveryPhase},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -112,6 +113,13 @@ pub enum SeatChange {
         /// Desired number of validators.
         wanted: usize,
     },
+    /// The operator proposes a change of the owners.
+    Owners {
+        /// What changes.
+        change: OwnerChange,
+    },
+    /// The members stay the same: the record lists nodes that their owners have revoked.
+    Revocations,
     /// The members stay the same: under a new number a validator that sealed the old epoch votes again.
     Renumbered,
     /// The members stay the same: the record activates a fork of Ethereum, or cancels that.
@@ -149,6 +157,8 @@ impl fmt::Display for SeatChange {
             Self::Surplus { node, have, wanted } => {
                 write!(f, "{node} leaves: {have} validators, {wanted} desired")
             }
+            Self::Owners { change } => change.fmt(f),
+            Self::Revocations => f.write_str("the owners' revocations are recorded"),
             Self::Renumbered => f.write_str(
                 "same validator set under a new epoch number, so that a sealed validator can vote again",
             ),
@@ -327,6 +337,13 @@ pub enum Waiting {
         /// Number of missing nodes.
         missing: usize,
     },
+    /// A seat is to be filled, and its owner has no spare. The owner has to act.
+    SeatWaits {
+        /// Label of the validator, or of the vacant seat.
+        node: NodeId,
+        /// Owner of the seat.
+        owner: OwnerName,
+    },
     /// The next node is added after a pause, since the last ones never joined.
     SpawnPause,
     /// More nodes are needed than there may be.
@@ -427,7 +444,7 @@ impl Waiting {
 
     /// Whether an operator has to act.
     pub fn is_alert(&self) -> bool {
-        matches!(self, Self::SameSymptom { .. })
+        matches!(self, Self::SameSymptom { .. } | Self::SeatWaits { .. })
     }
 
     /// Whether this adds nothing to another one.
@@ -474,6 +491,11 @@ impl fmt::Display for Waiting {
                 f,
                 "{missing} more {} needed; this registry does not start nodes (RUNTIME=none)",
                 if *missing == 1 { "node is" } else { "nodes are" }
+            ),
+            Self::SeatWaits { node, owner } => write!(
+                f,
+                "the seat of {node} waits for its owner {owner}, who has no spare running; {owner} can endorse one with \
+                 `axolotl owner endorse`"
             ),
             Self::SpawnPause => f.write_str(
                 "the most recently added nodes never joined; backing off before adding another",

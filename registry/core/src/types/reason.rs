@@ -89,6 +89,10 @@ pub enum Reason {
         /// Label of the other key.
         by: NodeId,
     },
+    /// No node holds the seat.
+    Vacant,
+    /// The owner of the seat has revoked the node.
+    RevokedByOwner,
     /// The node never registered with this registry.
     Unregistered,
     /// The process was started and has not registered.
@@ -187,6 +191,8 @@ impl fmt::Display for Reason {
         match self {
             Self::DataLost => f.write_str("its data directory has vanished"),
             Self::KeyReplaced { by } => write!(f, "replaced by another key, registered as {by}"),
+            Self::Vacant => f.write_str("the seat is vacant"),
+            Self::RevokedByOwner => f.write_str("revoked by its owner"),
             Self::Unregistered => f.write_str("not registered with this registry"),
             Self::NotRegisteredYet => f.write_str("started, not registered yet"),
             Self::NoHeartbeatYet => f.write_str("registered, no heartbeat yet"),

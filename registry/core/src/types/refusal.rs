@@ -9,7 +9,7 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::{reason::Fence, rights::MAX_TOKENS, text::names};
+use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::names};
 use crate::MAX_NODES_KNOWN;
 
 /// Why a node's call is refused.
@@ -28,7 +28,7 @@ pub enum Refusal {
     /// The key is new and came without a token that admits it.
     #[error(
         "unknown key, and its token is missing, wrong, used, expired or revoked; nodes read it from JOIN_TOKEN_FILE, and \
-         `axolotl registry tokens list` shows the valid ones"
+         `axolotl registry tokens list` shows the valid ones. On a chain with owners, `axolotl owner endorse` admits a node too"
     )]
     JoinToken,
     /// The node is a validator, or is about to become one.
@@ -333,6 +333,12 @@ pub enum Refusal {
         /// Cause.
         fault: ParamsFault,
     },
+    /// A call about the owners of the seats is refused.
+    #[error("{why}")]
+    Owners {
+        /// Cause.
+        why: OwnerRefusal,
+    },
     /// Another record waits for a block, or the registry must sign none.
     #[error(
         "a validator set change is in progress, or this registry is fenced; GET /status shows why, and when to retry"
@@ -561,8 +567,8 @@ pub enum Refused {
     },
     /// The genesis names offline keys, and too few of their holders accepted the loss.
     #[error(
-        "accepting data loss in epoch {epoch} requires approvals from the offline keys in the genesis; their holders create \
-         them with: axolotl authority accept-loss --epoch {epoch}"
+        "accepting data loss in epoch {epoch} requires approvals from the offline keys and the owners, where the chain has any; they create \
+         them with: axolotl authority accept-loss --epoch {epoch}, or axolotl owner accept-loss"
     )]
     NotApproved {
         /// The epoch that lost its quorum.

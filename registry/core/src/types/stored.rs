@@ -23,7 +23,7 @@ use super::{
     rights::ValidatorToken,
     upgrade::Upgrade,
 };
-use crate::mutant;
+use crate::{endorsements::Endorsements, mutant};
 
 /// The genesis: document and the signed record of epoch 0, written together.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -137,6 +137,8 @@ pub enum Write {
     Observers(usize),
     /// The newest verified backups.
     Backup(NewestBackups),
+    /// All that the owners of the seats have signed about their nodes.
+    Endorsements(Endorsements),
     /// The last upgrade.
     Upgrade(Box<Upgrade>),
     /// The epoch in force, and the record that waits for a block.
@@ -235,6 +237,8 @@ pub struct Stored {
     pub observers: usize,
     /// The newest verified backups.
     pub backup: Option<NewestBackups>,
+    /// What the owners of the seats have signed about their nodes.
+    pub endorsements: Endorsements,
     /// The last upgrade, under way or over.
     pub upgrade: Option<Upgrade>,
 }
@@ -313,6 +317,7 @@ impl Stored {
             }
             Write::Target(target) => self.target = Some(*target),
             Write::Observers(requested) => self.observers = *requested,
+            Write::Endorsements(all) => self.endorsements = all.clone(),
             Write::Backup(backup) => self.backup = Some(backup.clone()),
             Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
             Write::Epoch(epoch) => self.epoch = *epoch,

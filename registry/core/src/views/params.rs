@@ -17,7 +17,9 @@ pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus
         let delay = chain.document.axolotl().change_delay();
         Some(PendingParams {
             epoch: signed.record.number,
-            needs_approval: change.needs_approval() && chain.authorities().offline.is_some(),
+            needs_owners: chain.validators.ownership().is_some(),
+            needs_approval: chain.validators.ownership().is_some()
+                || (change.needs_approval() && chain.authorities().offline.is_some()),
             delay_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
         })

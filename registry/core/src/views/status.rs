@@ -15,7 +15,7 @@ use crate::{
     Now,
     fleet::lifecycle::Managed,
     nodes::{Node, disk::DAY, liveness::Verdict},
-    observe::{expiry, forming, load, spares},
+    observe::{expiry, forming, load, owners, spares},
     state::State,
     types::{instance::ManagedRecord, reason::Reason, text::rfc3339},
 };
@@ -127,6 +127,7 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
         version: record.version.clone(),
         zone: state.zone_of(record).cloned(),
         versions: record.versions,
+        owner: owners::owner_of(state, &record.as_member()).cloned(),
         managed: managed.is_some(),
         runtime: managed.and_then(instance_info),
     }
@@ -202,6 +203,7 @@ fn unregistered_status(state: &State, managed: &Managed, verdict: Verdict) -> No
         version: String::new(),
         zone: None,
         versions: Versions::default(),
+        owner: None,
         managed: true,
         runtime: instance_info(managed),
     }
@@ -220,6 +222,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
     let mut nodes = BTreeMap::new();
     let verdicts = state.verdicts(now);
     let observers = load::observers_shown(state, &verdicts, now);
+    let owners = owners::shown(state, &verdicts, now);
     let spares = SpareStatus {
         target: state.rules.spare_nodes,
         ready: spares::count(state, &verdicts, now).0,
@@ -243,7 +246,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
     let votes = |node: &NodeStatus| node.is_healthy && node.symptom.is_none();
     let validators = state.membership.chain().map(|chain| &chain.validators);
     let quorum = validators.map_or_else(
-        || axolotl_common::QuorumRule::default().quorum(state.rules.genesis_nodes),
+        || axolotl_common::QuorumRule::default().quorum(state.genesis_size()),
         |set| set.quorum(),
     );
     StatusResponse {
@@ -289,6 +292,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         observers,
         spares,
         zones: zones::zones(state, |label| nodes.get(label).is_some_and(votes)),
+        owners,
         upgrade: upgrade_shown(state),
         replicas: overview.replicas,
         backup: state.backups.shown(),

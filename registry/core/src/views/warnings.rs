@@ -4,6 +4,7 @@ use std::fmt;
 
 use axolotl_common::{
     NodeId, QuorumRule, Zone,
+    owners::OwnerName,
     registry_api::{Notice, ReplicaStatus, ZoneLoss},
 };
 use serde::Serialize;
@@ -53,6 +54,15 @@ pub enum Warning {
         wanted: usize,
         /// Whether the registry starts nodes.
         managed: bool,
+    },
+    /// One owner holds a third of the seats or more.
+    OwnerShare {
+        /// The owner.
+        owner: OwnerName,
+        /// Its seats.
+        seats: usize,
+        /// All seats.
+        n: usize,
     },
     /// The operator stopped everything.
     ShutDown,
@@ -154,6 +164,11 @@ impl fmt::Display for Warning {
                     false => "this registry does not start nodes (RUNTIME=none): start and approve more",
                 })
             }
+            Self::OwnerShare { owner, seats, n } => write!(
+                f,
+                "{owner} owns {seats} of {n} seats: with a third or more, one owner can block every change of the owners, \
+                 and the chain does not tolerate its faults; add owners, or move a seat with `axolotl registry owners move`"
+            ),
             Self::ShutDown => {
                 f.write_str("shut down: no node is started until the registry restarts")
             }
@@ -233,7 +248,21 @@ pub(crate) fn warnings(state: &State) -> Vec<Warning> {
         zone_warning(state),
         state.fleet.is_shut_down().then_some(Warning::ShutDown),
     ];
-    warnings.into_iter().flatten().collect()
+    let warnings = warnings.into_iter().flatten();
+    warnings.chain(share_warnings(state)).collect()
+}
+
+/// Returns a warning for each owner of a third of the seats or more.
+fn share_warnings(state: &State) -> impl Iterator<Item = Warning> {
+    let ownership = state.membership.ownership();
+    let n = ownership.map_or(0, |owned| owned.seats.len());
+    let shares = ownership.into_iter().flat_map(|owned| owned.shares());
+    let large = shares.filter(move |share| 3 * share.seats >= n);
+    large.map(move |share| Warning::OwnerShare {
+        owner: share.name,
+        seats: share.seats,
+        n,
+    })
 }
 
 /// Returns a warning if spares are missing. A registry that has just started has not heard from them yet.

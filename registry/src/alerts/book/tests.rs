@@ -10,6 +10,7 @@ use super::*;
 fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
     let id = NodeId::numbered(number);
     let status = NodeStatus {
+        owner: None,
         id: id.clone(),
         address: "127.0.0.1".to_owned(),
         port: 50_051,
@@ -59,6 +60,7 @@ fn status(failed: u64) -> StatusResponse {
     };
     let nodes: BTreeMap<_, _> = (1..=4).map(|n| node(n, state(n))).collect();
     StatusResponse {
+        owners: Vec::new(),
         total_nodes: 4,
         healthy_nodes: 4 - failed as usize,
         min_nodes: 2,

@@ -56,6 +56,12 @@ export const codes = {
   spare_not_ready: "nút dự phòng {node} chưa sẵn sàng: {why}", spare_space: "chưa thêm {missing} nút dự phòng vì đĩa không đủ chỗ; hãy tăng dung lượng đĩa hoặc giảm SPARE_NODES",
   spares_missing: "{ready} trên {wanted} nút dự phòng sẵn sàng",
 
+  // Owners
+  vacant: "ghế đang trống", revoked_by_owner: "đã bị chủ sở hữu thu hồi", revocations: "ghi nhận các nút mà chủ sở hữu đã thu hồi",
+  seat_waits: "ghế của {node} đang chờ chủ sở hữu {owner}, hiện không có nút dự phòng nào đang chạy; {owner} có thể bảo chứng một nút bằng `axolotl owner endorse`",
+  owner_share: "{owner} sở hữu {seats} trên {n} ghế: với từ một phần ba trở lên, một chủ sở hữu có thể chặn mọi thay đổi về chủ sở hữu, và chuỗi không chịu được lỗi của họ",
+  endorsed: "{owner} đã bảo chứng nút {key}", endorsement_revoked: "{owner} đã thu hồi nút {key}",
+
   // Observers and disks
   observers_requested: "chạy ít nhất {requested} nút quan sát", observers_scaled: "muốn có {wanted} nút quan sát thay vì {before}: tải là {load}",
   disk_fills_up: "{node} hết chỗ cho dữ liệu sau khoảng {days} ngày ({hours} giờ), theo xu hướng vài giờ qua", disk_nearly_full: "{node} chỉ còn {left_mb} MB cho dữ liệu",

@@ -127,6 +127,7 @@ fn records_beside_the_served_block_are_not_believed() {
         base_height: Height(31),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     let stranger = stranger.sign(&peer.spec().chain, &key(66));
     head.records.push(Arc::new(stranger));

@@ -154,6 +154,7 @@ pub(crate) fn draft(
             base,
             adopted: lock.is_some(),
         })),
+        ownership: None,
     }
 }
 

@@ -178,6 +178,7 @@ impl World {
             base_height: height,
             expiry_height: expiry,
             handover: None,
+            ownership: None,
         };
         self.log(format_args!("the registry signs epoch {number}"));
         self.record = Some(record.sign(&chain_ref(), &authority()));

@@ -45,6 +45,7 @@ impl World {
             base_height: chain.height(),
             expiry_height: Some(height),
             handover: None,
+            ownership: None,
         };
         self.log(format_args!("the registry activates {fork} at {height}"));
         self.record = Some(record.sign(&chain_ref(), &authority()));

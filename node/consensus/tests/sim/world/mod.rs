@@ -19,6 +19,7 @@ mod lives;
 mod loss;
 mod offers;
 mod outages;
+mod owners;
 mod params;
 mod phases;
 mod reads;
@@ -260,6 +261,8 @@ pub(crate) struct Setup {
     /// Whether the genesis names offline keys: then no change takes force at once that does more than replace silent
     /// validators.
     pub(crate) guarded: bool,
+    /// Whether the seats have owners: see [`super::owners`].
+    pub(crate) owned: bool,
     /// How nodes that are far behind take over the state of another one; `None` if they execute every block.
     pub(crate) copying: Option<Copying>,
     /// Whether a trace is kept.
@@ -424,6 +427,7 @@ impl World {
         if let Some(costs) = world.setup.plan.costs {
             world.net.delay = costs.delay;
         }
+        world.found_owners();
         world.host_genesis();
         world.store_timing();
         world.start_replicas();

@@ -50,6 +50,7 @@ impl World {
             base_height: chain.height(),
             expiry_height: None,
             handover: None,
+            ownership: None,
         };
         let decision = Decision::Record {
             hash: record.hash(&chain_ref()),

@@ -184,7 +184,15 @@ impl World {
         }
         let shown = process.core.recovery().shown();
         let says = shown.is_some_and(|shown| {
-            shown.phase == RecoveryPhase::Waiting && shown.survivors < shown.needed
+            match self.setup.owned {
+                // The survivors suffice, and their spares do not.
+                true => shown
+                    .summary
+                    .data
+                    .as_ref()
+                    .is_some_and(|data| data["lack"]["code"] == "voting"),
+                false => shown.phase == RecoveryPhase::Waiting && shown.survivors < shown.needed,
+            }
         });
         if !says {
             return fail(format!("the registry says {shown:?}"));

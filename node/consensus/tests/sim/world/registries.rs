@@ -9,6 +9,7 @@ use std::{
 use axolotl_common::{
     Member,
     membership::RecordKind,
+    owners::Tenure,
     recovery::{StartId, fewest_survivors},
     registry_api::{Directive, EventKind, RecoverRequest},
 };
@@ -211,6 +212,14 @@ impl World {
                     self.broken("ballots", what)?;
                 }
                 self.check_lease(which, signed.record.number)?;
+                let mut seats = signed
+                    .record
+                    .ownership
+                    .iter()
+                    .flat_map(|owned| &owned.seats);
+                if seats.any(|seat| seat.tenure == Tenure::Vacant) {
+                    self.count("seat left vacant");
+                }
                 self.check_record(which.slot, &signed.record)
             }
             Write::Record { signed, .. } if self.machine.awaits_take_over => {
@@ -242,6 +251,7 @@ impl World {
             return Ok(());
         }
         self.after(LOOK, Event::Look(which));
+        self.check_owners()?;
         if self.setup.fleet.is_none() {
             self.tell_machine(which)?;
         }
@@ -439,8 +449,12 @@ impl World {
     fn check_strangers(&self, record: &axolotl_common::EpochRecord) -> Result<(), Violation> {
         let stranger = stranger().public();
         let observers = &self.machine.observers;
-        let is_out =
-            |m: &Member| m.public_key == stranger || observers.contains(&ledger::number_of(m));
+        let is_out = |m: &Member| {
+            m.public_key == stranger
+                || observers
+                    .iter()
+                    .any(|node| ledger::key(*node).public() == m.public_key)
+        };
         match record.members.iter().any(is_out) {
             true => self.broken("strangers", format!("epoch {} names one", record.number)),
             false => Ok(()),

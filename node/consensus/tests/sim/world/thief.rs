@@ -104,6 +104,7 @@ impl World {
         if let Directive::EpochRecord { record } = &mut order {
             record.appointment = None;
         }
+        self.alter_draft(&mut order);
         let generation = self.appointment(from.slot).map_or(0, |own| own.generation);
         let met = &mut self.nodes[node].disk.generation;
         *met = generation.max(*met);
@@ -123,6 +124,7 @@ impl World {
                         directives([self.planned(node, MAX_EPOCH_STEP - 1, members)]),
                     )
                 }
+                Theft::Annex => (5 * PAUSE, directives(self.annexations(node))),
                 Theft::Intrude => (PAUSE, self.intrusion(node)),
                 Theft::Usurp => (PAUSE, self.usurpation(node)),
                 Theft::Replace(ahead) => (0, directives([self.replacement(node, ahead)])),
@@ -203,7 +205,7 @@ impl World {
     }
 
     /// Returns a planned record `step` numbers above the node's epoch.
-    fn draft(&self, node: usize, step: u64, members: Vec<Member>) -> EpochRecord {
+    pub(super) fn draft(&self, node: usize, step: u64, members: Vec<Member>) -> EpochRecord {
         let chain = &self.nodes[node].disk.chain;
         EpochRecord {
             number: Epoch(chain.set.epoch().0 + step),
@@ -213,6 +215,7 @@ impl World {
             base_height: chain.height(),
             expiry_height: Some(Height(chain.height().0 + 1_000)),
             handover: None,
+            ownership: None,
         }
     }
 
@@ -398,6 +401,7 @@ impl World {
                 base,
                 adopted: false,
             })),
+            ownership: None,
         };
         let head = (chain.height(), chain.head());
         let records = [

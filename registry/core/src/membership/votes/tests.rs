@@ -40,6 +40,7 @@ fn set(n: u8, rule: QuorumRule) -> ValidatorSet {
         base_height: Height(0),
         expiry_height: None,
         handover: None,
+        ownership: None,
     };
     ValidatorSet::new(&chain, &record, rule)
 }

@@ -293,6 +293,7 @@ impl World {
             not_before: None,
         });
         Observed {
+            owners: None,
             unapproved: Vec::new(),
             rules: self.rules.clone(),
             runs_nodes: true,

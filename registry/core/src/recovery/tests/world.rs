@@ -213,6 +213,7 @@ impl World {
             epochs: self.epochs(),
             nodes: nodes.collect(),
             trust: self.trust,
+            endorsements: crate::endorsements::Endorsements::default(),
             exits_proven: false,
             awaits_restarts: false,
             fence: None,

@@ -336,6 +336,7 @@ impl Network {
             versions: Versions {
                 protocol_from: protocol,
                 protocol_to: protocol,
+                owners: true,
                 data_format: if release == Some("converts") { 2 } else { 1 },
                 fork: match release {
                     Some("good") => NEXT_FORK,

@@ -465,6 +465,7 @@ impl Bench {
                 base,
                 adopted: adopted.is_some(),
             })),
+            ownership: None,
         }
     }
 

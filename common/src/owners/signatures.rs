@@ -1,0 +1,91 @@
+//! What an owner signs about its nodes. Neither names an epoch: an endorsement must be at hand when a validator fails, and a
+//! revocation is permanent, so replaying it changes nothing.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{
+    crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
+    ids::{ChainRef, VolumeId},
+    membership::Member,
+};
+
+/// An owner's permission for a node to take one of its seats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Endorsement {
+    /// The owner key.
+    pub owner: PublicKey,
+    /// Key of the node.
+    pub node: PublicKey,
+    /// Data directory of the node.
+    pub volume: VolumeId,
+    /// The owner's signature over chain, node and volume.
+    pub signature: Signature,
+}
+
+impl Endorsement {
+    fn signed_bytes(chain: &ChainRef, node: &PublicKey, volume: &VolumeId) -> Vec<u8> {
+        sign_bytes(domain::ENDORSEMENT, &(chain, node, volume))
+    }
+
+    /// Endorses a node.
+    pub fn new(chain: &ChainRef, node: &Member, owner: &KeyPair) -> Self {
+        let (node, volume) = (node.public_key, node.volume_id);
+        Self {
+            owner: owner.public(),
+            node,
+            volume,
+            signature: owner.sign(&Self::signed_bytes(chain, &node, &volume)),
+        }
+    }
+
+    /// Returns whether the signature is the owner's, for this chain.
+    pub fn verify(&self, chain: &ChainRef) -> bool {
+        let bytes = Self::signed_bytes(chain, &self.node, &self.volume);
+        self.owner.verify(&bytes, &self.signature)
+    }
+}
+
+/// An owner's permanent withdrawal of every endorsement of a node key.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+)]
+pub struct Revocation {
+    /// The owner key.
+    pub owner: PublicKey,
+    /// Key of the node.
+    pub node: PublicKey,
+    /// The owner's signature over chain and node.
+    pub signature: Signature,
+}
+
+impl Revocation {
+    fn signed_bytes(chain: &ChainRef, node: &PublicKey) -> Vec<u8> {
+        sign_bytes(domain::REVOCATION, &(chain, node))
+    }
+
+    /// Revokes a node.
+    pub fn new(chain: &ChainRef, node: PublicKey, owner: &KeyPair) -> Self {
+        Self {
+            owner: owner.public(),
+            node,
+            signature: owner.sign(&Self::signed_bytes(chain, &node)),
+        }
+    }
+
+    /// Returns whether the signature is the owner's, for this chain.
+    pub fn verify(&self, chain: &ChainRef) -> bool {
+        let bytes = Self::signed_bytes(chain, &self.node);
+        self.owner.verify(&bytes, &self.signature)
+    }
+}

@@ -1,0 +1,96 @@
+//! Calls about the owners of the seats.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::{
+    crypto::PublicKey,
+    owners::{Endorsement, Founder, OwnerName, Revocation},
+};
+
+/// An owner in `GET /status`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OwnerStatus {
+    /// Its name.
+    pub name: OwnerName,
+    /// Its owner key.
+    pub key: PublicKey,
+    /// Its seats, vacant ones included.
+    pub seats: usize,
+    /// Its endorsed nodes that could take a seat now.
+    pub spares: usize,
+}
+
+/// `POST /endorsements`: an owner's signed decision about one of its nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum EndorsementRequest {
+    /// The node may take a seat of the owner.
+    Endorse(Endorsement),
+    /// The node never gains a seat of the owner again.
+    Revoke(Revocation),
+}
+
+/// `POST /owners`: a change that the owners are asked to approve.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub enum OwnerChange {
+    /// Gives every seat of a chain without owners an owner.
+    Init {
+        /// The owners and their validators.
+        owners: Vec<Founder>,
+    },
+    /// Adds an owner.
+    Add {
+        /// Its name.
+        name: OwnerName,
+        /// Its owner key.
+        key: PublicKey,
+        /// Its seats.
+        seats: u8,
+    },
+    /// Removes an owner and its seats.
+    Remove {
+        /// The owner.
+        name: OwnerName,
+    },
+    /// Replaces an owner's key, which voids the endorsements of the old one.
+    SetKey {
+        /// The owner.
+        name: OwnerName,
+        /// The new owner key.
+        key: PublicKey,
+    },
+    /// Adds or removes seats of an owner.
+    SetSeats {
+        /// The owner.
+        name: OwnerName,
+        /// Its seats afterwards.
+        seats: u8,
+    },
+    /// Moves one seat to another owner.
+    Move {
+        /// The owner who loses the seat.
+        from: OwnerName,
+        /// The owner who gains it.
+        to: OwnerName,
+    },
+    /// Voids the records that wait for approvals, by one that changes nothing.
+    Withdraw,
+}
+
+impl fmt::Display for OwnerChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Init { owners } => write!(f, "the seats get {} owners", owners.len()),
+            Self::Add { name, seats, .. } => write!(f, "{name} becomes an owner (seats: {seats})"),
+            Self::Remove { name } => write!(f, "owner {name} leaves with its seats"),
+            Self::SetKey { name, key } => write!(f, "the owner key of {name} becomes {key}"),
+            Self::SetSeats { name, seats } => write!(f, "the seats of {name} are set to {seats}"),
+            Self::Move { from, to } => write!(f, "one seat moves from {from} to {to}"),
+            Self::Withdraw => f.write_str("the pending proposals are withdrawn"),
+        }
+    }
+}

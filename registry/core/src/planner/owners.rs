@@ -1,0 +1,67 @@
+//! Changes of the validators on a chain with owners: a seat passes only to a spare of its owner, and waits for one otherwise. The
+//! number of seats is the owners' decision, so none is added or removed here, and no node is started for one.
+
+use super::{
+    observed::{Candidate, NodeOwners, Observed, Seat, Stage},
+    propose, ready_member, swapped,
+};
+use crate::types::plan::{Action, Plan, SeatChange, Waiting};
+
+/// Returns the candidates that a seat's owner has endorsed, those that have caught up first.
+pub(super) fn spares<'a>(
+    observed: &'a Observed,
+    owners: &'a NodeOwners,
+    seat: &Seat,
+) -> impl Iterator<Item = &'a Candidate> + use<'a> {
+    let owner = owners.by_key.get(&seat.member.public_key);
+    let all = observed.candidates.iter();
+    all.filter(move |candidate| owner.is_some() && owners.of(candidate) == owner)
+}
+
+/// Reports the seats whose owner has no spare, and the spares that are still catching up.
+pub(super) fn report(observed: &Observed, owners: &NodeOwners, victims: &[&Seat], plan: &mut Plan) {
+    for (place, seat) in victims.iter().enumerate() {
+        let Some(owner) = owners.by_key.get(&seat.member.public_key) else {
+            continue;
+        };
+        let is_same = |other: &&&Seat| owners.by_key.get(&other.member.public_key) == Some(owner);
+        let taken = victims[..place].iter().filter(is_same).count();
+        match spares(observed, owners, seat).nth(taken) {
+            None => plan.waiting.push(Waiting::SeatWaits {
+                node: seat.member.node_id.clone(),
+                owner: owner.clone(),
+            }),
+            Some(Candidate {
+                label,
+                stage: Stage::Coming(why),
+                ..
+            }) => plan.waiting.push(Waiting::Candidate {
+                node: label.clone(),
+                why: why.clone(),
+            }),
+            Some(_) => {}
+        }
+    }
+}
+
+/// Plans the one change that is due. A seat that waits does not hold up the others.
+pub(super) fn change(observed: &Observed, owners: &NodeOwners, victims: &[&Seat], plan: &mut Plan) {
+    let found = victims.iter().find_map(|seat| {
+        let newcomer = spares(observed, owners, seat).find_map(ready_member)?;
+        Some((*seat, newcomer))
+    });
+    if let Some((seat, newcomer)) = found {
+        let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
+        let members = swapped(observed, seat, newcomer);
+        propose(observed, members, SeatChange::Replaced { node, by }, plan);
+    } else if owners.has_revocations && observed.voting_lately() >= observed.quorum_now() {
+        plan.actions.push(Action::Propose {
+            members: observed
+                .seats
+                .iter()
+                .map(|seat| seat.member.clone())
+                .collect(),
+            why: SeatChange::Revocations,
+        });
+    }
+}

@@ -1,0 +1,99 @@
+//! Refusals of calls about the owners of the seats.
+
+use axolotl_common::{
+    NodeId,
+    owners::{OwnerFault, OwnerName},
+};
+use serde::Serialize;
+
+use super::{refusal::Refusal, text::names};
+
+/// Why a call about the owners is refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
+#[serde(tag = "reason", rename_all = "snake_case")]
+pub enum OwnerRefusal {
+    /// The call needs owners.
+    #[error("this chain has no owners; `axolotl registry owners init` gives it some")]
+    NoOwners,
+    /// The call is for a chain without owners.
+    #[error(
+        "the seats of this chain have owners; change them with `axolotl registry owners add`, `remove` or `set-seats`"
+    )]
+    Owned,
+    /// No owner has this name.
+    #[error("there is no owner {owner}; `axolotl status` lists them")]
+    NoSuchOwner {
+        /// The name.
+        owner: OwnerName,
+    },
+    /// An owner without a seat is to give one up.
+    #[error("{owner} has no seat")]
+    NoSeat {
+        /// The owner.
+        owner: OwnerName,
+    },
+    /// A former owner key would return without its revocations.
+    #[error(
+        "this key was an owner's before, and the nodes that it revoked would be endorsed again; create a new one"
+    )]
+    KeyReused,
+    /// The change is none.
+    #[error("this would change nothing")]
+    Unchanged,
+    /// Validators run a release that knows no owners.
+    #[error(
+        "{} must first be upgraded to a release that supports owners",
+        names(nodes, ", ")
+    )]
+    Unsupported {
+        /// The validators.
+        nodes: Vec<NodeId>,
+    },
+    /// The chain would halt after the change.
+    #[error(
+        "only {voting} of the new validators would be voting (quorum {quorum}); first endorse and start a node for each new \
+         seat. A new owner can do that once it is added with --seats 0"
+    )]
+    Quorum {
+        /// New validators that would vote.
+        voting: usize,
+        /// Their quorum.
+        quorum: usize,
+    },
+    /// Validators would refuse the change.
+    #[error(transparent)]
+    Invalid(#[from] OwnerFault),
+    /// The signer is no owner.
+    #[error(
+        "the key is not that of an owner of this chain; `axolotl status --json` lists the owner keys"
+    )]
+    UnknownKey,
+    /// The signature does not verify.
+    #[error("the signature is not valid for this chain; sign with this chain's genesis.json")]
+    Signature,
+    /// Another owner has the node.
+    #[error("the node belongs to {owner}; give it a new key")]
+    Taken {
+        /// That owner.
+        owner: OwnerName,
+    },
+    /// The owner has revoked the node.
+    #[error("the node is revoked for good; give it a new key")]
+    Revoked,
+    /// The owner has as many registered nodes as endorsements are kept.
+    #[error(
+        "{owner} has {most} endorsed nodes, which is the limit; revoke one that is no longer used"
+    )]
+    TooMany {
+        /// The owner.
+        owner: OwnerName,
+        /// The limit.
+        most: usize,
+    },
+}
+
+impl From<OwnerRefusal> for Refusal {
+    fn from(why: OwnerRefusal) -> Self {
+        Self::Owners { why }
+    }
+}

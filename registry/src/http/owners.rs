@@ -1,0 +1,45 @@
+//! Calls about the owners of the seats.
+
+use axolotl_common::registry_api::{
+    EndorsementRequest, Notice, OwnerChange, PlanResponse, Problem,
+};
+use axum::{Json, extract::State, http::StatusCode};
+
+use super::{
+    Accepted, Api,
+    call::{Call, OperatorCall},
+    error::ApiError,
+};
+
+/// Propose a change of the owners
+///
+/// Signs a record, which takes effect once the owners of more than two thirds of the seats have approved it at a node.
+#[utoipa::path(
+    post, path = "/owners", tag = "operator", security(("admin" = [])), request_body = OwnerChange,
+    responses(
+        (status = 202, body = PlanResponse, description = "the record is signed"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 409, body = Problem, description = "the change does not fit the owners, would halt the chain, or a recovery is in progress"),
+        (status = 422, body = Problem, description = "invalid value, or a number of seats outside MIN_NODES to MAX_NODES"),
+    )
+)]
+pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accepted {
+    let answer = api.registry.change_owners(call.json()?).await?;
+    Ok((StatusCode::ACCEPTED, Json(answer)))
+}
+
+/// Endorse or revoke a node
+///
+/// Needs no token: the body is signed by an owner key. An endorsed node registers without a token too.
+#[utoipa::path(
+    post, path = "/endorsements", tag = "nodes", request_body = EndorsementRequest,
+    responses(
+        (status = 200, body = Notice, description = "the decision is stored"),
+        (status = 409, body = Problem, description = "not signed by an owner of this chain, or the node is revoked or another owner's"),
+        (status = 422, body = Problem, description = "invalid value"),
+    )
+)]
+pub(super) async fn endorse(State(api): State<Api>, call: Call) -> Result<Json<Notice>, ApiError> {
+    call.mutating()?;
+    Ok(Json(api.registry.endorse(call.json()?).await?))
+}
