@@ -61,6 +61,7 @@
 //! sign two decisions of one number ([`signers`]), and a store that learns the epochs that it lacks ([`rebuild`]).
 //! The length of the veto is modelled in [`veto`].
 //! [`pruning`] has the nodes that prune to a size budget.
+//! [`owners`] has a registry operator who also owns a seat.
 //! Registry replicas have two worlds: [`failover`] for their store, and [`late_calls`] for their runtime.
 //!
 //! # Properties
@@ -122,6 +123,7 @@ mod effects;
 pub mod failover;
 pub mod late_calls;
 pub mod lockout;
+pub mod owners;
 pub mod properties;
 pub mod pruning;
 pub mod rebuild;

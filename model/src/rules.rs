@@ -139,6 +139,26 @@ pub enum Mutant {
     RestartStops,
     /// A restart may name earlier validators.
     OldValidatorsReturn,
+    /// Any owner's endorsement gives a node any seat.
+    AnyOwnerEndorses,
+    /// A recovery seats nodes without an endorsement.
+    RecoveryUnendorsed,
+    /// A recovery may change the owners' shares.
+    RecoveryMovesSeats,
+    /// A restart needs no approval of owners.
+    RestartWithoutOwners,
+    /// The owner of one seat decides for all.
+    OneOwnerDecides,
+    /// The owners' approval of one record counts for any other.
+    ApprovalUnbound,
+    /// A revoked node gains a seat by its old endorsement.
+    RevocationIgnored,
+    /// A record may leave a revocation out.
+    RevocationDropped,
+    /// A record may leave the owners out.
+    OwnersDropped,
+    /// A placeholder may move to the seat of another owner.
+    VacancyMoves,
     /// Half of the offline keys decide.
     ThresholdOfHalf,
     /// A signer does not look at what it has signed before.
@@ -404,6 +424,11 @@ pub fn restart_stops(mutant: Mutant, is_approved: bool) -> bool {
 /// Returns whether a restart may give seats to keys or volumes of earlier validators.
 pub fn restart_names_old_validators(mutant: Mutant) -> bool {
     mutant == Mutant::OldValidatorsReturn
+}
+
+/// Returns whether the owners of `approving` of `n` seats may change the shares.
+pub fn owners_consent(mutant: Mutant, approving: usize, n: usize) -> bool {
+    3 * approving > 2 * n || (mutant == Mutant::OneOwnerDecides && approving > 0)
 }
 
 /// Returns whether a genesis may ask for `threshold` of `keys` offline keys, by the product's own check.

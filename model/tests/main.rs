@@ -4,6 +4,7 @@
 
 mod failover;
 mod lockout;
+mod owners;
 mod pruning;
 mod rebuild;
 mod recovery;
