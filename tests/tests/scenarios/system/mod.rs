@@ -6,6 +6,7 @@ mod cannot_heal;
 mod clients;
 mod clocks;
 mod conformance;
+mod consortium;
 mod disks;
 mod docker_basics;
 mod docker_comeback;

@@ -27,7 +27,7 @@ const OWN: &str = "docs/run-your-own.md";
 /// The page about what is lost or moves.
 const LOST: &str = "docs/disasters.md";
 
-fn section(page: &str, title: &str) -> anyhow::Result<Vec<Step>> {
+pub(super) fn section(page: &str, title: &str) -> anyhow::Result<Vec<Step>> {
     let text = std::fs::read_to_string(binaries::repository().join(page))?;
     let mut steps = steps(&text);
     for step in &steps {
@@ -50,7 +50,7 @@ fn words(text: &str) -> String {
 
 /// Does what a step says, where it is one of the usual kind: "machine 2", "machines 1 2 3 4", then
 /// nothing, "in the background", "until it succeeds", "says TEXT", "until it says TEXT".
-async fn follow(machines: &mut Machines, step: &Step) -> anyhow::Result<()> {
+pub(super) async fn follow(machines: &mut Machines, step: &Step) -> anyhow::Result<()> {
     let mark = step.mark.as_deref().unwrap_or_default();
     let rest = mark.strip_prefix("machine").context("no machine")?;
     let rest = rest.trim_start_matches('s').trim_start();
@@ -80,7 +80,7 @@ async fn follow(machines: &mut Machines, step: &Step) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn at(page: &str, step: &Step) -> String {
+pub(super) fn at(page: &str, step: &Step) -> String {
     format!("{page}:{}", step.line)
 }
 

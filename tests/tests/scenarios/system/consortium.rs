@@ -1,0 +1,218 @@
+//! docs/consortium.md as it stands, each node on a machine of its own. Then the validators of that chain fail.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use axolotl_common::registry_api::{Role, StatusResponse};
+use axolotl_tests::{Timers, document::Step, machines::Machines, wait};
+
+use super::own_machines::{at, follow, section};
+
+const PAGE: &str = "docs/consortium.md";
+/// Timeout for a change of the validators, a recovery included.
+const CHANGED: Duration = Duration::from_secs(120);
+/// The registry's machine.
+const REGISTRY: u8 = 9;
+
+struct Consortium {
+    machines: Machines,
+    /// The steps that start the chain, which later nodes repeat.
+    start: Vec<Step>,
+}
+
+fn numbers(text: &str) -> impl Iterator<Item = u8> {
+    text.split_whitespace().filter_map(|word| word.parse().ok())
+}
+
+/// Returns each voting node with its owner, as `node1:org1`, by owner.
+fn voters(status: &StatusResponse) -> String {
+    let voting = status.nodes.values().filter(|node| node.voting);
+    let mut voters: Vec<_> = voting
+        .map(|node| (node.owner.as_ref().map(ToString::to_string), &node.id))
+        .collect();
+    voters.sort();
+    let named = voters
+        .iter()
+        .map(|(owner, node)| format!("{node}:{}", owner.as_deref().unwrap_or("nobody")));
+    named.collect::<Vec<_>>().join(" ")
+}
+
+impl Consortium {
+    async fn status(&self) -> anyhow::Result<StatusResponse> {
+        let text = self.machines.run(REGISTRY, "axolotl status --json").await?;
+        Ok(serde_json::from_str(&text)?)
+    }
+
+    async fn until(
+        &self,
+        what: &str,
+        holds: impl Fn(&StatusResponse) -> bool,
+    ) -> anyhow::Result<StatusResponse> {
+        wait::until_polling(what, CHANGED, Duration::from_millis(300), async || {
+            let status = self.status().await?;
+            ensure!(
+                holds(&status),
+                "{}; {:?}; {:?}; {:?}",
+                voters(&status),
+                status.warnings,
+                status.plan,
+                status.recovery
+            );
+            Ok(status)
+        })
+        .await
+    }
+
+    /// Waits until exactly these nodes hold the seats and vote.
+    async fn seated(&self, expected: &str) -> anyhow::Result<StatusResponse> {
+        let seats = expected.split(' ').count();
+        let is_seated =
+            |status: &StatusResponse| voters(status) == expected && status.target_nodes == seats;
+        self.until(expected, is_seated).await
+    }
+
+    async fn spare_is_ready(&self, owner: &str) -> anyhow::Result<()> {
+        let has_one = |status: &StatusResponse| {
+            let mut owners = status.owners.iter();
+            owners.any(|found| found.name.to_string() == owner && found.spares == 1)
+        };
+        self.until(&format!("a spare of {owner}"), has_one)
+            .await
+            .map(drop)
+    }
+
+    async fn repeat(&mut self, step: u8, machine: u8) -> anyhow::Result<()> {
+        let block = match step {
+            1 => 0,
+            2 => 1,
+            _ => 3,
+        };
+        self.machines.run(machine, &self.start[block].text).await?;
+        match step {
+            4 => self.machines.start(machine, &self.start[4].text),
+            _ => Ok(()),
+        }
+    }
+
+    /// Has owners approve in turn. The record must still be waiting for each of them.
+    async fn approve(&self, owners: &str, script: &str) -> anyhow::Result<()> {
+        let script =
+            format!("RECORD=$(axolotl owner changes --json | jq -er last.record)\n{script}");
+        for owner in numbers(owners) {
+            let said = self.machines.until(owner, &script, CHANGED).await?;
+            ensure!(said.contains(&format!("Approved by org{owner}")), "{said}");
+        }
+        Ok(())
+    }
+
+    async fn follow(&mut self, title: &str) -> anyhow::Result<Vec<Step>> {
+        let steps = section(PAGE, title)?;
+        let mut approval = "";
+        for step in &steps {
+            let mark = step.mark.as_deref().unwrap_or_default();
+            let done = if mark.starts_with("step ") {
+                let mut numbers = numbers(mark);
+                let repeated = numbers.next().context("no step")?;
+                for machine in numbers {
+                    self.repeat(repeated, machine).await?;
+                }
+                Ok(())
+            } else if mark.starts_with("owners ") {
+                if !step.text.is_empty() {
+                    approval = &step.text;
+                }
+                self.approve(mark, approval).await
+            } else if mark == "node5 votes" {
+                let five = "node1:org1 node2:org2 node3:org3 node4:org4 node5:org5";
+                self.seated(five).await.map(drop)
+            } else if mark == "machine 9 in the background" {
+                let (name, value) = Timers::Short.variable();
+                self.machines
+                    .start(REGISTRY, &format!("export {name}={value}\n{}", step.text))
+            } else {
+                follow(&mut self.machines, step).await
+            };
+            done.with_context(|| at(PAGE, step))?;
+        }
+        Ok(steps)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
+    let mut chain = Consortium {
+        machines: Machines::connect(&[1, 2, 3, 4, 5, 11, 12, 13, REGISTRY]).await?,
+        start: section(PAGE, "Start the chain")?,
+    };
+    chain.follow("Start the chain").await?;
+    // Before there are spares, no slow heartbeat can cause a replacement that would void a proposal.
+    chain.follow("Change the owners").await?;
+    let before = chain
+        .seated("node1:org1 node2:org2 node3:org3 node5:org5")
+        .await?;
+    ensure!(before.owners.len() == 4, "{:?}", before.owners);
+    chain.machines.end(4).await?;
+    let spare = chain.follow("Add a spare").await?;
+
+    // The seat of org2 waits, although two other owners have a spare ready.
+    chain.spare_is_ready("org1").await?;
+    chain.spare_is_ready("org3").await?;
+    chain.machines.kill(2).await?;
+    let waits = |status: &StatusResponse| {
+        let mut warnings = status
+            .warnings
+            .iter()
+            .filter(|warning| warning.code == "seat_waits");
+        warnings.any(|warning| {
+            warning
+                .data
+                .as_ref()
+                .is_some_and(|data| data["owner"] == "org2")
+        })
+    };
+    let waiting = chain.until("the seat of org2 to wait", waits).await?;
+    let later = chain
+        .until("a new block", |status| status.height > waiting.height)
+        .await?;
+    ensure!(
+        waits(&later) && later.epoch == before.epoch,
+        "{}",
+        voters(&later)
+    );
+
+    chain.repeat(1, 12).await?;
+    chain.machines.run(2, &spare[1].text).await?;
+    chain.repeat(4, 12).await?;
+    let healed = chain
+        .seated("node1:org1 node12:org2 node3:org3 node5:org5")
+        .await?;
+    ensure!(!waits(&healed), "{:?}", healed.warnings);
+
+    let first = chain.machines.kill(1).await?;
+    chain.machines.kill(3).await?;
+    let recovered = chain
+        .seated("node11:org1 node12:org2 node13:org3 node5:org5")
+        .await?;
+    chain
+        .until("a new block", |status| status.height > recovered.height)
+        .await?;
+    let kind = "curl -sf http://localhost:9090/membership | jq -r '.records | max_by(.record.number).record.kind'";
+    let kind = chain.machines.run(REGISTRY, kind).await?;
+    ensure!(kind.trim() == "recovery", "{kind}");
+
+    // A validator that returns is its owner's spare, and replaces a revoked one.
+    chain.machines.start(1, &first)?;
+    let revoke = "cd ~/axolotl && . ./env.sh
+        axolotl owner revoke $(cut -d, -f2 spare.txt) --key owner.key --genesis data/genesis.json";
+    chain.machines.run(1, revoke).await?;
+    let last = chain
+        .seated("node1:org1 node12:org2 node13:org3 node5:org5")
+        .await?;
+    let revoked = last
+        .nodes
+        .values()
+        .find(|node| node.id.as_str() == "node11");
+    let is_out = revoked.is_some_and(|node| node.role != Role::Validator && node.owner.is_none());
+    ensure!(is_out, "{revoked:?}");
+    chain.machines.finish().await
+}
