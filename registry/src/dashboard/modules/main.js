@@ -105,5 +105,10 @@ const follower = new Follower({
 
 byId("language").value = current();
 byId("language").addEventListener("change", (changed) => speak(changed.target.value));
+// Following the link would change the fragment, and with it the view.
+document.querySelector(".skip").addEventListener("click", (clicked) => {
+  clicked.preventDefault();
+  byId("main").focus();
+});
 window.addEventListener("hashchange", () => open(false));
 speak(current());

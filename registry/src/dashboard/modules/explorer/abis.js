@@ -4,12 +4,12 @@
 /** @import { Contract } from "./artifacts.js" */
 /** @import { Request, View } from "./rpc.js" */
 import { el } from "../dom.js";
-import { number } from "../format.js";
+import { number, short } from "../format.js";
 import { AbiError, readContracts, readText } from "./artifacts.js";
-import { ADDRESS } from "./hex.js";
+import { ADDRESS, checksummed } from "./hex.js";
 import { keccak } from "./keccak.js";
 import { add, contracts, remove } from "./library.js";
-import { addressLink, card, heading, listing, note } from "./parts.js";
+import { card, heading, listing, note } from "./parts.js";
 import { phrase, t } from "./texts.js";
 import { untrusted } from "./untrusted.js";
 
@@ -49,7 +49,7 @@ function contractTable(drop) {
   const button = (key, removed) => el("button", { type: "button", class: "quiet", click: () => drop(removed) }, t(key));
   const rows = all.map((contract) => [
     untrusted(contract.name),
-    contract.address ? addressLink(contract.address) : t("any_contract"),
+    contract.address ? el("a", { href: `#/address/${contract.address}`, class: "mono" }, short(checksummed(contract.address))) : t("any_contract"),
     number(contract.abi.length),
     button("remove", [contract]),
   ]);

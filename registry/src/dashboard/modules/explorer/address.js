@@ -8,7 +8,7 @@ import { el, pairs } from "../dom.js";
 import { number } from "../format.js";
 import { quantity, size } from "./hex.js";
 import { rowOf, transactionTable } from "./lists.js";
-import { PAGE, beyond, pageByPosition } from "./paging.js";
+import { PAGE, beyond, compare, pageByPosition } from "./paging.js";
 import { addressLink, badge, bytes, card, ether, heading, note, transactionLink } from "./parts.js";
 import { orProblem } from "./rpc.js";
 import { phrase, t } from "./texts.js";
@@ -32,16 +32,23 @@ async function older(gateway, address, cursor, limit) {
   return { rows: found.transactions.map((transaction) => rowOf(transaction)), completeFrom: completeFrom > 1 ? completeFrom : undefined };
 }
 
+/** The rest of the blocks that were read last. One block may fill many pages, and is requested once for them. */
+let ahead = { address: "", rows: /** @type {Row[]} */ ([]) };
+
 /** Reads the history forwards, in whole blocks. @param {Gateway} gateway @param {string} address @param {Range} range @returns {Promise<Found<Row>>} */
 async function newer(gateway, address, range) {
+  const { cursor } = range;
+  const known = ahead.address === address && cursor ? ahead.rows.findIndex((row) => compare(row.position, cursor) === 0) : -1;
+  if (known >= 0 && ahead.rows.length - known > PAGE + 1) return { rows: ahead.rows.slice(known + 1) };
   const { completeFrom } = await older(gateway, address, null, 1);
-  let after = Math.max(range.cursor?.[0] ?? 0, completeFrom ?? 1) - 1;
+  let after = Math.max(cursor?.[0] ?? 0, completeFrom ?? 1) - 1;
   /** @type {Row[]} */
   let rows = [];
   for (;;) {
     /** @type {{txs: Transaction[], receipts: Receipt[], firstPage: boolean}} */
     const { txs, receipts, firstPage } = await gateway.call("ots_searchTransactionsAfter", address, after, PAGE + 1);
     rows = rows.concat(beyond(txs.map((transaction, at) => rowOf(transaction, receipts[at])), range));
+    ahead = { address, rows };
     if (firstPage || !txs.length || rows.length > PAGE) return { rows, completeFrom };
     after = Number(txs[0].blockNumber);
   }

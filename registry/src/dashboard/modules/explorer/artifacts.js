@@ -60,12 +60,20 @@ function search(node, name, levels) {
   return Object.entries(node.contracts ?? node).flatMap(([key, inner]) => search(inner, baseName(key), levels - 1));
 }
 
+/** Finds the ABI in what solc printed for one contract. @param {string} text @param {string} name @returns {Candidate[]} */
+function printed(text, name) {
+  /** @param {string} title */
+  const after = (title) => text.split(title)[1]?.split(/^[A-Z]/m)[0];
+  const [abi, metadata] = [after("Contract JSON ABI"), after("Metadata:")];
+  return abi ? [{ name, abi }] : metadata ? search(json(metadata), name, 2) : [];
+}
+
 /** @param {string} text @param {string} name @returns {Candidate[]} */
 function candidates(text, name) {
   if (!text) throw new AbiError("abi_empty");
-  // `solc --abi` prints a heading before each contract.
-  const printed = [...text.matchAll(/^======= (.{1,500}) =======\r?\n(?:[^[=\r\n].*\r?\n){0,8}(\[.*\])\r?$/gm)];
-  if (printed.length) return printed.map(([, path, abi]) => ({ name: baseName(path), abi }));
+  // solc prints a heading for each contract, and a title before each of its outputs.
+  const [, ...sections] = text.split(/^======= (.{1,500}) =======$/m);
+  if (sections.length) return sections.flatMap((path, at) => (at % 2 ? [] : printed(sections[at + 1], baseName(path))));
   if (/^(╭|\+-|\| *Type)/.test(text)) throw new AbiError("abi_table");
   if (/^(function|event|error) /.test(text)) return [{ name, abi: text.split("\n").filter((line) => line.trim()) }];
   const document = json(text);

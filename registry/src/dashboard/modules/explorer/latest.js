@@ -24,8 +24,8 @@ let latest = { hash: "", rows: /** @type {Row[]} */ ([]) };
 const readBlocks = (gateway, heights) => gateway.all(heights.map((height) => ["eth_getBlockByNumber", quantity(height), false]));
 
 /** Finds transactions; the fee history tells which blocks are not empty. @param {Gateway} gateway @param {Range} range */
-const findTransactions = async (gateway, range) =>
-  scan(gateway, range, { ...SEARCH, oldest: await oldestBlock(gateway) }, async (from, to) => {
+const findTransactions = (gateway, range) =>
+  scan(gateway, range, SEARCH, async (from, to) => {
     /** @type {{oldestBlock: string, gasUsedRatio?: number[]}} */
     const history = await gateway.call("eth_feeHistory", quantity(to - from + 1), quantity(to), []);
     const used = (history.gasUsedRatio ?? []).flatMap((ratio, at) => (ratio ? [Number(history.oldestBlock) + at] : []));
@@ -53,14 +53,15 @@ async function latestTransactions(gateway, blocks) {
 
 /** @param {Request} request @returns {Promise<View>} */
 export async function latestView({ gateway, blocks }) {
-  const [chainId, baseFee, pool] = await gateway.all([["eth_chainId"], ["eth_baseFee"], ["txpool_status"]]);
+  // GATEWAY_METHODS may exclude the pool.
+  const [[chainId, baseFee], [pool]] = await Promise.all([gateway.all([["eth_chainId"], ["eth_baseFee"]]), gateway.each("txpool_status", [[]])]);
   /** @type {Block[]} */
-  const newest = blocks.newest.length ? [...blocks.newest] : [await gateway.call("eth_getBlockByNumber", "latest", false)];
+  const newest = blocks.newest.length ? [...blocks.newest] : (await findBlocks(gateway, { cursor: null, isOlder: true })).rows.map((row) => row.block);
   const rows = await latestTransactions(gateway, newest);
   const figures = {
     latest_block: blockLink(newest[0].number),
     base_fee: gwei(baseFee),
-    in_pool: el("a", { href: "#/pool" }, number(Number(pool.pending) + Number(pool.queued))),
+    in_pool: pool ? el("a", { href: "#/pool" }, number(Number(pool.pending) + Number(pool.queued))) : "–",
     chain_id: String(BigInt(chainId)),
   };
   /** @param {string} list */
@@ -86,12 +87,19 @@ export async function transactionsView({ gateway, query }) {
 
 /** @param {Gateway} gateway @param {Range} range */
 async function findBlocks(gateway, range) {
-  const [head, oldest] = await Promise.all([gateway.call("eth_blockNumber").then(Number), oldestBlock(gateway)]);
-  const start = range.isOlder ? Math.min(range.cursor?.[0] ?? head, head) : Math.max(range.cursor?.[0] ?? 0, oldest);
-  const heights = Array.from({ length: PAGE + 2 }, (_, step) => start + (range.isOlder ? -step : step));
-  const blocks = await readBlocks(gateway, heights.filter((height) => height >= oldest && height <= head));
-  const rows = blocks.filter(Boolean).map((block) => ({ position: /** @type {[number, number]} */ ([Number(block.number), 0]), block }));
-  return { rows: beyond(rows, range), completeFrom: oldest > 1 ? oldest : undefined };
+  const head = Number(await gateway.call("eth_blockNumber"));
+  /** @param {number} oldest */
+  const read = async (oldest) => {
+    const start = range.isOlder ? Math.min(range.cursor?.[0] ?? head, head) : Math.max(range.cursor?.[0] ?? 0, oldest);
+    const heights = Array.from({ length: PAGE + 2 }, (_, step) => start + (range.isOlder ? -step : step));
+    const blocks = await readBlocks(gateway, heights.filter((height) => height >= oldest && height <= head));
+    const rows = blocks.filter(Boolean).map((block) => ({ position: /** @type {[number, number]} */ ([Number(block.number), 0]), block }));
+    return { rows: beyond(rows, range), completeFrom: oldest };
+  };
+  return read(0).catch(async (error) => {
+    if (error?.reason !== "block_not_held") throw error;
+    return read(await oldestBlock(gateway));
+  });
 }
 
 /** @param {Request} request @returns {Promise<View>} */

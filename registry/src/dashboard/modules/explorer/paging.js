@@ -43,17 +43,16 @@ export function beyond(rows, { cursor, isOlder }) {
 /**
  * Searches windows of blocks until it has more than a page of rows, or has used its requests.
  * @template {{position: Position}} Row
- * @param {Gateway} gateway @param {Range} range @param {{maxWidth: number, requests: number, oldest?: number}} limits
+ * @param {Gateway} gateway @param {Range} range @param {{maxWidth: number, requests: number}} limits
  * @param {(from: number, to: number) => Promise<Row[]>} read @returns {Promise<Found<Row>>}
  */
-export async function scan(gateway, range, { maxWidth, requests, oldest = 1 }, read) {
+export async function scan(gateway, range, { maxWidth, requests }, read) {
   const { cursor, isOlder } = range;
   const head = Number(await gateway.call("eth_blockNumber"));
   let [low, high] = isOlder ? [1, Math.min(cursor?.[0] ?? head, head)] : [Math.max(cursor?.[0] ?? 1, 1), head];
   let width = GROWTH;
   /** @type {Found<Row>} */
   const found = { rows: [] };
-  if (oldest > low) low = found.completeFrom = oldest;
   for (let left = requests; low <= high && found.rows.length <= PAGE; left--) {
     if (left === 0) return { ...found, resume: found.rows.at(-1)?.position ?? (isOlder ? [high + 1, -1] : [low, -1]) };
     const [from, to] = isOlder ? [Math.max(low, high - width + 1), high] : [low, Math.min(high, low + width - 1)];
@@ -73,7 +72,10 @@ export async function scan(gateway, range, { maxWidth, requests, oldest = 1 }, r
   return found;
 }
 
-/** Returns the oldest block that a node has not pruned. @param {Gateway} gateway */
+/**
+ * Returns the oldest block of one node. Another node may have more, so it counts only after the gateway has refused a block.
+ * @param {Gateway} gateway
+ */
 export const oldestBlock = async (gateway) => Number((await gateway.call("eth_capabilities")).blocks.oldestBlock);
 
 /** @param {string | null} text @returns {Position | null} */
@@ -110,20 +112,23 @@ export async function pageByPosition(query, find, render, empty) {
   const found = await find({ cursor, isOlder });
   const rows = found.rows.slice(0, PAGE);
   const onward = found.rows.length > PAGE ? rows[PAGE - 1].position : found.resume;
-  const back = cursor && compare(cursor, START) ? (rows[0]?.position ?? [cursor[0], Math.max(-1, cursor[1] + (isOlder ? -1 : 1))]) : null;
+  const isEnd = !cursor || compare(cursor, START) === 0;
+  const back = isEnd ? undefined : rows[0]?.position;
   const [newer, older] = isOlder ? [back, onward] : [onward, back];
+  // An empty page has no row to turn back from, but still links to the end that the reader came from.
+  const [hasNewer, hasOlder] = isOlder ? [!isEnd, Boolean(onward)] : [Boolean(onward), !isEnd];
   if (!isOlder) rows.reverse();
   const [first, last] = [rows.at(-1), rows[0]].map((row) => number(row?.position[0] ?? 0));
   const links = pager(rows.length ? t(first === last ? "in_block" : "in_blocks", { first, last }) : "", [
-    ["newest", newer ? {} : null],
+    ["newest", hasNewer ? {} : null],
     ["newer", newer ? { after: newer.join(".") } : null],
     ["older", older ? { before: older.join(".") } : null],
-    ["oldest", older ? { after: START.join(".") } : null],
+    ["oldest", hasOlder ? { after: START.join(".") } : null],
   ]);
   return [
-    newer || older ? links : null,
-    rows.length ? await render(rows) : note(t(found.resume ? "none_so_far" : empty)),
-    found.completeFrom && !older ? note(t("complete_from", { height: number(found.completeFrom) })) : null,
+    hasNewer || hasOlder ? links : null,
+    rows.length ? await render(rows) : note(t(found.resume ? "none_so_far" : isEnd ? empty : "no_further")),
+    found.completeFrom && !hasOlder ? note(t("complete_from", { height: number(found.completeFrom) })) : null,
   ];
 }
 

@@ -74,7 +74,7 @@ export function addressLink(address, { isWhole = false, own } = {}) {
   const label = name && !isWhole ? untrusted(name, 20) : el("span", { class: "mono" }, isWhole ? text : short(text));
   const link = el(address === own ? "span" : "a", { href: address === own ? null : `#/address/${address}`, class: "address", title: text }, label);
   link.style.setProperty("--hue", Number.parseInt(address.slice(-6), 16) % 360);
-  return isWhole ? el("span", {}, link, copyButton(text), name ? el("span", { class: "badge" }, untrusted(name)) : null) : link;
+  return isWhole ? el("span", { class: "whole" }, link, copyButton(text), name ? el("span", { class: "badge" }, untrusted(name)) : null) : link;
 }
 
 /** Writes an amount exactly, with the separators of the page's language. @param {string | bigint} value @param {number} decimals */

@@ -3,7 +3,7 @@
 
 export const texts = {
   explorer: "Explorer", latest: "Latest", blocks: "Blocks", transactions: "Transactions", pool: "Pool", abis: "ABIs",
-  find: "Block, transaction or address", search: "Search", loading: "Loading …", copy: "Copy", copied: "Copied", details: "Details", raw: "Raw data",
+  find: "Block, transaction or address", search: "Search", loading: "Loading …", copy: "Copy", copied: "Copied", close: "Close", details: "Details", raw: "Raw data",
   not_understood: "Enter a block number, a hash of 64 hexadecimal digits, or an address of 40.",
 
   no_gateway: "The gateway at {url} does not respond, or does not allow this origin. Is axolotl gateway running? Its RPC_CORS lists the allowed origins.",
@@ -15,7 +15,7 @@ export const texts = {
 
   pages: "Pages", newest: "Newest", newer: "Newer", older: "Older", oldest: "Oldest", first: "First", previous: "Previous", next: "Next", last: "Last",
   rows: "{first}–{last} of {total}", in_block: "Block {first}", in_blocks: "Blocks {first} to {last}",
-  none_so_far: "Nothing in the blocks searched so far. The next page continues the search.",
+  none_so_far: "Nothing in the blocks searched so far. The next page continues the search.", no_further: "The list has no rows beyond this point.",
   complete_from: "This list starts at block {height}: earlier blocks were pruned or not indexed.",
   show_more: "Show more ({count} left)", show_bytes: "Show all {count} bytes", more: "{count} more",
 

@@ -3,7 +3,7 @@
 
 export const texts = {
   explorer: "Tra cứu", latest: "Mới nhất", blocks: "Khối", transactions: "Giao dịch", pool: "Hàng chờ", abis: "ABI",
-  find: "Khối, giao dịch hoặc địa chỉ", search: "Tìm", loading: "Đang tải …", copy: "Sao chép", copied: "Đã sao chép", details: "Chi tiết", raw: "Dữ liệu thô",
+  find: "Khối, giao dịch hoặc địa chỉ", search: "Tìm", loading: "Đang tải …", copy: "Sao chép", copied: "Đã sao chép", close: "Đóng", details: "Chi tiết", raw: "Dữ liệu thô",
   not_understood: "Hãy nhập số khối, mã băm 64 chữ số thập lục phân, hoặc địa chỉ 40 chữ số.",
 
   no_gateway: "Gateway tại {url} không phản hồi, hoặc không cho phép origin này. axolotl gateway có đang chạy không? RPC_CORS của nó liệt kê các origin được phép.",
@@ -15,7 +15,7 @@ export const texts = {
 
   pages: "Phân trang", newest: "Mới nhất", newer: "Mới hơn", older: "Cũ hơn", oldest: "Cũ nhất", first: "Đầu", previous: "Trước", next: "Sau", last: "Cuối",
   rows: "{first}–{last} trên {total}", in_block: "Khối {first}", in_blocks: "Khối {first} đến {last}",
-  none_so_far: "Chưa thấy gì trong các khối đã tìm. Trang kế tiếp sẽ tìm tiếp.",
+  none_so_far: "Chưa thấy gì trong các khối đã tìm. Trang kế tiếp sẽ tìm tiếp.", no_further: "Danh sách không còn dòng nào sau vị trí này.",
   complete_from: "Danh sách bắt đầu từ khối {height}: các khối trước đó đã bị xóa bớt hoặc chưa được lập chỉ mục.",
   show_more: "Xem thêm (còn {count})", show_bytes: "Xem toàn bộ {count} byte", more: "và {count} mục khác",
 

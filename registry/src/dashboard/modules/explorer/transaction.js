@@ -10,7 +10,7 @@ import { authorizationList } from "./authorizations.js";
 import { findBlockView } from "./block.js";
 import { size } from "./hex.js";
 import { decodeData, decodeEvent } from "./library.js";
-import { addressLink, aside, badge, blockLink, bytes, card, dated, ether, folded, fullHash, gasBar, gwei, heading, stepwise } from "./parts.js";
+import { addressLink, aside, badge, blockLink, bytes, card, dated, ether, folded, fullHash, gasBar, gwei, heading, note, stepwise } from "./parts.js";
 import { findWaiting, waitingBadge, whyWaiting } from "./pool.js";
 import { orProblem } from "./rpc.js";
 import { hasText, phrase, t } from "./texts.js";
@@ -85,9 +85,25 @@ async function inputOf(gateway, { input, to }) {
   return decoded ? [described(decoded), folded(t("raw"), raw)] : [raw, abiHint(to)];
 }
 
+/**
+ * Returns a card that fills itself, and a promise of the filled card.
+ * @param {Gateway} gateway @param {string} key @param {Promise<Node | Node[]>} content
+ */
+function section(gateway, key, content) {
+  const loading = note(t("loading"));
+  const element = el("section", { class: "card", "data-section": key, "aria-busy": "true" }, el("h2", {}, t(key)), loading);
+  const filled = orProblem(gateway, content).then((parts) => {
+    loading.replaceWith(...[parts].flat());
+    element.removeAttribute("aria-busy");
+    return element;
+  });
+  return { element, filled };
+}
+
 /** Returns the view of a hash that no pool or block holds. It is live: a wallet's link may be faster than the network. @param {Request} request @returns {Promise<View>} */
 async function missingView(request) {
-  const block = await findBlockView(request);
+  // The hash may be a block's.
+  const block = await findBlockView(request).catch(() => null);
   if (block) return block;
   const [dropped] = await request.gateway.each("txpool_dropped", [[request.id]]);
   const why = dropped && (hasText(`dropped_${dropped.reason}`) ? t(`dropped_${dropped.reason}`) : untrusted(dropped.message));
@@ -107,22 +123,17 @@ export async function transactionView(request) {
   const trace = receipt && gateway.call("debug_traceTransaction", id, { tracer: "callTracer" });
   const isReverted = receipt !== null && !Number(receipt.status);
   const transfers = receipt?.logs.flatMap((log) => transferOf(log) ?? []) ?? [];
-  /** @param {string} key @param {Promise<import("./parts.js").Content>} content */
-  const section = async (key, content) => {
-    const made = card(t(key), await orProblem(gateway, content));
-    made.dataset.section = key;
-    return made;
-  };
-  const [waiting, error, ...sections] = await Promise.all([
+  const [waiting, ...sections] = await Promise.all([
     // The transaction is worth showing without the reason.
     receipt ? null : findWaiting(gateway, transaction).catch(() => null),
-    trace && isReverted ? section("error", failure(gateway, transaction, trace)) : null,
-    transfers.length ? section("transfers", transferList(gateway, transfers)) : null,
-    transaction.authorizationList ? section("authorizations", authorizationList(gateway, transaction.authorizationList)) : null,
-    size(transaction.input) ? section("input", inputOf(gateway, transaction)) : null,
-    trace && section("calls", trace.then((root) => callList(gateway, root))),
-    receipt?.logs.length ? section("logs", stepwise(el("ol", { class: "entries" }), receipt.logs, (some) => some.map(logItem))) : null,
+    transfers.length ? section(gateway, "transfers", transferList(gateway, transfers)).filled : null,
+    transaction.authorizationList ? section(gateway, "authorizations", authorizationList(gateway, transaction.authorizationList)).filled : null,
+    size(transaction.input) ? section(gateway, "input", inputOf(gateway, transaction)).filled : null,
+    // A trace executes the block again, which can take seconds: the page does not wait for it.
+    trace && section(gateway, "calls", trace.then((root) => callList(gateway, root))).element,
+    receipt?.logs.length ? section(gateway, "logs", stepwise(el("ol", { class: "entries" }), receipt.logs, (some) => some.map(logItem))).filled : null,
   ]);
+  const error = trace && isReverted ? section(gateway, "error", failure(gateway, transaction, trace)).element : null;
   const outcome = isReverted ? badge(t("reverted"), "bad") : badge(t("succeeded"), "good");
   const status = receipt ? outcome : waiting ? waitingBadge(waiting) : badge(t("pending"));
   const why = waiting && el("p", { class: "notice", role: "status" }, whyWaiting(waiting));

@@ -6,7 +6,7 @@
 import { el } from "../dom.js";
 import { size } from "./hex.js";
 import { decodeData } from "./library.js";
-import { addressLink, aside, bytes, note } from "./parts.js";
+import { addressLink, aside, bytes, folded, note } from "./parts.js";
 import { hasText, phrase, t } from "./texts.js";
 import { untrusted } from "./untrusted.js";
 
@@ -48,5 +48,5 @@ export function revertData(output, address) {
   // The error may stem from any contract that was called.
   if (!decoded) return el("div", {}, bytes(output, t("error")), abiHint(null));
   const panic = decoded.entry.signature === "Panic(uint256)" ? `panic_${Number(decoded.values[0].text).toString(16)}` : "";
-  return el("div", {}, described(decoded), hasText(panic) ? el("p", {}, t(panic)) : null);
+  return el("div", {}, described(decoded), hasText(panic) ? el("p", {}, t(panic)) : null, folded(t("raw"), bytes(output, t("error"))));
 }

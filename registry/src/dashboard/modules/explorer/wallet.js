@@ -37,8 +37,9 @@ export async function addToWallet(gateway, panel) {
     [t("currency"), fullHash("ETH")],
     [t("explorer_url"), fullHash(explorer)],
   ]);
+  const close = el("button", { type: "button", class: "quiet", click: () => panel.replaceChildren() }, t("close"));
   /** @param {string} tone @param {import("./parts.js").Content} text */
-  const show = (tone, text) => panel.replaceChildren(card(t("add_to_wallet"), settings, el("p", { class: `notice ${tone}` }, text)));
+  const show = (tone, text) => panel.replaceChildren(card([t("add_to_wallet"), close], settings, el("p", { class: `notice ${tone}` }, text)));
   const wallet = provider();
   if (!wallet) return show("", t("no_wallet"));
   show("", t("confirm_in_wallet"));
