@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -23,8 +24,8 @@ def browser():
         browser.close()
 
 
-@pytest.fixture
-def open_page(browser):
+@contextmanager
+def pages(browser):
     """Opens pages; none of them may log an error, except for refusals that a test expects."""
     errors, interrupted, contexts = [], [], []
 
@@ -59,6 +60,12 @@ def open_page(browser):
     for context in contexts:
         context.close()
     assert not errors, errors
+
+
+@pytest.fixture
+def open_page(browser):
+    with pages(browser) as open_one:
+        yield open_one
 
 
 def picture(page, name):

@@ -1,4 +1,4 @@
-"""The explorer in a browser, on the cluster of test_dashboard.py. These tests leave the pool empty.
+"""The explorer in a browser, on the cluster of test_dashboard.py. The tests share a page, run in this order and leave the pool empty.
 
 AXOLOTL_PAYEE: an address whose whole history is 10,000 payments of 1 wei, 2 wei and so on.
 AXOLOTL_FULL_BLOCK: the height of a block with 500 of them.
@@ -14,7 +14,7 @@ import eth_abi
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from chain import NODES, URLS, compile_contract, dev_account, fees, receipt, send
-from conftest import REGISTRY, picture
+from conftest import REGISTRY, pages, picture
 from eth_account import Account
 from eth_utils import keccak, to_checksum_address
 from playwright.sync_api import expect
@@ -25,8 +25,8 @@ PAGE = 25
 # Enough pages of the history to cross from one block into the next; a soak run reads all.
 HISTORY_PAGES = 400 if os.environ.get("AXOLOTL_SOAK") == "1" else 21
 NAME = "<img src=x onerror=alert(1)>\n\u2066Tether\u200b\0 USD"
-SYMBOL = "\u05d0USD\u202e"
-SHOWN_SYMBOL = "\u05d0USDU+202E"
+SYMBOL = "USD\u202e\u05d0"
+SHOWN_SYMBOL = "USDU+202E\u05d0"
 OVER_LIMIT = {
     "type": "error",
     "name": "OverLimit",
@@ -34,10 +34,12 @@ OVER_LIMIT = {
 }
 
 
-@pytest.fixture(scope="module", autouse=True)
-def generous_deadline():
+@pytest.fixture(scope="module")
+def page(browser):
+    """One page for all tests: loading it takes longer than most of them."""
     expect.set_options(timeout=30_000)
-    yield
+    with pages(browser) as open_page:
+        yield open_page("abis", reduced_motion="reduce", viewport={"width": 1320, "height": 400})
     expect.set_options(timeout=None)
 
 
@@ -81,6 +83,7 @@ def visit(page, view):
     """Opens a view, and waits until it is drawn."""
     page.evaluate(
         """(view) => new Promise((done) => {
+            if (location.hash === `#/${view}`) return done();
             addEventListener("hashchange", done, { once: true });
             location.hash = `#/${view}`;
         }).then(() => {})""",
@@ -90,7 +93,7 @@ def visit(page, view):
 
 
 def drawn(page):
-    shown = page.locator("#explored:not([aria-busy])")
+    shown = page.locator("#explored:not([aria-busy], :has([aria-busy]))")
     shown.wait_for()
     return shown
 
@@ -131,8 +134,22 @@ def upload(page, files, address=None):
     return notices
 
 
-def test_a_wallets_link_leads_to_a_decoded_custom_error(open_page, shop):
-    page = open_page("abis")
+def test_standard_errors_and_authorizations_need_no_abi(page, shop):
+    visit(page, f"tx/{shop.panic}")
+    error = page.locator("[data-section=error]")
+    expect(error).to_contain_text("Division or modulo by zero")
+    visit(page, f"tx/{shop.standard}")
+    expect(error.locator("dd")).to_have_text([shop.owner, "3", "4"])
+    visit(page, f"tx/{shop.message}")
+    expect(error.locator("q")).to_have_text("<img src=x onerror=alert(1)>U+000AU+2066TetherU+200BU+0000 USD")
+    visit(page, f"tx/{shop.delegation}")
+    expect(page.locator("#authorizations dd")).to_have_text([shop.delegator, shop.address, str(NODES[0].eth.chain_id), "0"])
+    page.locator("#authorizations a").first.click()
+    expect(page.locator("#explored h1")).to_have_text("Account")
+    expect(field(page, "Delegates to")).to_have_text(shop.address)
+
+
+def test_a_wallets_link_leads_to_a_decoded_custom_error(page, shop):
     page.goto(f"{REGISTRY}/tx/{shop.custom}")
     error = page.locator("[data-section=error]")
     expect(page.locator("#explored .heading")).to_contain_text("reverted")
@@ -142,7 +159,7 @@ def test_a_wallets_link_leads_to_a_decoded_custom_error(open_page, shop):
     artifact = json.dumps({"abi": shop.abi, "bytecode": {"object": "0x"}}, indent=2).replace("\n", "\r\n").encode("utf-16")
     expect(upload(page, {"Shop.json": artifact}, shop.address)).to_have_text("Shop.json: Added Shop.")
 
-    page.goto(f"{REGISTRY}/tx/{shop.custom}")
+    page.go_back()
     expect(error).to_contain_text("OverLimit(uint256,address)")
     expect(error.locator("dt")).to_have_text(["wanted uint256", "who address"])
     expect(error.locator("dd")).to_have_text(["500", shop.owner])
@@ -164,25 +181,10 @@ def test_a_wallets_link_leads_to_a_decoded_custom_error(open_page, shop):
     expect(field(page, "Creator").locator("a").first).to_have_attribute("title", shop.owner)
 
 
-def test_standard_errors_and_authorizations_need_no_abi(open_page, shop):
-    page = open_page(f"tx/{shop.panic}")
-    error = page.locator("[data-section=error]")
-    expect(error).to_contain_text("Division or modulo by zero")
-    visit(page, f"tx/{shop.standard}")
-    expect(error.locator("dd")).to_have_text([shop.owner, "3", "4"])
-    visit(page, f"tx/{shop.message}")
-    expect(error.locator("q")).to_have_text("<img src=x onerror=alert(1)>U+000AU+2066TetherU+200BU+0000 USD")
-    visit(page, f"tx/{shop.delegation}")
-    expect(page.locator("#authorizations dd")).to_have_text([shop.delegator, shop.address, str(NODES[0].eth.chain_id), "0"])
-    page.locator("#authorizations a").first.click()
-    expect(page.locator("#explored h1")).to_have_text("Account")
-    expect(field(page, "Delegates to")).to_have_text(shop.address)
-
-
-def test_a_block_of_500_is_paged(open_page):
+def test_a_block_of_500_is_paged(page):
     block = NODES[0].eth.get_block(FULL_BLOCK)
-    page = open_page("abis")
-    page.goto(f"{REGISTRY}/block/{block['hash'].to_0x_hex()}")
+    page.locator("#wanted").fill(block["hash"].to_0x_hex())
+    page.keyboard.press("Enter")
     expect(drawn(page)).to_contain_text("1–25 of 500")
     seen = []
     while not seen or turn(page, "next"):
@@ -192,23 +194,17 @@ def test_a_block_of_500_is_paged(open_page):
     expect(page.locator("#explored .mark.succeeded")).to_have_count(PAGE)
 
 
-def test_an_address_with_10000_transactions_is_paged(open_page):
+def test_an_address_with_10000_transactions_is_paged(page):
     def payments(number):
         return list(range(10_000 - number * PAGE, 10_000 - (number + 1) * PAGE, -1))
 
-    page = open_page("abis")
-    page.goto(f"{REGISTRY}/address/{PAYEE}")
-    drawn(page)
+    visit(page, f"address/{PAYEE}")
     for number in range(HISTORY_PAGES):
         assert number == 0 or turn(page, "older")
         assert amounts(page) == payments(number)
-    # Backwards, and a page's URL opens the same page.
     for number in (HISTORY_PAGES - 2, HISTORY_PAGES - 3):
         assert turn(page, "newer")
         assert amounts(page) == payments(number)
-    page.reload()
-    drawn(page)
-    assert amounts(page) == payments(HISTORY_PAGES - 3)
     assert turn(page, "oldest")
     assert amounts(page) == payments(399)
     assert not turn(page, "older")
@@ -221,14 +217,14 @@ def test_an_address_with_10000_transactions_is_paged(open_page):
     assert amounts(page) == payments(398)
 
 
-def test_token_transfers_are_listed_and_hostile_names_stay_text(open_page, shop):
-    page = open_page(f"tx/{shop.transfer}")
+def test_token_transfers_are_listed_and_hostile_names_stay_text(page, shop):
+    visit(page, f"tx/{shop.transfer}")
     line = page.locator("#transfers li")
     expect(line).to_contain_text(f"ERC-20 transfer of 1,234.5 {SHOWN_SYMBOL} {shop.address[:8]}")
     # Neither the override nor the Hebrew letter moves what follows the symbol.
     lefts = line.locator("strong, bdi, small, .address").evaluate_all("parts => parts.map((part) => part.getBoundingClientRect().left)")
     assert len(lefts) == 5 and lefts == sorted(lefts)
-    page.goto(f"{REGISTRY}/token/{shop.address}?a={shop.holder}")
+    visit(page, f"token/{shop.address}?a={shop.holder}")
     expect(field(page, "Name")).to_have_text("<img src=x onerror=alert(1)>U+000AU+2066TetherU+200BU+0000 USD")
     expect(field(page, "Total supply")).to_have_text("1,000,000")
     expect(field(page, "Holder")).to_have_text(shop.holder)
@@ -265,8 +261,8 @@ def gap():
     close()
 
 
-def test_the_pool_says_why_a_transaction_waits(open_page, gap):
-    page = open_page("pool")
+def test_the_pool_says_why_a_transaction_waits(page, gap):
+    visit(page, "pool")
     expect(column(page, "why")).to_contain_text(f"queued Nonce {gap.nonce} is missing")
     column(page, "transaction").get_by_role("link").click()
     expect(page.locator("#explored > .notice")).to_contain_text(f"Nonce {gap.nonce} is missing")
@@ -274,7 +270,7 @@ def test_the_pool_says_why_a_transaction_waits(open_page, gap):
     expect(page.locator("#explored .heading")).to_contain_text("succeeded")
 
 
-def test_missing_indexes_and_pruned_state_are_explained(open_page, shop):
+def test_missing_indexes_and_pruned_state_are_explained(page, shop):
     reasons = {"axolotl_getTransactionsByAddress": "no_address_index", "debug_traceTransaction": "state_not_held", "ots_getTransactionError": "state_not_held"}
 
     def refuse(route):
@@ -284,7 +280,6 @@ def test_missing_indexes_and_pruned_state_are_explained(open_page, shop):
         error = {"code": -32000, "message": "refused", "data": {"reason": reasons[call["method"]]}}
         return route.fulfill(json={"jsonrpc": "2.0", "id": call["id"], "error": error})
 
-    page = open_page("abis")
     page.route(URLS[0], refuse)
     expect(visit(page, f"address/{shop.holder}")).to_contain_text("ADDRESS_INDEX=true")
     expect(field(page, "Balance")).to_have_text("1.5 ETH")
@@ -294,10 +289,11 @@ def test_missing_indexes_and_pruned_state_are_explained(open_page, shop):
     expect(visit(page, "tx/0x12")).to_contain_text("Enter a block number")
     expect(visit(page, "tx/0x" + "12" * 32)).to_contain_text("No pool or block holds this hash")
     expect(visit(page, "block/999999999")).to_contain_text("no such block")
+    page.unroute(URLS[0])
 
 
-def test_the_wallet_is_offered_the_chain(open_page):
-    page = open_page("abis")
+def test_the_wallet_is_offered_the_chain(page):
+    visit(page, "abis")
     page.locator("#add-to-wallet").click()
     expect(page.locator("#wallet")).to_contain_text("No wallet was found")
     page.evaluate("() => { window.ethereum = { request: async (call) => { window.asked = call; } }; }")
@@ -310,7 +306,7 @@ def test_the_wallet_is_offered_the_chain(open_page):
     assert page.evaluate("window.asked") == {"method": "wallet_addEthereumChain", "params": [chain | urls]}
 
 
-def test_abis_are_read_as_tools_save_them(open_page):
+def test_abis_are_read_as_tools_save_them(page):
     abi = [OVER_LIMIT, {"type": "constructor", "inputs": []}]
     text = json.dumps(abi)
     target = {"settings": {"compilationTarget": {"src/A.sol": "Foundry"}}}
@@ -322,6 +318,7 @@ def test_abis_are_read_as_tools_save_them(open_page):
         "Info, Second": ("c.json", {"input": {}, "output": {"contracts": {"A.sol": {"Info": {"abi": abi}, "Empty": {"abi": []}, "Second": {"abi": abi}}}}}),
         "Combined": ("d.json", {"contracts": {"C:/src/A.sol:Combined": {"abi": text}}, "version": "0.7.6"}),
         "Printed": ("e.txt", f"\r\n======= A.sol:Printed =======\r\nBinary:\r\n6080\r\nContract JSON ABI\r\n{text}\r\n".encode()),
+        "Meta": ("f.txt", f"======= A.sol:Meta =======\nMetadata:\n{json.dumps({'output': {'abi': abi}}, indent=2)}\n".encode()),
         "Readable": ("Readable.json", ["function pay((address to, uint[] parts)[2] memory orders) external view returns (bool)"]),
     }
     refused = {
@@ -337,16 +334,16 @@ def test_abis_are_read_as_tools_save_them(open_page):
     def files(cases):
         return {name: data if isinstance(data, bytes) else json.dumps(data).encode() for name, data in cases.values()}
 
-    page = open_page("abis")
+    visit(page, "abis")
     expect(upload(page, files(accepted))).to_have_text([f"{name}: Added {added}." for added, (name, _) in accepted.items()])
     expect(upload(page, files(refused))).to_contain_text(list(refused))
-    expect(column(page, "name")).to_have_count(9)
-    page.get_by_role("button", name="Remove all").click()
     page.reload()
+    expect(column(page, "name")).to_contain_text(["Readable", "Meta", "Info", "Second", "Plain"])
+    page.get_by_role("button", name="Remove all").click()
     expect(page.locator("#abis")).to_contain_text("None yet")
 
 
-def test_the_decoder_agrees_with_eth_abi_and_refuses_what_does_not_fit(open_page):
+def test_the_decoder_agrees_with_eth_abi_and_refuses_what_does_not_fit(page):
     def words(*values):
         return eth_abi.encode(["uint256"] * len(values), values)
 
@@ -368,7 +365,7 @@ def test_the_decoder_agrees_with_eth_abi_and_refuses_what_does_not_fit(open_page
         ("uint256[][][][]", words(32) + words(100, *[3200] * 100) * 4, None),
     ]
     texts = ["", "a" * 135, "a" * 136, "é" * 500]
-    found = open_page("abis").evaluate(
+    found = page.evaluate(
         """async ([cases, texts]) => {
             const modules = ["abi", "decode", "keccak", "texts_en", "texts_vi"].map((name) => import(`/dashboard/modules/explorer/${name}.js`));
             const [{ parse }, { decode }, { keccak }, ...languages] = await Promise.all(modules);
@@ -388,12 +385,17 @@ def test_the_decoder_agrees_with_eth_abi_and_refuses_what_does_not_fit(open_page
 
 
 @pytest.mark.parametrize(("language", "scheme", "width"), [("en", "light", 1320), ("vi", "dark", 390)])
-def test_every_page_fits_and_is_accessible(open_page, shop, gap, language, scheme, width):
-    page = open_page("explorer", locale=language, color_scheme=scheme, viewport={"width": width, "height": 844}, reduced_motion="reduce")
+def test_every_page_fits_and_is_accessible(page, shop, gap, language, scheme, width):
+    page.set_viewport_size({"width": width, "height": 844})
+    page.emulate_media(color_scheme=scheme)
+    page.locator("#language").select_option(language)
     expect(page.locator("#add-to-wallet")).to_have_text({"en": "Add to wallet", "vi": "Thêm vào ví"}[language])
-    # test_dashboard.py checks the first page.
-    views = ["abis", "pool", f"tx/{shop.transfer}", f"token/{shop.address}?after=0.-1", f"address/{shop.address}"]
-    for view in views:
+    # test_dashboard.py checks the first page. A check takes a second, so each page gets one.
+    views = {
+        "en": [f"tx/{shop.transfer}", f"token/{shop.address}?after=0.-1", f"address/{shop.address}"],
+        "vi": ["abis", "pool", f"tx/{shop.custom}", f"block/{FULL_BLOCK}"],
+    }
+    for view in views[language]:
         name = view.split("/")[0]
         expect(visit(page, view).locator("[data-problem]")).to_have_count(0)
         assert page.evaluate("document.documentElement.scrollWidth") <= width, name

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use alloy_primitives::{Address, U256};
+use alloy_primitives::{Address, U64, U256};
 use anyhow::{Context, ensure};
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
@@ -20,7 +20,7 @@ const BLOCK_SIZE: u64 = 500;
 
 /// Pays 1 wei, 2 wei and so on to [`PAYEE`], so that a row tells its place in the history. Returns the height of a block
 /// with [`BLOCK_SIZE`] of these payments.
-async fn fill_history(gateway: &JsonRpc) -> anyhow::Result<u64> {
+async fn fill_history(gateway: &JsonRpc, nodes: &[JsonRpc]) -> anyhow::Result<u64> {
     let payer = Account::dev(9);
     let pay = |nonce| payer.transfer(DEV_CHAIN_ID, nonce, PAYEE, U256::from(nonce + 1), FEES);
     let mut full = None;
@@ -30,6 +30,14 @@ async fn fill_history(gateway: &JsonRpc) -> anyhow::Result<u64> {
         let raw: Vec<_> = queued.iter().map(|signed| json!([signed.raw])).collect();
         for answer in gateway.batch("eth_sendRawTransaction", &raw).await? {
             answer?;
+        }
+        for node in nodes.iter().filter(|_| full.is_none()) {
+            wait::until("the queue at any leader", START, async || {
+                let pool = node.call("txpool_status", json!([])).await?;
+                ensure!(pool["queued"] == json!(U64::from(queued.len())), "{pool}");
+                Ok(())
+            })
+            .await?;
         }
         gateway.send_raw(&pay(first).raw).await?;
         let last = queued.last().context("no payments")?.hash;
@@ -64,7 +72,7 @@ async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<(
     cluster.wait_healthy(nodes, START).await?;
     cluster.wait_rpc(nodes, START).await?;
     let gateway = cluster.start_gateway_at(port).await?;
-    let full_block = fill_history(&gateway).await?;
+    let full_block = fill_history(&gateway, &cluster.rpcs()?).await?;
     let pictures = binaries::directory()?.join("screenshots");
     println!("pictures of the dashboard: {}", pictures.display());
     let tests = binaries::repository().join("tests").join("browser");
