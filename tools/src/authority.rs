@@ -101,6 +101,9 @@ pub struct ApproveArgs {
     /// Epoch that the change starts.
     #[arg(value_name = "EPOCH")]
     pub epoch: u64,
+    /// Hash of the record, as the registry shows it. Another record of this epoch is then never approved.
+    #[arg(long, value_name = "HASH")]
+    pub record: Option<axolotl_common::Hash>,
     /// File with an offline key, or `node.key` of a validator that is leaving the validator set.
     #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
@@ -268,9 +271,27 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     let key = read_key(&args.key)?;
     let status = status(&args.rpc).await?;
     let epoch = Epoch(args.epoch);
-    let Some(change) = status.changes.iter().find(|change| change.epoch == epoch) else {
-        bail!("no change to epoch {epoch} is pending; `axolotl authority changes` lists them");
+    let is_meant = |change: &&ChangeReport| {
+        change.epoch == epoch && args.record.is_none_or(|record| record == change.record)
     };
+    let mut meant = status.changes.iter().filter(is_meant);
+    let Some(change) = meant.next() else {
+        let which = args
+            .record
+            .map_or(String::new(), |record| format!(" with record {record}"));
+        bail!(
+            "no change to epoch {epoch} is pending{which}; `axolotl authority changes` lists them"
+        );
+    };
+    if meant.next().is_some() {
+        bail!(
+            "several records of epoch {epoch} are pending, so the authority key may be stolen; compare them with \
+             `axolotl authority changes --json`, and name one with --record"
+        );
+    }
+    if let Some(rules) = rules(change) {
+        output::note(&format!("Epoch {epoch}: {rules}"));
+    }
     let approval = send_approval(&args.rpc, &status, change, &key).await?;
     match args.output.json {
         true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),

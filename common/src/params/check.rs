@@ -1,4 +1,6 @@
 //! Which values a record may set. The registry and every validator run the same check.
+//!
+//! It decides whether a block is valid: a release that moves one of these bounds needs a higher [`super::PARAMS_VERSION`].
 
 use std::ops::RangeInclusive;
 
@@ -78,6 +80,11 @@ pub enum ParamsFault {
     /// The height is not above that of the block that carries the record.
     #[error("height {0} has passed")]
     Passed(Height),
+    /// A record that needs no approval would undo one that did.
+    #[error(
+        "the scheduled values change the fee recipient, the block reward or permissions; cancelling them needs an approval"
+    )]
+    Approved,
     /// No values are still to come.
     #[error("no parameter change is pending")]
     NothingScheduled,

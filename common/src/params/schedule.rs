@@ -39,10 +39,12 @@ pub struct ParamsRequest {
 pub enum ParamsChange {
     /// Schedules new values.
     Set(Box<ParamsRequest>),
-    /// Cancels the values that are scheduled.
+    /// Cancels the values that are scheduled, unless they needed an approval.
     Cancel,
     /// Changes nothing. Like every parameter record, it supersedes the earlier ones that no block has carried yet.
     Withdraw,
+    /// Cancels the values that are scheduled, whichever they are. It needs the approval that they did.
+    Revoke,
 }
 
 impl ParamsChange {
@@ -50,14 +52,16 @@ impl ParamsChange {
     pub fn request(&self) -> Option<&ParamsRequest> {
         match self {
             Self::Set(request) => Some(request),
-            Self::Cancel | Self::Withdraw => None,
+            Self::Cancel | Self::Withdraw | Self::Revoke => None,
         }
     }
 
     /// See [`ParamsUpdate::needs_approval`].
     pub fn needs_approval(&self) -> bool {
-        self.request()
-            .is_some_and(|request| request.values.needs_approval())
+        *self == Self::Revoke
+            || self
+                .request()
+                .is_some_and(|request| request.values.needs_approval())
     }
 }
 
@@ -68,7 +72,7 @@ impl fmt::Display for ParamsChange {
                 Some(height) => write!(f, "set {} at height {height}", request.values),
                 None => write!(f, "set {}", request.values),
             },
-            Self::Cancel => f.write_str("cancel the scheduled parameters"),
+            Self::Cancel | Self::Revoke => f.write_str("cancel the scheduled parameters"),
             Self::Withdraw => f.write_str("withdraw the previous parameter record"),
         }
     }
@@ -123,6 +127,21 @@ impl ParamsSchedule {
         }
     }
 
+    /// Returns the change that cancels what is scheduled.
+    pub fn cancellation(&self) -> ParamsChange {
+        let guarded = |params: ChainParams| {
+            (
+                params.fee_recipient,
+                params.block_reward,
+                params.permissions,
+            )
+        };
+        match guarded(self.newest()) == guarded(self.in_force) {
+            true => ParamsChange::Cancel,
+            false => ParamsChange::Revoke,
+        }
+    }
+
     /// Returns the schedule above the block at `height`, which carries a change.
     ///
     /// # Errors
@@ -142,8 +161,14 @@ impl ParamsSchedule {
                 }
                 fixed.check(&now.in_force, &request.values)?;
             }
-            (ParamsChange::Cancel, None) => return Err(ParamsFault::NothingScheduled),
-            (ParamsChange::Cancel, Some(_)) | (ParamsChange::Withdraw, _) => {}
+            (ParamsChange::Cancel | ParamsChange::Revoke, None) => {
+                return Err(ParamsFault::NothingScheduled);
+            }
+            (ParamsChange::Cancel, Some(_)) if *change != now.cancellation() => {
+                return Err(ParamsFault::Approved);
+            }
+            (ParamsChange::Cancel | ParamsChange::Revoke, Some(_))
+            | (ParamsChange::Withdraw, _) => {}
         }
         Ok(now.after(change, height))
     }
@@ -159,7 +184,7 @@ impl ParamsSchedule {
                     params: self.newest().updated(&request.values),
                 }),
             },
-            ParamsChange::Cancel => self.in_force.into(),
+            ParamsChange::Cancel | ParamsChange::Revoke => self.in_force.into(),
             ParamsChange::Withdraw => *self,
         }
     }

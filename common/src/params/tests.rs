@@ -87,6 +87,21 @@ fn values_that_would_stop_a_chain_are_refused_with_the_arithmetic() {
 }
 
 #[test]
+fn what_needed_an_approval_is_not_cancelled_without_one() {
+    let reward = set(json!({ "block_reward": "1" }), Some(9));
+    let schedule = carry(&ParamsSchedule::default(), &reward, 1).unwrap();
+    assert_eq!(
+        carry(&schedule, &ParamsChange::Cancel, 2),
+        Err(ParamsFault::Approved)
+    );
+    assert!(schedule.cancellation().needs_approval());
+    assert_eq!(
+        carry(&schedule, &schedule.cancellation(), 2),
+        Ok(ParamsSchedule::default())
+    );
+}
+
+#[test]
 fn a_record_names_no_second_administrator() {
     let on = set(
         json!({ "permissions_administrator": AccountAddress([1; 20]) }),
@@ -163,7 +178,12 @@ fn the_encoding_of_a_change_is_pinned() {
     );
     assert_eq!(encode(set(values, Some(11))), expected);
     assert_eq!(
-        [ParamsChange::Cancel, ParamsChange::Withdraw].map(encode),
-        ["0601", "0602"]
+        [
+            ParamsChange::Cancel,
+            ParamsChange::Withdraw,
+            ParamsChange::Revoke
+        ]
+        .map(encode),
+        ["0601", "0602", "0603"]
     );
 }

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use super::Notice;
 use crate::{
-    ids::Epoch,
+    ids::{Epoch, Hash},
     params::{ChainParams, ParamsChange, ScheduledParams},
 };
 
@@ -33,6 +33,8 @@ pub struct ParamsStatus {
 pub struct PendingParams {
     /// The epoch that it begins.
     pub epoch: Epoch,
+    /// Hash of the record: what approvals are about.
+    pub record: Hash,
     /// What it changes.
     pub change: ParamsChange,
     /// Whether validators vote for it only once it is approved, by default by the offline keys.
@@ -46,7 +48,12 @@ pub struct PendingParams {
 
 impl std::fmt::Display for PendingParams {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { epoch, change, .. } = self;
+        let Self {
+            epoch,
+            record,
+            change,
+            ..
+        } = self;
         write!(f, "epoch {epoch} ({change}) waits for ")?;
         if self.needs_owners {
             return f.write_str(
@@ -60,7 +67,7 @@ impl std::fmt::Display for PendingParams {
         }
         write!(
             f,
-            "the offline keys: axolotl authority approve {epoch} --key FILE"
+            "the offline keys: axolotl authority approve {epoch} --record {record} --key FILE"
         )
     }
 }

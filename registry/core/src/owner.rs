@@ -33,7 +33,7 @@ use crate::{
         upgrading::Upgrader,
     },
     membership::disruption::Budget,
-    observe::{budget, fences, volumes},
+    observe::{budget, fences, rule_changes, volumes},
     planner::observed::KeptStep,
     recovery::Recovery,
     state::State,
@@ -862,11 +862,10 @@ impl Core {
     /// `DELETE /params`: signs a record that withdraws the one that waits for a block, or else cancels what is scheduled.
     pub fn cancel_params(&mut self, at: Moment) -> Outcome<Result<PlanResponse, CallError>> {
         let chain = self.state.membership.chain();
-        let pending = chain.and_then(|chain| chain.pending.as_ref()?.record.kind.params());
-        let change = match pending {
-            Some(ParamsChange::Set(_)) => ParamsChange::Withdraw,
-            _ => ParamsChange::Cancel,
-        };
+        let change = chain.map_or(ParamsChange::Cancel, |chain| match chain.waiting_params() {
+            Some((_, ParamsChange::Set(_))) => ParamsChange::Withdraw,
+            _ => rule_changes::params(&self.state, chain).cancellation(),
+        });
         self.change_rules(at, SeatChange::Params { change })
     }
 

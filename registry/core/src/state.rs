@@ -163,7 +163,7 @@ impl State {
         let versions = &record.versions;
         let knows_rules = |chain: &Chain| {
             chain.newest_fork() <= versions.fork
-                && chain.params_version() <= versions.params
+                && crate::observe::rule_changes::params_version(self, chain) <= versions.params
                 && (versions.owners || chain.ownerships().next().is_none())
         };
         self.membership.chain().is_none_or(knows_rules)

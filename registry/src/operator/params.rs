@@ -101,7 +101,7 @@ async fn change(
     }
     let mut text = format!("{}\n", signed.message);
     if params.pending.is_none() && params.next.is_none() {
-        text.push_str("in force\n");
+        text.push_str("done: a block has carried the record\n");
     }
     Ok(text + &outlook(&params, head)?)
 }
@@ -134,7 +134,7 @@ fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<String> {
         if pending.change == ParamsChange::Withdraw {
             writeln!(
                 text,
-                "validators drop the previous record as soon as they receive this one"
+                "validators drop the previous record when they receive this one; should a block carry it first, `axolotl registry params show` has its values"
             )?;
         }
     }

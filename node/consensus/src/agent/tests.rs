@@ -560,3 +560,30 @@ fn a_record_in_force_is_sent_again_while_a_peer_lacks_it() {
     now = bench.validator.wakes_at();
     assert_eq!(agent_effects(bench.notice_at(now, Notice::Wake)), []);
 }
+
+#[test]
+fn heartbeats_keep_the_veto_up_while_a_record_makes_blocks_rare() {
+    let mut bench = Bench::new();
+    for (height, empty_block_interval_ms, sends) in
+        [(6, 5_000, false), (7, 60_000, true), (8, 5_000, false)]
+    {
+        let limits = Some(crate::HeightLimits {
+            min_block_interval_ms: 0,
+            empty_block_interval_ms,
+            max_block_bytes: 1_000,
+        });
+        let now = MINUTE * height as u32;
+        bench.validator.step(
+            now,
+            Input::Begin(HeightStart {
+                limits,
+                ..height_start(height)
+            }),
+        );
+        let effects = bench.notice_at(now + Duration::from_secs(2), Notice::Wake);
+        let sent = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Heartbeat(_)));
+        assert_eq!(sent, sends, "height {height}");
+    }
+}

@@ -161,8 +161,10 @@ impl Driver {
         {
             return Admission::Accept;
         }
-        if standing != Standing::Current && bytes.len() > self.config.max_block_bytes {
-            // A record may have raised the limit by then.
+        // A record may raise the limit for a later height, or have lowered it after the height of the peer that relays.
+        let may_fit_elsewhere =
+            standing != Standing::Current || bytes.len() <= self.highest_block_limit;
+        if bytes.len() > self.config.max_block_bytes && may_fit_elsewhere {
             return Admission::Ignore("larger than the limit of this node's height");
         }
         let is_needed = standing == Standing::Current

@@ -100,6 +100,7 @@ impl Driver {
             self.config.timing.min_block_interval_ms = limits.min_block_interval_ms;
             self.config.timing.empty_block_interval_ms = limits.empty_block_interval_ms;
             self.config.max_block_bytes = limits.max_block_bytes;
+            self.highest_block_limit = self.highest_block_limit.max(limits.max_block_bytes);
         }
         self.cancel_timers(|_| true);
         self.signer.next_height();

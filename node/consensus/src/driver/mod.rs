@@ -149,6 +149,8 @@ pub struct Driver {
     leaves: bool,
     budget: BuildBudget,
     pace: Pace,
+    /// The highest [`Config::max_block_bytes`] of any height so far.
+    highest_block_limit: usize,
     /// Time of the present input.
     now: Now,
     copies: u32,
@@ -185,6 +187,7 @@ impl Driver {
             leaves: false,
             budget: BuildBudget::new(&config.timing),
             pace: Pace::new(&config.timing),
+            highest_block_limit: config.max_block_bytes,
             now: Now::ZERO,
             copies: 0,
             last_answer: None,

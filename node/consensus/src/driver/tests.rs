@@ -360,14 +360,24 @@ fn blocks_keep_their_distance() {
 fn a_height_brings_its_own_limits() {
     let (mut driver, set) = at_height_five();
     let large = |height| {
-        let (mut message, ..) = proposal(0, 2, 2, height);
-        if let Payload::Proposal { block, .. } = &mut message.payload {
+        let (mut message, ..) = proposal(0, 2, 2, 5);
+        if let Payload::Proposal { proposal, block } = &mut message.payload {
+            let mut moved = proposal.proposal;
+            moved.height = Height(height);
+            *proposal = Signer::new(chain(), key(2)).sign_proposal(moved).unwrap();
             *block = vec![0; 1_001].into();
         }
         message
     };
     // A peer that is ahead may have another limit.
-    assert!(matches!(driver.judge(&large(6)), Admission::Ignore(_)));
+    assert_eq!(
+        driver.judge(&large(5)),
+        Admission::Reject("block is too large")
+    );
+    assert_eq!(
+        driver.judge(&large(6)),
+        Admission::Ignore("larger than the limit of this node's height")
+    );
     let limits = Some(crate::HeightLimits {
         min_block_interval_ms: 700,
         empty_block_interval_ms: 1_000,

@@ -256,6 +256,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
         ),
         (signed(ParamsChange::Withdraw), early, None),
         (signed(ParamsChange::Cancel), None, None),
+        (signed(ParamsChange::Revoke), unapproved, unapproved),
     ];
     for (record, at_once, later) in table {
         let judged =

@@ -8,6 +8,7 @@ use alloy_primitives::{
     map::{AddressMap, B256Map, HashMap, hash_map::Entry},
 };
 use alloy_trie::{EMPTY_ROOT_HASH, KECCAK_EMPTY, Nibbles};
+use axolotl_common::limits::DEFAULT_MAX_CODE_BYTES;
 use revm::{
     Database, DatabaseCommit, DatabaseRef,
     database_interface::DBErrorMarker,
@@ -54,6 +55,8 @@ struct LoadedCode {
     transaction: u64,
     /// Bytes that the present transaction has used, cached or not: the number is the same on every node.
     transaction_bytes: usize,
+    /// Whether one of those contracts is larger than Ethereum allows.
+    has_large: bool,
 }
 
 /// An account that was read.
@@ -89,16 +92,16 @@ impl<'a> BlockState<'a> {
     pub(super) fn begin_transaction(&mut self) {
         let loaded = &mut self.loaded;
         loaded.transaction += 1;
-        loaded.transaction_bytes = 0;
+        (loaded.transaction_bytes, loaded.has_large) = (0, false);
         if loaded.bytes > MAX_CACHED_CODE_BYTES {
             loaded.by_hash.clear();
             loaded.bytes = 0;
         }
     }
 
-    /// Returns the bytes of code that the present transaction has loaded.
-    pub(super) fn loaded_code_bytes(&self) -> usize {
-        self.loaded.transaction_bytes
+    /// Returns whether the present transaction has loaded more code than `most` bytes, with a contract above Ethereum's size.
+    pub(super) fn has_loaded_more(&self, most: usize) -> bool {
+        self.loaded.has_large && self.loaded.transaction_bytes > most
     }
 
     /// Adds to the balance of an account, up to the largest number. Nothing at all creates no account.
@@ -325,6 +328,7 @@ impl Database for BlockState<'_> {
             }
             if used.is_none_or(|(_, last)| last != loaded.transaction) {
                 loaded.transaction_bytes += code.len();
+                loaded.has_large |= code.len() as u64 > DEFAULT_MAX_CODE_BYTES;
             }
         }
         Ok(code)

@@ -40,6 +40,7 @@ pub const MAX_ROOT_TIME_PER_KEY: Duration = Duration::from_micros(80);
 
 /// Most code that a transaction may load while its execution is optional: a thousand contracts of the largest size. A load
 /// costs 2,600 gas whatever the size, and the EVM holds the code until the transaction ends, so gas alone would allow 400 MiB.
+/// The limit applies only once a contract above 24 KiB is among them.
 pub const MAX_LOADED_CODE_BYTES: usize = 64 << 20;
 
 /// The time that is left for an execution.
@@ -239,9 +240,10 @@ fn limited<'a, const OP: u8, const WEIGHT: u32>(
                 | opcode::STATICCALL
         )
     };
-    let loaded = || context.host.journaled_state.database.loaded_code_bytes();
-    let is_too_large =
-        loads_code && loaded() > MAX_LOADED_CODE_BYTES && context.host.chain.limit.is_optional();
+    let database = &context.host.journaled_state.database;
+    let is_too_large = loads_code
+        && database.has_loaded_more(MAX_LOADED_CODE_BYTES)
+        && context.host.chain.limit.is_optional();
     if is_too_large || context.host.chain.spend(WEIGHT) {
         context.host.chain.interrupted = true;
         // Without an error in the context revm takes the result for a failing database.

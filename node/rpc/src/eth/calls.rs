@@ -86,6 +86,12 @@ impl Call {
         let (mut view, mut overrides) = (rpc.view(self.block)?, self.overrides.clone());
         if matches!(self.block, BlockParam::Latest | BlockParam::Pending) {
             advance(&mut view.header, &mut overrides);
+            let params = rpc.chain().params().map_err(RpcError::internal)?;
+            let params = params.at(axolotl_common::Height(view.header.number));
+            view.header.gas_limit = params.gas_limit;
+            if params.base_fee_floor == 0 {
+                view.header.base_fee_per_gas = Some(0);
+            }
         }
         view.header = self.header.apply(&view.header)?;
         let estimate = estimate_gas(

@@ -9,7 +9,6 @@ use axolotl_common::{
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind},
     owners::{Ownership, deciders},
-    params::PARAMS_VERSION,
     recovery::Sets,
 };
 
@@ -56,6 +55,8 @@ pub struct Chain {
     pub params: ParamsSchedule,
     /// The last parameter record among those records.
     pub params_epoch: Option<Epoch>,
+    /// Whether those records reach back to the genesis. After a restart from a snapshot they do not.
+    pub has_all_records: bool,
     /// The newest signed record, if it is not in force yet. Planned ones that it replaced may still be carried by a
     /// block: see [`Self::waiting`].
     pub pending: Option<SignedRecord>,
@@ -97,6 +98,7 @@ impl Chain {
             authorities: document.axolotl().authorities(),
             params: ChainParams::of_genesis(&document).into(),
             params_epoch: None,
+            has_all_records: true,
             document,
             records: [(record.record.number, record)].into(),
             validators,
@@ -128,6 +130,8 @@ impl Chain {
         self.pending = None;
         self.forks = self.forks_in_force();
         (self.params, self.params_epoch) = self.params_in_force();
+        let first = self.succession().last().map(|record| record.number);
+        self.has_all_records = first == Some(Epoch(0));
     }
 
     /// Returns the records from the one in force down to the genesis, without those that came to nothing.
@@ -177,34 +181,28 @@ impl Chain {
         (changes.iter().rev().fold(first, apply), last)
     }
 
-    /// Whether the records reach back to the genesis. After a restart from a snapshot they do not.
-    pub fn has_all_records(&self) -> bool {
-        self.succession()
-            .any(|record| record.kind == RecordKind::Genesis)
+    /// Returns the last parameter record that a block may still carry. A change of the validators may have been signed since.
+    pub fn waiting_params(&self) -> Option<(&EpochRecord, &ParamsChange)> {
+        let records = self.waiting().map(|signed| &signed.record);
+        records
+            .filter_map(|record| Some((record, record.kind.params()?)))
+            .last()
     }
 
-    /// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
-    pub fn params_version(&self) -> u32 {
-        let is_signed = self
-            .waiting()
-            .any(|signed| signed.record.kind.params().is_some());
-        match self.params_epoch.is_some() || is_signed {
-            true => PARAMS_VERSION,
-            false => 0,
-        }
-    }
-
-    /// Returns the kind of the last signed record that `is_meant`, if a block carried another record in its place. One that
-    /// expired was refused by the validators, and does not count.
-    pub fn displaced(&self, is_meant: impl Fn(&RecordKind) -> bool) -> Option<&RecordKind> {
+    /// Returns the kind of the last signed record that `is_meant`, and that of the record which a block carried in its place, if
+    /// one did. One that expired was refused by the validators, and does not count.
+    pub fn displaced(
+        &self,
+        is_meant: impl Fn(&RecordKind) -> bool,
+    ) -> Option<(&RecordKind, &RecordKind)> {
         let mut newest = self.records.values().rev().map(|signed| &signed.record);
         let displaced = newest.find(|record| is_meant(&record.kind))?;
-        let later = self.succession();
-        let later = later.take_while(|record| record.number > displaced.number);
-        let carried = later.last()?;
-        let is_displaced = carried.succeeds == displaced.succeeds
+        let carried = self
+            .succession()
+            .find(|record| record.succeeds == displaced.succeeds)?;
+        let is_displaced = carried.number != displaced.number
             && displaced.expiry_height > Some(carried.base_height);
-        (is_displaced && self.pending.is_none()).then_some(&displaced.kind)
+        (is_displaced && self.pending.is_none()).then_some((&displaced.kind, &carried.kind))
     }
 
     /// Returns the newest fork that a node must know to follow the chain, once every signed record is in force.
@@ -357,7 +355,8 @@ impl Chain {
     }
 
     /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` when another record
-    /// is pending: only a parameter record replaces one, which must be a parameter record that expires no later.
+    /// is pending: only a parameter record replaces one, which must expire no later, and be a parameter record too unless
+    /// one is withdrawn.
     pub fn sign_rules(
         &self,
         kind: RecordKind,
@@ -370,7 +369,9 @@ impl Chain {
         };
         let head = head.max(pending.base_height);
         let replaces = kind.params().is_some()
-            && pending.kind.params().is_some()
+            && (pending.kind.params().is_some()
+                || (pending.kind.is_planned()
+                    && kind == RecordKind::Params(ParamsChange::Withdraw)))
             && self.unsigned().is_none()
             && pending.expiry_height <= Some(self.expiry(&kind, head));
         replaces.then(|| self.sign(kind, members, head, settings))
@@ -388,7 +389,9 @@ impl Chain {
             RecordKind::Fork(ForkChange::Activate(next)) => Some(next.height),
             RecordKind::Fork(ForkChange::Cancel) => self.forks.next.map(|next| next.height),
             RecordKind::Params(ParamsChange::Set(request)) => request.height,
-            RecordKind::Params(ParamsChange::Cancel) => self.params.next.map(|next| next.height),
+            RecordKind::Params(ParamsChange::Cancel | ParamsChange::Revoke) => {
+                self.params.next.map(|next| next.height)
+            }
             _ => None,
         };
         Height(head.0 + lifetime).min(void_from.unwrap_or(Height(MAX_HEIGHT)))

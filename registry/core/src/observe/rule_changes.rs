@@ -25,14 +25,21 @@ pub(crate) fn displaced(state: &State, now: Now) -> Option<SeatChange> {
         .chain()
         .filter(|chain| chain.validators.ownership().is_none())?;
     let forks = chain.displaced(|kind| matches!(kind, RecordKind::Fork(_)));
-    let params = chain.displaced(|kind| kind.params().is_some());
+    let of_params = chain.displaced(|kind| kind.params().is_some());
     let mut changes = forks
         .into_iter()
-        .chain(params)
-        .filter_map(|kind| match kind {
-            RecordKind::Fork(change) => Some(SeatChange::Fork { change: *change }),
-            // Whichever record was carried, it voided the one that was to be withdrawn.
-            RecordKind::Params(change) if *change != ParamsChange::Withdraw => {
+        .chain(of_params)
+        .filter_map(|kinds| match kinds {
+            (RecordKind::Fork(change), _) => Some(SeatChange::Fork { change: *change }),
+            // The withdrawal came too late.
+            (
+                RecordKind::Params(ParamsChange::Withdraw),
+                RecordKind::Params(ParamsChange::Set(_)),
+            ) => {
+                let change = params(state, chain).cancellation();
+                Some(SeatChange::Params { change })
+            }
+            (RecordKind::Params(change), _) if *change != ParamsChange::Withdraw => {
                 Some(SeatChange::Params {
                     change: change.clone(),
                 })
@@ -92,6 +99,17 @@ fn check_params(
         {
             return Err(Refusal::ParamsTooSoon { height, earliest });
         }
+        // A record expires at its height, and must outlast the one that it replaces.
+        let replaced = chain
+            .waiting_params()
+            .and_then(|(record, _)| record.expiry_height);
+        if let Some((height, earliest)) = request
+            .height
+            .zip(replaced)
+            .filter(|(height, earliest)| height < earliest)
+        {
+            return Err(Refusal::ParamsTooSoon { height, earliest });
+        }
     }
     let changed =
         params(state, chain).with(change, head.next(), &FixedParams::from(&chain.document));
@@ -102,7 +120,7 @@ fn check_params(
 /// Returns the parameters of the chain: by its records, or, where the store lacks older ones, as more validators report them
 /// than may lie.
 pub(crate) fn params(state: &State, chain: &Chain) -> ParamsSchedule {
-    if chain.has_all_records() {
+    if chain.has_all_records {
         return chain.params;
     }
     let set = &chain.validators;
@@ -117,6 +135,15 @@ pub(crate) fn params(state: &State, chain: &Chain) -> ParamsSchedule {
         .clone()
         .find(is_true)
         .map_or(chain.params, |params| *params)
+}
+
+/// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
+pub(crate) fn params_version(state: &State, chain: &Chain) -> u32 {
+    let is_reported = !chain.has_all_records && params(state, chain) != chain.params;
+    match chain.params_epoch.is_some() || chain.waiting_params().is_some() || is_reported {
+        true => PARAMS_VERSION,
+        false => 0,
+    }
 }
 
 /// Returns the validators whose release is too old, or unknown.

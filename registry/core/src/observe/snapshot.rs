@@ -82,6 +82,10 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
         seats,
         pending: chain.and_then(|chain| {
             let signed = chain.pending.as_ref()?;
+            // A parameter record may wait for days, and must not hold up healing. It is signed again if it is displaced.
+            if signed.record.kind.params().is_some() && chain.replaceable_at() <= now {
+                return None;
+            }
             Some(PendingChange {
                 epoch: signed.record.number,
                 members: signed.record.members.clone(),

@@ -112,7 +112,7 @@ fn parameters_change_between_releases_that_know_them() {
     assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
     // A record must not expire before the one that it replaces.
     let soon = Some(network.status().height.0 + 500);
-    assert_eq!(code(network.set_gas_limit(gas, soon)), "validators_change");
+    assert_eq!(code(network.set_gas_limit(gas, soon)), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(None, None)), signed);
     network.carry();
     let first = network.status().params.unwrap().in_force;
@@ -133,6 +133,29 @@ fn parameters_change_between_releases_that_know_them() {
     assert_eq!((Some(params.in_force.gas_limit), params.next), (gas, None));
     assert_eq!(params.warnings[0].code, "slow_blocks");
     assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
+}
+
+#[test]
+fn a_parameter_record_that_waits_holds_up_nothing_and_a_late_withdrawal_cancels() {
+    use axolotl_common::ParamsChange;
+    let mut network = Network::new(4);
+    network.upgrade("good", false).unwrap();
+    network.run(LONG, Network::knows_next_fork);
+    network
+        .set_gas_limit(Some(30_000_000), Some(100_000))
+        .unwrap();
+    let first = network.status().params.unwrap().pending.unwrap().epoch;
+    network.run(LONG, |network| {
+        network.phase() == Some(UpgradePhase::Completed)
+    });
+    assert_eq!(network.status().plan, []);
+
+    network.set_gas_limit(None, None).unwrap();
+    network.carry_epoch(first);
+    network.pass();
+    let params = network.status().params.unwrap();
+    assert!(params.next.is_some());
+    assert_eq!(params.pending.unwrap().change, ParamsChange::Cancel);
 }
 
 #[test]

@@ -11,18 +11,19 @@ use crate::{membership::chain::Chain, observe::rule_changes, state::State};
 /// Returns the parameters as they stand for the block above `head`.
 pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus {
     let schedule = rule_changes::params(state, chain).seen_from(head.next());
-    let pending = chain.pending.as_ref().and_then(|signed| {
-        let change = signed.record.kind.params()?.clone();
+    let pending = chain.waiting_params().map(|(record, change)| {
+        let change = change.clone();
         let is_immediate = change == ParamsChange::Cancel;
         let delay = chain.document.axolotl().change_delay();
-        Some(PendingParams {
-            epoch: signed.record.number,
+        PendingParams {
+            epoch: record.number,
+            record: record.hash(&chain.document.chain()),
             needs_owners: chain.validators.ownership().is_some(),
             needs_approval: chain.validators.ownership().is_some()
                 || (change.needs_approval() && chain.authorities().offline.is_some()),
             delay_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
-        })
+        }
     });
     let last = match &pending {
         Some(pending) => schedule.after(&pending.change, head),

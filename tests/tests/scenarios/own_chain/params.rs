@@ -38,7 +38,7 @@ mod system {
     }
 
     impl Chain {
-        /// Starts a chain with one offline key, and a change delay of a second.
+        /// Starts a chain with the smallest blocks, one offline key, and a change delay of a second.
         async fn start() -> anyhow::Result<Self> {
             let machine = Machine::prepare()?;
             let key = machine
@@ -51,6 +51,7 @@ mod system {
                 "axolotl": {
                     "offlineKeys": { "keys": [key["public_key"]], "threshold": 1 },
                     "changeDelayMs": 1_000,
+                    "maxBlockBytes": 64 << 10,
                 },
             });
             fs::write(
@@ -90,22 +91,32 @@ mod system {
             ensure!(printed.contains("axolotl authority approve"), "{printed}");
             let status: StatusResponse = self.machine.cluster.get("/status").await?;
             let node = &status.nodes.values().next().context("no node")?.rpc_url;
-            let epoch = wait::until("a change that needs an approval", START, async || {
-                let changes = self
-                    .machine
-                    .type_in(&format!("authority changes --json --rpc {node}"))
-                    .await?;
-                let changes: Vec<ChangeReport> = serde_json::from_str(&changes)?;
-                let change = changes.last().context("none")?;
-                let code = change.waits_for.as_ref().map(|why| why.code.as_str());
-                ensure!(
-                    change.params.is_some() && code == Some("approval_needed"),
-                    "{change:?}"
-                );
-                Ok(change.epoch)
-            })
-            .await?;
-            let approve = format!("authority approve {epoch} --key offline.key --rpc {node}");
+            let (epoch, record) =
+                wait::until("a change that needs an approval", START, async || {
+                    let changes = self
+                        .machine
+                        .type_in(&format!("authority changes --json --rpc {node}"))
+                        .await?;
+                    let changes: Vec<ChangeReport> = serde_json::from_str(&changes)?;
+                    let change = changes.last().context("none")?;
+                    let code = change.waits_for.as_ref().map(|why| why.code.as_str());
+                    ensure!(
+                        change.params.is_some() && code == Some("approval_needed"),
+                        "{change:?}"
+                    );
+                    Ok((change.epoch, change.record))
+                })
+                .await?;
+            let approve = format!("authority approve {epoch} --record {record} --key");
+            ensure!(printed.contains(&approve), "{printed}");
+            let other = format!(
+                "authority approve {epoch} --record 0x{:064} --key offline.key --rpc {node}",
+                0
+            );
+            self.machine
+                .refuses(&other, "is pending with record")
+                .await?;
+            let approve = format!("{approve} offline.key --rpc {node}");
             self.machine.type_in(&approve).await?;
             Ok(self.settled().await?.in_force)
         }
@@ -145,6 +156,39 @@ mod system {
                 "{reason}: {sent:?}"
             );
             Ok(())
+        }
+
+        /// Sends large transactions until a block holds more than gossip would carry by the limit of the genesis.
+        async fn decide_large_block(&self) -> anyhow::Result<()> {
+            let account = Account::dev(USER);
+            wait::until("a block of 1.5 MiB", START, async || {
+                let first = self.gateway.nonce(account.address()).await?;
+                let mut hashes = Vec::new();
+                // Behind a gap until the last one comes.
+                for nonce in (first..first + 4).rev() {
+                    let signed = account.sign(TxEip1559 {
+                        chain_id: CHAIN_ID,
+                        nonce,
+                        gas_limit: 5_000_000,
+                        to: TxKind::Call(TREASURY),
+                        input: vec![0; 450_000].into(),
+                        ..TxEip1559::default()
+                    });
+                    self.gateway.send_raw(&signed.raw).await?;
+                    hashes.push(signed.hash);
+                }
+                receipt(&self.gateway, hashes[0]).await?;
+                let last = self
+                    .gateway
+                    .by_hash("eth_getTransactionReceipt", hashes[0])
+                    .await?;
+                let block =
+                    header(&self.gateway, &last.context("no receipt")?["blockNumber"]).await?;
+                let size: U256 = serde_json::from_value(block["size"].clone())?;
+                ensure!(size > U256::from(3 << 19), "{size} bytes");
+                Ok(())
+            })
+            .await
         }
 
         /// Starts an observer that syncs in this way; returns it, and the oldest state that it has.
@@ -211,7 +255,7 @@ mod system {
             .await?;
         ensure!(printed.contains("warning: gas-limit=30000000"), "{printed}");
         chain.settled().await?;
-        let values = "max-block-bytes=4m max-transaction-bytes=256k max-code-bytes=48k base-fee-floor=0 \
+        let values = "max-block-bytes=4m max-transaction-bytes=480k max-code-bytes=48k base-fee-floor=0 \
                       min-block-interval=100ms empty-block-interval=1s";
         ensure!(chain.set(values).await?.empty_block_interval_ms == 1_000);
         load.wait_for_more(2, START).await?;
@@ -243,6 +287,21 @@ mod system {
             ensure!(called.is_ok() == creates, "a call at {height}");
         }
 
+        chain.decide_large_block().await?;
+
+        // Under load the template's pace would make these blocks within a second.
+        chain.set("min-block-interval=1s").await?;
+        let first = gateway.block_number().await? + 2;
+        load.wait_for_more(6, START).await?;
+        checks::reach(&gateway, first + 4).await?;
+        let mut times = Vec::new();
+        for height in [first, first + 4] {
+            let block = header(&gateway, &json!(U256::from(height))).await?;
+            times.push(serde_json::from_value::<U256>(block["timestamp"].clone())?);
+        }
+        ensure!(times[1] - times[0] >= U256::from(3), "{times:?}");
+        chain.set("min-block-interval=100ms").await?;
+
         // A change for a later height, and its cancellation.
         chain.params("set gas-limit=1000000 --at 1000000").await?;
         ensure!(chain.settled().await?.next.is_some());
@@ -260,7 +319,8 @@ mod system {
             "base-fee-floor=2gwei fee-recipient={TREASURY} block-reward=1ether permissions={administrator}"
         );
         let params = chain.set_with_approval(&values).await?;
-        load.wait_for_more(2, START).await?;
+        let permitted = Height(gateway.block_number().await?);
+        load.wait_for_more(4, START).await?;
         chain
             .refuses(to, Vec::new(), fee, "sender not permitted")
             .await?;
@@ -273,13 +333,18 @@ mod system {
             .await?;
         ensure!(contract != "0x");
 
+        // Nodes write a checkpoint when they stop, so the state that is copied has all changes.
+        let mut acknowledged = load.stop().await?;
         let height = gateway.block_number().await?;
+        chain.machine.type_in("down").await?;
+        let (_, gateway) = chain.machine.up(&[]).await?;
+        let load = Load::start(std::slice::from_ref(&gateway), 1).await?;
         let (replayed, oldest) = chain.join("full", height).await?;
         ensure!(oldest == Height(0), "it has states from {oldest} on");
         let (copied, oldest) = chain.join("snapshot", height).await?;
-        ensure!(oldest > Height(0), "it has executed every block");
+        ensure!(oldest >= permitted, "it has states from {oldest} on");
         load.wait_for_more(2, START).await?;
-        let acknowledged = load.stop().await?;
+        acknowledged.extend(load.stop().await?);
         let nodes = [gateway, replayed, copied];
         checks::all_present(&nodes, &acknowledged).await?;
         // Equal blocks have equal state roots, and each node has executed the last ones.

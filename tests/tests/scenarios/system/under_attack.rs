@@ -92,16 +92,11 @@ async fn attack(chain: &mut Chain, rows: &[Row], deadline: Duration) -> anyhow::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn honest_transfers_are_final_beside_every_hostile_transaction() -> anyhow::Result<()> {
-    // The long form has more code than a transaction may load.
-    let contracts = if soak() { 1_200 } else { 48 };
-    let mut rows = rows::rows(TRANSACTION_GAS_CAP);
-    rows.extend(rows::long_code_rows(TRANSACTION_GAS_CAP, contracts));
-    let mut alloc = rows::alloc(&rows, slots());
-    alloc.extend(rows::long_contracts(contracts));
+    let rows = rows::rows(TRANSACTION_GAS_CAP);
     let mut chain = Chain::start(Rules {
         gas_limit: None,
         osaka: true,
-        alloc,
+        alloc: rows::alloc(&rows, slots()),
     })
     .await?;
     for row in alone(&rows) {
@@ -119,7 +114,26 @@ async fn honest_transfers_are_final_beside_every_hostile_transaction() -> anyhow
     chain.finish().await
 }
 
-/// As above, slower: no rule bounds the gas of one transaction but that of the block, and no round has time
+/// The long form has more code than a transaction may load, so each of ten is set aside.
+#[tokio::test(flavor = "multi_thread")]
+async fn honest_transfers_are_final_beside_the_largest_contracts() -> anyhow::Result<()> {
+    let contracts = if soak() { 1_200 } else { 64 };
+    let rows = rows::long_code_rows(TRANSACTION_GAS_CAP, contracts);
+    let mut alloc = rows::alloc(&rows, 1);
+    alloc.extend(rows::long_contracts(contracts));
+    let mut chain = Chain::start(Rules {
+        gas_limit: None,
+        osaka: true,
+        alloc,
+    })
+    .await?;
+    attack(&mut chain, &rows, DEADLINE).await?;
+    attack(&mut chain, &vec![rows[0].clone(); AT_ONCE], DEADLINE).await?;
+    checks::same_chain(chain.nodes()).await?;
+    chain.finish().await
+}
+
+/// As for every hostile transaction, slower: no rule bounds the gas of one transaction but that of the block, and no round has time
 /// for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_of_an_earlier_release_bears_transactions_of_its_whole_block() -> anyhow::Result<()>

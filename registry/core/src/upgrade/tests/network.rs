@@ -257,8 +257,12 @@ impl Network {
     /// Puts the newest signed record into force.
     pub(super) fn carry(&mut self) {
         let chain = self.core.state().membership.chain().unwrap();
-        self.epoch = *chain.records.keys().next_back().unwrap();
-        let epoch = self.epoch;
+        self.carry_epoch(*chain.records.keys().next_back().unwrap());
+    }
+
+    /// Puts a signed record into force.
+    pub(super) fn carry_epoch(&mut self, epoch: Epoch) {
+        self.epoch = epoch;
         self.run(20, |network| {
             let chain = network.core.state().membership.chain().unwrap();
             chain.validators.epoch() == epoch
