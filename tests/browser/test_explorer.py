@@ -222,8 +222,9 @@ def test_token_transfers_are_listed_and_hostile_names_stay_text(page, shop):
     line = page.locator("#transfers li")
     expect(line).to_contain_text(f"ERC-20 transfer of 1,234.5 {SHOWN_SYMBOL} {shop.address[:8]}")
     # Neither the override nor the Hebrew letter moves what follows the symbol.
-    lefts = line.locator("strong, bdi, small, .address").evaluate_all("parts => parts.map((part) => part.getBoundingClientRect().left)")
-    assert len(lefts) == 5 and lefts == sorted(lefts)
+    boxes = line.locator("strong, bdi, small, .address").evaluate_all("parts => parts.map((part) => part.getBoundingClientRect())")
+    edges = [box[side] for box in boxes for side in ("left", "right")]
+    assert len(boxes) == 5 and edges == sorted(edges)
     visit(page, f"token/{shop.address}?a={shop.holder}")
     expect(field(page, "Name")).to_have_text("<img src=x onerror=alert(1)>U+000AU+2066TetherU+200BU+0000 USD")
     expect(field(page, "Total supply")).to_have_text("1,000,000")
