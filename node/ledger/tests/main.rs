@@ -16,5 +16,6 @@ mod records;
 mod replay;
 mod roots;
 mod snapshot;
+mod standard_contracts;
 mod support;
 mod transactions;

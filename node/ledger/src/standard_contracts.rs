@@ -1,0 +1,83 @@
+//! Contracts that tools expect at fixed addresses, for the genesis of a new chain.
+//!
+//! They are our own implementations of the published interfaces, so their code hashes differ from those on Ethereum. The
+//! sources lie in `standard_contracts/`; `tests/standard_contracts.rs` assembles them and compares the code.
+
+use alloy_primitives::{Address, Bytes, address};
+use serde_json::{Map, Value, json};
+
+use crate::genesis::read_address;
+
+/// A contract with its address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StandardContract {
+    /// Its address.
+    pub address: Address,
+    hex: &'static str,
+}
+
+/// Deploys the creation code that follows a salt in its call data.
+pub const CREATE2_DEPLOYER: StandardContract = StandardContract {
+    address: address!("4e59b44847b379578588920cA78FbF26c0B4956C"),
+    hex: include_str!("standard_contracts/create2_deployer.hex"),
+};
+/// Makes many calls in one.
+pub const MULTICALL3: StandardContract = StandardContract {
+    address: address!("cA11bde05977b3631167028862bE2a173976CA11"),
+    hex: include_str!("standard_contracts/multicall3.hex"),
+};
+/// All of them.
+pub const ALL: [StandardContract; 2] = [CREATE2_DEPLOYER, MULTICALL3];
+
+impl StandardContract {
+    /// Returns its code.
+    pub fn code(&self) -> Bytes {
+        self.hex
+            .trim()
+            .parse()
+            .expect("the checked-in code is hexadecimal")
+    }
+
+    /// Returns its entry of `alloc`. A contract begins with nonce 1 (EIP-161).
+    pub fn account(&self) -> Value {
+        json!({ "balance": "0x0", "nonce": "0x1", "code": self.code() })
+    }
+
+    /// Returns the name of its address in an `alloc` object.
+    fn name_in<'a>(&self, alloc: &'a Map<String, Value>) -> Option<&'a String> {
+        alloc
+            .keys()
+            .find(|name| read_address(name) == Ok(self.address))
+    }
+}
+
+fn has_code(account: &Value) -> bool {
+    account["code"].as_str().is_some_and(|code| code != "0x")
+}
+
+/// Adds each contract to an `alloc` object, unless its address has code. An account there keeps its balance.
+pub fn add_to(alloc: &mut Map<String, Value>) {
+    for contract in ALL {
+        let name = contract.name_in(alloc).cloned();
+        let name = name.unwrap_or_else(|| format!("{:#x}", contract.address));
+        let mut account = contract.account();
+        match alloc.get(&name) {
+            Some(old) if has_code(old) => continue,
+            Some(old) => account["balance"] = old["balance"].clone(),
+            None => {}
+        }
+        alloc.insert(name, account);
+    }
+}
+
+/// Returns whether a genesis lacks code at one of the addresses; `false` for one whose accounts are in a file.
+pub fn are_missing_in(genesis: &Value) -> bool {
+    genesis["alloc"].as_object().is_some_and(|alloc| {
+        let is_there = |contract: &StandardContract| {
+            contract
+                .name_in(alloc)
+                .is_some_and(|name| has_code(&alloc[name]))
+        };
+        !ALL.iter().all(is_there)
+    })
+}
