@@ -118,6 +118,9 @@ pub enum FieldFault {
     /// A template names what the registry adds to it.
     #[error("the registry adds this field; leave it out of a template")]
     AddedByRegistry,
+    /// The hash of a large genesis is continued from that of its accounts.
+    #[error("must be the first field in alphabetical order; remove the unknown ones before it")]
+    NotFirst,
     /// The value must be above 0.
     #[error("must be above 0")]
     Zero,
@@ -330,6 +333,19 @@ fn rounded_number(value: &Value) -> Option<&serde_json::Number> {
         Value::Object(fields) => fields.values().find_map(rounded_number),
         Value::Null | Value::Bool(_) | Value::String(_) => None,
     }
+}
+
+/// Returns the canonical text of a document after its accounts; `None` when a field comes before them, or is `alloc` itself.
+pub fn text_after_accounts(document: &Value) -> Option<String> {
+    let mut sorted: Vec<(&String, &Value)> = document.as_object()?.iter().collect();
+    sorted.sort_unstable_by_key(|(field, _)| *field);
+    let is_after = sorted
+        .first()
+        .is_some_and(|(field, _)| field.as_str() > "alloc");
+    let members = sorted
+        .into_iter()
+        .map(|(field, value)| format!(",{}:{value}", Value::from(field.as_str())));
+    is_after.then(|| members.chain(["}".to_owned()]).collect())
 }
 
 /// A genesis document whose `axolotl` object has been read and checked.

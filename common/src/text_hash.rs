@@ -35,6 +35,11 @@ pub struct Beginning {
 }
 
 impl Beginning {
+    /// Returns its length, bytes.
+    pub fn length(&self) -> u64 {
+        self.bytes.saturating_add(self.rest.len() as u64)
+    }
+
     /// Returns the hash of this beginning with an end; `None` when it is the beginning of no text.
     pub fn hash_with(&self, end: &[u8]) -> Option<Hash> {
         let is_whole = self.bytes.is_multiple_of(BLOCK as u64) && self.bytes < u64::MAX >> 4;

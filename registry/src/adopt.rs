@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{
     Appointment, Authority, KeyPair, PublicKey, SignedRecord,
-    genesis::{GenesisDocument, MAX_TEMPLATE_BYTES},
+    genesis::GenesisDocument,
     membership::{RecordKind, check_members},
     recovery::check_restart,
 };
@@ -26,18 +26,16 @@ use axolotl_registry_core::{
 use axolotl_service::user_file;
 use axolotl_storage::{
     files::{copy_text, write_atomic},
-    genesis_file::{GenesisSummary, read_genesis},
+    genesis_file::{
+        GenesisSummary, is_large, read_genesis,
+        staged::{GENESIS_FILE, SUMMARY_FILE},
+    },
 };
 
 use crate::{
     authority::{SecretError, load_or_make_key, read_key, replace, write_key},
     store::{self, Store},
 };
-
-/// Name of the file with a genesis that has too many accounts for the store, in the registry's directory.
-pub const GENESIS_FILE: &str = "genesis.json";
-/// Name of the file with what a node that joins must know of such a genesis.
-pub const SUMMARY_FILE: &str = "genesis.summary.json";
 
 /// Returns the file with the appointment of the authority key, where the genesis names another one.
 pub fn appointment_path(data_dir: &Path) -> PathBuf {
@@ -54,14 +52,6 @@ pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>>
         Ok(text) => Ok(Some(serde_json::from_str(&text).with_context(name)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(name),
-    }
-}
-
-/// Reads a genesis document, or the summary that nodes keep of one with many accounts.
-fn read_small(text: &[u8]) -> anyhow::Result<(GenesisDocument, Option<GenesisSummary>)> {
-    match serde_json::from_slice::<GenesisSummary>(text) {
-        Ok(summary) => Ok((summary.check()?, Some(summary))),
-        Err(_) => Ok((GenesisDocument::parse(text)?, None)),
     }
 }
 
@@ -174,9 +164,8 @@ fn adopt_by(
     keep: impl FnOnce(&KeyPair) -> Result<(), SecretError>,
 ) -> anyhow::Result<GenesisDocument> {
     let key = signer.public();
-    let size = fs::metadata(genesis).with_context(|| genesis.display().to_string())?;
     // Larger documents stay in a file, from which nodes get them.
-    let large = if size.len() > MAX_TEMPLATE_BYTES as u64 {
+    let large = if is_large(genesis) {
         Some(read_genesis(genesis, &env::temp_dir())?)
     } else {
         None
@@ -185,7 +174,8 @@ fn adopt_by(
         Some(head) => (head.document.clone(), GenesisSummary::of(head)),
         None => {
             let text = user_file::read(genesis).with_context(|| genesis.display().to_string())?;
-            read_small(text.as_bytes()).with_context(|| genesis.display().to_string())?
+            GenesisSummary::or_document(text.as_bytes())
+                .with_context(|| genesis.display().to_string())?
         }
     };
     let appointment = appointment.map(read_appointment).transpose()?.flatten();

@@ -61,8 +61,11 @@ impl App {
     async fn open(config: Config, mut store: Store) -> anyhow::Result<Self> {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
-        config.genesis.check(chain.as_ref())?;
-        drop(chain);
+        let template = {
+            let (genesis, data_dir) = (config.genesis.clone(), config.data_dir.clone());
+            let prepare = move || genesis.prepare(chain.as_ref(), &data_dir);
+            tokio::task::spawn_blocking(prepare).await??
+        };
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
         let appointment = read_appointment(&appointment_path(&config.data_dir))?;
@@ -90,7 +93,7 @@ impl App {
         let setup = Setup {
             core: Settings {
                 rules: config.rules.clone(),
-                genesis: config.genesis.template.clone(),
+                genesis: template,
                 authority: match authority {
                     AuthorityKey::Here(key) => AuthoritySigner::Key(key),
                     AuthorityKey::Outside(command) => AuthoritySigner::Outside(command.public()),

@@ -11,18 +11,21 @@ use serde_json::{Map, Value, json};
 
 use super::{
     AxolotlGenesis, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID, FieldFault,
-    GenesisDocument, GenesisError, Timing, chain_config, dev_alloc,
+    GenesisDocument, GenesisError, Timing, chain_config, check_numbers, dev_alloc,
+    text_after_accounts,
 };
 use crate::{
     crypto::PublicKey,
+    ids::Hash,
     limits::{DEFAULT_MAX_LOG_BYTES, default_gas_limit},
     membership::Member,
     owners::Founder,
     params::{AccountAddress, Wei},
+    text_hash::Beginning,
 };
 
-/// Largest template, bytes: some 25,000 accounts with a balance, or 40 contracts of the largest size. Each node receives
-/// the genesis in the answer to its registration, and a registry of 256 MB holds several such answers at once.
+/// Largest template that is held in memory, bytes: some 25,000 accounts with a balance. Each node receives its genesis in the
+/// answer to its registration, and a registry of 256 MB holds several such answers at once. A larger one stays in a file.
 pub const MAX_TEMPLATE_BYTES: usize = 2 << 20;
 /// `axolotl.timing.batchTimeoutMs` where a template has neither that nor `minBlockIntervalMs`: at light load a chain stores at
 /// most four blocks a second.
@@ -42,6 +45,8 @@ const SHOWN_CHARS: usize = 48;
 pub struct GenesisTemplate {
     document: Map<String, Value>,
     axolotl: Map<String, Value>,
+    /// The canonical text up to the end of the accounts, where they are in a file and not in `document`.
+    accounts: Option<Beginning>,
 }
 
 /// A field in which a template and the genesis of a chain differ.
@@ -110,7 +115,24 @@ impl GenesisTemplate {
             let fault = FieldFault::AddedByRegistry;
             return Err(GenesisError::Field { field, fault });
         }
-        Ok(Self { document, axolotl })
+        Ok(Self {
+            document,
+            axolotl,
+            accounts: None,
+        })
+    }
+
+    /// Returns the template with accounts that stay in a file, in place of its own.
+    #[must_use]
+    pub fn with_accounts_in_file(mut self, accounts: Beginning) -> Self {
+        self.document.remove("alloc");
+        self.accounts = Some(accounts);
+        self
+    }
+
+    /// Returns its `alloc` object, unless the accounts are in a file.
+    pub fn alloc_mut(&mut self) -> Option<&mut Map<String, Value>> {
+        self.document.get_mut("alloc")?.as_object_mut()
     }
 
     /// Returns the template of a development chain: chain id 7777, and ten accounts whose keys everybody knows.
@@ -122,7 +144,11 @@ impl GenesisTemplate {
         axolotl.insert("timing".to_owned(), json!(timing));
         axolotl.insert("unprotectedTransactions".to_owned(), true.into());
         axolotl.insert("development".to_owned(), true.into());
-        Self { document, axolotl }
+        Self {
+            document,
+            axolotl,
+            accounts: None,
+        }
     }
 
     /// Returns the keys that the template's owners name as the first validators. Empty without owners, and where they are
@@ -178,7 +204,16 @@ impl GenesisTemplate {
             entry.or_insert_with(|| format!("{value:#x}").into());
         }
         document.insert("axolotl".to_owned(), json!(axolotl));
-        GenesisDocument::from_value(Value::Object(document))
+        let document = Value::Object(document);
+        let Some(accounts) = &self.accounts else {
+            return GenesisDocument::from_value(document);
+        };
+        check_numbers(&document)?;
+        let hash = hash_of(accounts, &document).ok_or(GenesisError::Field {
+            field: "alloc",
+            fault: FieldFault::NotFirst,
+        })?;
+        GenesisDocument::without_alloc(document, hash)
     }
 
     /// Returns where the genesis of a chain is not one that this template gives, in the order of the fields. What a
@@ -200,6 +235,15 @@ impl GenesisTemplate {
                 &mut found,
             );
         }
+        if let Some(accounts) = &self.accounts
+            && hash_of(accounts, chain.value()) != Some(chain.hash())
+        {
+            found.push(Difference {
+                field: "alloc".to_owned(),
+                template: Some(format!("{} bytes of accounts", accounts.length()).into()),
+                chain: Some("other accounts".into()),
+            });
+        }
         found
     }
 }
@@ -211,6 +255,11 @@ fn normalise<T: serde::Serialize + serde::de::DeserializeOwned>(value: Option<&m
     {
         *value = json!(read);
     }
+}
+
+/// Returns the hash of the document with these accounts and these other fields.
+fn hash_of(accounts: &Beginning, fields: &Value) -> Option<Hash> {
+    accounts.hash_with(text_after_accounts(fields)?.as_bytes())
 }
 
 /// Adds the differences between a value of a template and that of a chain. `is_complete`: fields that only the chain has

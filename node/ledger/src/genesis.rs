@@ -402,7 +402,10 @@ fn digits_of(text: &str) -> &str {
 }
 
 /// geth's `HexOrDecimal256`: text in hexadecimal with `0x`, or in decimal, or a JSON number.
-fn number_of(value: &Value) -> Result<U256, FieldFault> {
+///
+/// # Errors
+/// When the value is none of these.
+pub fn number_of(value: &Value) -> Result<U256, FieldFault> {
     let parsed = match value {
         Value::Number(number) => number.as_u64().map(U256::from),
         Value::String(text) if text.is_empty() => Some(U256::ZERO),
@@ -443,7 +446,10 @@ fn word_of(value: &Value) -> Result<B256, FieldFault> {
 }
 
 /// geth's storage keys and values: up to 32 bytes in hexadecimal, the leading ones may be missing.
-fn word_of_text(text: &str) -> Result<B256, FieldFault> {
+///
+/// # Errors
+/// When the text is anything else.
+pub fn word_of_text(text: &str) -> Result<B256, FieldFault> {
     let mut bytes = [0; 32];
     hex::decode_to_slice(format!("{:0>64}", digits_of(text)), &mut bytes)
         .map_err(|_| FieldFault::NoWord)?;

@@ -33,6 +33,7 @@ pub mod permissions;
 pub mod receipts;
 pub mod rules;
 pub mod snapshot;
+pub mod standard_contracts;
 pub mod state;
 mod template;
 pub mod transaction;
@@ -59,5 +60,8 @@ pub use state::{
     Account, FlatState, MemoryState, Overlay, StateDiff, StateError, state_root_from_scratch,
     update_root,
 };
-pub use template::{Finding, Issue, TemplateError, TemplateFile, findings_in, review_accounts};
+pub use template::{
+    ACCOUNT_FIELDS, Finding, Issue, StreamedAlloc, TemplateError, TemplateFile, findings_in,
+    is_restriction, review_accounts,
+};
 pub use transaction::{Transaction, TransactionError, Tx};

@@ -4,15 +4,22 @@ mod review;
 
 use std::sync::Arc;
 
+use alloy_primitives::B256;
 use axolotl_common::{
     Member, NodeId, PublicKey, VolumeId,
     genesis::{Difference, GenesisDocument, GenesisError as DocumentError, GenesisTemplate},
     json,
     limits::check_time,
+    text_hash::Beginning,
 };
 
-pub use self::review::{Finding, Issue, findings_in, review_accounts};
-use crate::genesis::{ChainSpec, GenesisError};
+pub use self::review::{
+    ACCOUNT_FIELDS, Finding, Issue, findings_in, is_restriction, review_accounts,
+};
+use crate::{
+    genesis::{ChainSpec, GenesisError},
+    standard_contracts,
+};
 
 /// How far block 0 may lie in the future, seconds: clocks of machines differ a little.
 const MAX_CLOCK_SKEW_S: u64 = 60;
@@ -28,13 +35,25 @@ pub enum TemplateError {
     Fields(#[from] GenesisError),
     /// The file is a configuration of Polygon Edge, or of Besu's generator.
     #[error(
-        "the genesis is inside the field `genesis`; save that object to a file of its own, with the chain id as \
-         `config.chainId`"
+        "the genesis is inside the field `genesis`; write a template from it with `axolotl genesis import`"
     )]
     Wrapped,
     /// No new chain may be formed from it.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Refused(Vec<Finding>),
+}
+
+/// What follows from the accounts of a template that are too many for memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamedAlloc {
+    /// The canonical text up to their end.
+    pub text: Beginning,
+    /// Root of their state.
+    pub state_root: B256,
+    /// Whether the permissions contract is among them.
+    pub has_roles: bool,
+    /// Whether the addresses of all standard contracts have code.
+    pub has_standard_contracts: bool,
 }
 
 /// A template file: what a new chain is formed from, and what became of each field.
@@ -44,6 +63,8 @@ pub struct TemplateFile {
     pub template: GenesisTemplate,
     /// The parameters of a chain formed from it, with a stand-in validator.
     pub spec: Arc<ChainSpec>,
+    /// Whether it has the standard contracts, or its accounts are in memory, where they can be added.
+    pub can_have_standard_contracts: bool,
     /// The file as releases up to c010081 put it into a genesis.
     verbatim: GenesisTemplate,
     findings: Vec<Finding>,
@@ -55,7 +76,33 @@ impl TemplateFile {
     /// # Errors
     /// When nodes would refuse a genesis formed from it. [`Self::for_new_chain`] has the stricter rules.
     pub fn read(text: &str, now: u64) -> Result<Self, TemplateError> {
-        let verbatim = GenesisTemplate::parse(text.as_bytes())?;
+        Self::read_with(text, None, now)
+    }
+
+    /// As [`Self::read`], for the other fields of a template whose accounts were read before.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_streamed(
+        fields: &str,
+        alloc: &StreamedAlloc,
+        now: u64,
+    ) -> Result<Self, TemplateError> {
+        Self::read_with(fields, Some(alloc), now)
+    }
+
+    fn read_with(
+        text: &str,
+        alloc: Option<&StreamedAlloc>,
+        now: u64,
+    ) -> Result<Self, TemplateError> {
+        let parse = |text: &str| {
+            GenesisTemplate::parse(text.as_bytes()).map(|template| match alloc {
+                Some(alloc) => template.with_accounts_in_file(alloc.text.clone()),
+                None => template,
+            })
+        };
+        let verbatim = parse(text)?;
         let not_json = |error: serde_json::Error| DocumentError::NotJson {
             detail: error.to_string(),
         };
@@ -66,8 +113,12 @@ impl TemplateFile {
         let repeated = json::repeated_key(text).map_err(not_json)?;
         let mut findings = Vec::from_iter(repeated.map(|field| Issue::Repeated.at(field)));
         findings.extend(review::review(&mut document));
-        let template = GenesisTemplate::parse(document.to_string().as_bytes())?;
-        let spec = check_template(&template, now)?;
+        if alloc.is_some_and(|alloc| alloc.has_roles) && document["axolotl"]["permissions"] != true
+        {
+            findings.push(Issue::RolesOff.at("axolotl.permissions"));
+        }
+        let template = parse(&document.to_string())?;
+        let spec = check_template(&template, alloc, now)?;
         let time = spec.genesis_block.header.timestamp;
         if time > now.saturating_add(MAX_CLOCK_SKEW_S) {
             findings.push(Issue::Future { time, now }.at("timestamp"));
@@ -78,6 +129,7 @@ impl TemplateFile {
         Ok(Self {
             template,
             spec,
+            can_have_standard_contracts: alloc.is_none_or(|alloc| alloc.has_standard_contracts),
             verbatim,
             findings,
         })
@@ -96,9 +148,15 @@ impl TemplateFile {
         }
     }
 
-    /// Returns where the genesis of a chain is not one that this file gave, with this release or an earlier one.
+    /// Returns where the genesis of a chain is not one that this file gave, with this release or an earlier one, with
+    /// the standard contracts or without.
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
-        match self.verbatim.differences(chain).is_empty() {
+        let mut extended = self.template.clone();
+        if let Some(alloc) = extended.alloc_mut() {
+            standard_contracts::add_to(alloc);
+        }
+        let gave = |template: &GenesisTemplate| template.differences(chain).is_empty();
+        match gave(&self.verbatim) || gave(&extended) {
             true => Vec::new(),
             false => self.template.differences(chain),
         }
@@ -109,6 +167,7 @@ impl TemplateFile {
 /// stand-ins: no rule about accounts or limits depends on who validates.
 fn check_template(
     template: &GenesisTemplate,
+    alloc: Option<&StreamedAlloc>,
     timestamp: u64,
 ) -> Result<Arc<ChainSpec>, TemplateError> {
     let mut keys = template.validator_keys();
@@ -122,7 +181,10 @@ fn check_template(
     };
     let validators: Vec<Member> = keys.into_iter().zip(1..).map(stand_in).collect();
     let document = template.form(&validators, &PublicKey([0; 32]), timestamp)?;
-    Ok(ChainSpec::from_document(document)?.0)
+    Ok(match alloc {
+        Some(alloc) => ChainSpec::with_state_root(document, alloc.state_root)?,
+        None => ChainSpec::from_document(document)?.0,
+    })
 }
 
 #[cfg(test)]

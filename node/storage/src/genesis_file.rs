@@ -11,8 +11,11 @@
 
 mod accounts;
 mod canonical;
+pub mod meter;
 mod parse;
+pub mod staged;
 mod summary;
+mod template;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +31,7 @@ use axolotl_common::{
     genesis::{GenesisDocument, GenesisError},
     text_hash::Beginning,
 };
-use axolotl_ledger::FieldFault;
+use axolotl_ledger::{FieldFault, TemplateError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -37,7 +40,10 @@ use crate::{
     state_store::{StateStore, StoreError},
 };
 
-pub use self::summary::{GenesisSummary, SummaryFault};
+pub use self::{
+    summary::{GenesisSummary, SummaryFault},
+    template::{has_validators, is_large, read_large_template},
+};
 
 /// Largest genesis document, bytes: some fifty million accounts.
 pub const MAX_DOCUMENT_BYTES: u64 = 4 << 30;
@@ -155,6 +161,18 @@ pub enum GenesisFileFault {
     /// The chain id or the `axolotl` object is missing or wrong.
     #[error(transparent)]
     Document(#[from] GenesisError),
+    /// The fields beside the accounts are not those of a template.
+    #[error(transparent)]
+    Template(Box<TemplateError>),
+    /// An account of a large template has a field that would be published with the genesis, and have no effect.
+    #[error(
+        "`{}` is not a field of an account; remove it, or write the template with `axolotl genesis import`",
+        field.escape_debug()
+    )]
+    UnknownField {
+        /// Path of the field.
+        field: String,
+    },
     /// The document is too large.
     #[error("it has {0} bytes, at most {MAX_DOCUMENT_BYTES} are read; leave out accounts")]
     TooLarge(u64),

@@ -23,7 +23,7 @@ pub mod genesis_file;
 pub mod legacy_state;
 pub mod record_log;
 pub mod schema;
-mod sorter;
+pub mod sorter;
 pub mod state_store;
 
 pub use consensus_log::ConsensusLog;

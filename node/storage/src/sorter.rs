@@ -24,11 +24,11 @@ const MIN_READ_BYTES: usize = 4 << 10;
 const MAX_READ_BYTES: usize = 64 << 10;
 
 /// A key and what belongs to it.
-pub(crate) type Record = (Vec<u8>, Vec<u8>);
+pub type Record = (Vec<u8>, Vec<u8>);
 
 /// Takes records in any order.
 #[derive(Debug)]
-pub(crate) struct Sorter {
+pub struct Sorter {
     directory: PathBuf,
     run_bytes: usize,
     /// The records that are in no run yet.
@@ -51,7 +51,7 @@ struct Place {
 
 impl Sorter {
     /// Returns an empty one. Runs go to a file in the directory.
-    pub(crate) fn new(directory: &Path) -> Self {
+    pub fn new(directory: &Path) -> Self {
         Self::with_runs(directory, RUN_BYTES)
     }
 
@@ -71,7 +71,7 @@ impl Sorter {
     ///
     /// # Errors
     /// When the disk fails.
-    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
+    pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
         let start = self.records.len();
         let length = key.len() + value.len();
         let taken = start + length + self.places.len() * size_of::<Place>();
@@ -93,7 +93,7 @@ impl Sorter {
     ///
     /// # Errors
     /// When the disk fails.
-    pub(crate) fn sorted(mut self) -> Result<Sorted, FileError> {
+    pub fn sorted(mut self) -> Result<Sorted, FileError> {
         let path = self.directory.clone();
         let mut runs: Vec<Box<dyn BufRead>> = Vec::new();
         if self.file.is_none() {
@@ -201,7 +201,7 @@ impl Read for Run {
 }
 
 /// Records in the order of their keys.
-pub(crate) struct Sorted {
+pub struct Sorted {
     path: PathBuf,
     runs: Vec<Box<dyn BufRead>>,
     /// The next record of each run: key, number of the run, value.
@@ -221,7 +221,8 @@ impl Sorted {
     ///
     /// # Errors
     /// When the disk fails.
-    pub(crate) fn next(&mut self) -> Result<Option<Record>, FileError> {
+    #[allow(clippy::should_implement_trait, reason = "reading can fail")]
+    pub fn next(&mut self) -> Result<Option<Record>, FileError> {
         let Some(Reverse((key, run, value))) = self.next.pop() else {
             return Ok(None);
         };

@@ -154,7 +154,7 @@ impl Membership {
     ) {
         out.persist(Write::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
-            hash: None,
+            hash: (!document.has_alloc()).then(|| document.hash()),
             record: record.clone(),
         })));
         self.chain = Some(Chain::new(document, record));

@@ -7,12 +7,13 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use axolotl_common::genesis::{
     Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES, Timing,
 };
-use axolotl_ledger::{TemplateError, TemplateFile, findings_in};
+use axolotl_ledger::{Finding, TemplateError, TemplateFile, findings_in, standard_contracts};
 use axolotl_service::user_file;
+use axolotl_storage::genesis_file::{is_large, staged};
 use clap::Args;
 
 use super::Faults;
@@ -32,15 +33,32 @@ pub struct GenesisArgs {
     /// CPU and disk.
     #[arg(long, env = "MIN_BLOCK_INTERVAL", default_value = "0s")]
     pub min_block_interval: String,
+    /// Whether the genesis of a new chain gets a CREATE2 deployer and Multicall3 at their usual addresses: true or false.
+    #[arg(
+        long,
+        env = "STANDARD_CONTRACTS",
+        default_value = "false",
+        value_name = "BOOL"
+    )]
+    pub standard_contracts: String,
 }
 
 /// Settings of the genesis.
 #[derive(Clone, Debug)]
 pub struct GenesisConfig {
     /// What a genesis formed here is made from.
-    pub template: GenesisTemplate,
-    /// File of the template and its content, if one was named.
-    pub file: Option<(PathBuf, TemplateFile)>,
+    source: Source,
+    /// Whether it gets the standard contracts.
+    standard_contracts: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Source {
+    Development(Timing),
+    /// A file and its content.
+    Template(PathBuf, Box<TemplateFile>),
+    /// A file that is read only for a new chain: reading takes long, and needs the data directory.
+    LargeTemplate(PathBuf),
 }
 
 /// Why a file holds no template.
@@ -50,11 +68,6 @@ enum TemplateFault {
         "{0}; `axolotl genesis template` writes one, which the registry's user must be able to read"
     )]
     Unreadable(#[from] io::Error),
-    #[error(
-        "larger than {MAX_TEMPLATE_BYTES} bytes; create the full document with `axolotl genesis make`, give it to \
-         each node as GENESIS_FILE, and to the registry with `axolotl registry adopt`"
-    )]
-    TooLarge,
     #[error(transparent)]
     Content(#[from] TemplateError),
 }
@@ -67,56 +80,112 @@ impl GenesisConfig {
         faults: &mut Faults,
     ) -> Option<Self> {
         let timing = timing(args, timer_divisor, faults);
+        let choices = [("false", false), ("true", true)];
+        let standard_contracts =
+            faults.choice("STANDARD_CONTRACTS", &args.standard_contracts, &choices);
         let file = args.genesis_template_file.as_ref();
-        let file = file.filter(|name| !name.is_empty()).map(PathBuf::from);
-        let template = match file.as_deref().map(read_template) {
-            None | Some(Ok(None)) => GenesisTemplate::development(&timing?),
-            Some(Ok(Some(read))) => {
-                let template = read.template.clone();
-                let file = file.map(|path| (path, read));
-                return Some(Self { template, file });
-            }
-            Some(Err(fault)) => {
-                let name = file.unwrap_or_default();
-                faults.add(format!("GENESIS_TEMPLATE_FILE={}: {fault}", name.display()));
-                return None;
-            }
+        let source = match file.filter(|name| !name.is_empty()).map(PathBuf::from) {
+            None => Source::Development(timing?),
+            Some(path) if is_large(&path) => Source::LargeTemplate(path),
+            Some(path) => match read_template(&path) {
+                Ok(None) => Source::Development(timing?),
+                Ok(Some(file)) => Source::Template(path, Box::new(file)),
+                Err(fault) => {
+                    faults.add(format!("{}: {fault}", setting(&path)));
+                    return None;
+                }
+            },
         };
         Some(Self {
-            template,
-            file: None,
+            source,
+            standard_contracts: standard_contracts?,
         })
     }
 
-    /// Checks the template against the chain in the store, or for a new one, and logs the fields that have no effect.
+    /// Checks the settings against the chain in the store, or for a new one, and logs the fields that have no effect.
+    /// Returns what a genesis is formed from; the accounts of a large template go to `data_dir`.
     ///
     /// # Errors
     /// When the chain was made from another template, or no chain may be made from this one.
-    pub fn check(&self, chain: Option<&GenesisDocument>) -> anyhow::Result<()> {
-        let findings = match (&self.file, chain) {
-            (None, None) => Vec::new(),
-            (None, Some(chain)) => findings_in(chain.value()),
-            (Some((path, file)), None) => {
-                let name = || format!("GENESIS_TEMPLATE_FILE={}", path.display());
-                file.for_new_chain().with_context(name)?
-            }
-            (Some((path, file)), Some(chain)) => {
+    pub fn prepare(
+        &self,
+        chain: Option<&GenesisDocument>,
+        data_dir: &Path,
+    ) -> anyhow::Result<GenesisTemplate> {
+        let Some(chain) = chain else {
+            return self.for_new_chain(data_dir);
+        };
+        staged::complete(data_dir, chain)?;
+        let other = |path: &Path, differences: String| {
+            anyhow!(
+                "{}: the chain in DATA_DIR was created from a different genesis ({differences}); specify its original \
+                 template or none, or start a new chain in another directory",
+                setting(path)
+            )
+        };
+        let template = match &self.source {
+            Source::Development(timing) => GenesisTemplate::development(timing),
+            Source::Template(path, file) => {
                 let differences = file.differences(chain);
                 ensure!(
                     differences.is_empty(),
-                    "GENESIS_TEMPLATE_FILE={}: the chain in DATA_DIR was created from a different genesis \
-                     ({}); specify its original template or none, or start a new chain in another \
-                     directory",
-                    path.display(),
-                    Difference::summary(&differences)
+                    other(path, Difference::summary(&differences))
                 );
-                findings_in(chain.value())
+                file.template.clone()
+            }
+            // Comparing the accounts would delay each restart and failover; `axolotl doctor` does it.
+            Source::LargeTemplate(path) => {
+                ensure!(
+                    !chain.has_alloc(),
+                    other(path, "it has fewer accounts".to_owned())
+                );
+                // No second genesis is ever formed.
+                GenesisTemplate::development(&Timing::default())
             }
         };
-        for finding in findings {
-            tracing::warn!("{finding}");
+        ensure!(
+            !self.standard_contracts || !standard_contracts::are_missing_in(chain.value()),
+            "STANDARD_CONTRACTS=true: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
+             another directory"
+        );
+        warn_of(&findings_in(chain.value()));
+        Ok(template)
+    }
+
+    fn for_new_chain(&self, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
+        let checked = |path: &Path, file: &TemplateFile| {
+            warn_of(&file.for_new_chain().with_context(|| setting(path))?);
+            anyhow::Ok(file.template.clone())
+        };
+        let mut template = match &self.source {
+            Source::Development(timing) => GenesisTemplate::development(timing),
+            Source::Template(path, file) => checked(path, file)?,
+            Source::LargeTemplate(path) => {
+                tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
+                let file = staged::stage(path, data_dir, wall_ms() / 1_000);
+                let file = file.context("GENESIS_TEMPLATE_FILE")?;
+                ensure!(
+                    !self.standard_contracts || file.can_have_standard_contracts,
+                    "STANDARD_CONTRACTS=true: they cannot be added to a template above 2 MiB; pass --standard-contracts to \
+                     the command that writes the template"
+                );
+                checked(path, &file)?
+            }
+        };
+        if let Some(alloc) = template.alloc_mut().filter(|_| self.standard_contracts) {
+            standard_contracts::add_to(alloc);
         }
-        Ok(())
+        Ok(template)
+    }
+}
+
+fn setting(path: &Path) -> String {
+    format!("GENESIS_TEMPLATE_FILE={}", path.display())
+}
+
+fn warn_of(findings: &[Finding]) {
+    for finding in findings {
+        tracing::warn!("{finding}");
     }
 }
 
@@ -156,12 +225,7 @@ fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Option
 
 /// Reads a template and checks that nodes accept what is formed from it; `None` for an empty file.
 fn read_template(path: &Path) -> Result<Option<TemplateFile>, TemplateFault> {
-    let text = match user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64) {
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
-            return Err(TemplateFault::TooLarge);
-        }
-        text => text?,
-    };
+    let text = user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64)?;
     // The Compose file of release c010081 mounts /dev/null where no template is named.
     if text.is_empty() {
         return Ok(None);
@@ -195,10 +259,7 @@ mod tests {
                 r#"{"config": {"chainId": 5, "laterTime": 1}, "alloc": {}}"#,
                 "config.laterTime",
             ),
-            (
-                &" ".repeat(MAX_TEMPLATE_BYTES + 1),
-                "axolotl registry adopt",
-            ),
+            (&" ".repeat(MAX_TEMPLATE_BYTES + 1), "larger than"),
         ] {
             let found = fault(text).unwrap_or_default();
             assert!(found.contains(named), "no {named} in {found:?}");

@@ -10,7 +10,10 @@ use anyhow::{Context, ensure};
 use axolotl_common::Hash;
 use axolotl_storage::{
     files::write_atomic,
-    genesis_file::{GenesisSummary, read_genesis},
+    genesis_file::{
+        GenesisSummary, read_genesis,
+        staged::{GENESIS_FILE, SUMMARY_FILE},
+    },
 };
 use reqwest::{Response, Url};
 use tokio::{
@@ -23,7 +26,6 @@ use tokio::{
 
 use super::{Leadership, Replica};
 use crate::{
-    adopt::{GENESIS_FILE, SUMMARY_FILE},
     join_token,
     store::{Store, shared::SharedTables},
 };

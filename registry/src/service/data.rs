@@ -7,13 +7,11 @@ use axolotl_common::{
     registry_api::{Notice, PlanResponse},
 };
 use axolotl_registry_core::types::disks::ShortVolume;
+use axolotl_storage::genesis_file::staged::{GENESIS_FILE, SUMMARY_FILE};
 use rustix::fs::statvfs;
 
 use super::{Registry, ServiceError};
-use crate::{
-    adopt::{GENESIS_FILE, SUMMARY_FILE},
-    store::StoreCopy,
-};
+use crate::store::StoreCopy;
 
 /// Free space below which data of removed nodes is not kept for its own sake: what a validator of a busy chain writes
 /// within hours.

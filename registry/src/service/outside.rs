@@ -12,8 +12,9 @@ use axolotl_common::{
     registry_api::{Event, EventKind},
     tokens::TokenKey,
 };
-use axolotl_registry_core::{Core, Count, Effect, Moment, Now};
+use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
 use axolotl_service::bearer::BearerToken;
+use axolotl_storage::genesis_file::staged;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -96,7 +97,14 @@ impl Outside {
     ) -> Result<(), StoreError> {
         for effect in effects {
             match effect {
-                Effect::Persist(write) => store.write(&write)?,
+                Effect::Persist(write) => {
+                    store.write(&write)?;
+                    if let Write::Genesis(genesis) = &write
+                        && let Ok(genesis) = genesis.read()
+                    {
+                        staged::complete(&self.join_token_file.with_file_name("."), &genesis)?;
+                    }
+                }
                 Effect::Event(event) => {
                     self.log(&event);
                     store.put_event(&event)?;

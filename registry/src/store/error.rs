@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use axolotl_registry_core::stored::WriteRefusal;
+use axolotl_storage::files::FileError;
 
 use super::{FORMAT, migration::FIRST_FORMAT};
 use crate::{etcd::EtcdError, replica::witness::WitnessError};
@@ -26,6 +27,9 @@ pub enum StoreError {
         /// Cause.
         source: sled::Error,
     },
+    /// The file with a large genesis cannot be written.
+    #[error(transparent)]
+    Genesis(#[from] FileError),
     /// etcd failed.
     #[error(transparent)]
     Etcd(#[from] EtcdError),

@@ -119,6 +119,14 @@ const EXCEPT: &[(&str, &str)] = &[
         "a record of the node's own with a checksum",
     ),
     (
+        "node/storage/src/genesis_file/staged.rs",
+        "a record of the registry's own, which is compared with the hash of the genesis",
+    ),
+    (
+        "node/storage/src/genesis_file/template.rs",
+        "looks for one field of an operator's file, and keeps nothing",
+    ),
+    (
         "node/src/registry_link/directives.rs",
         "a record of the node's own with a checksum",
     ),

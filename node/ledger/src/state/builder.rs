@@ -6,6 +6,38 @@ use alloy_primitives::{B256, Bytes, U256};
 
 use super::{Account, BranchKey, StateDiff, trie::Ascending};
 
+/// Computes the root of a storage trie from slots in ascending order of their keys, and keeps none of them.
+#[derive(Default)]
+pub struct StorageRoot(Ascending<U256>);
+
+impl StorageRoot {
+    /// Adds a slot; the value is not zero.
+    pub fn push(&mut self, key: B256, value: U256) {
+        self.0.push((key, value), &mut |_, _| {});
+    }
+
+    /// Returns the root.
+    pub fn finish(self) -> B256 {
+        self.0.root(&mut |_, _| {})
+    }
+}
+
+/// Computes a state root from accounts with their storage roots, in ascending order of their keys, and keeps none of them.
+#[derive(Default)]
+pub struct AccountsRoot(Ascending<Account>);
+
+impl AccountsRoot {
+    /// Adds an account.
+    pub fn push(&mut self, key: B256, account: Account) {
+        self.0.push((key, account), &mut |_, _| {});
+    }
+
+    /// Returns the root.
+    pub fn finish(self) -> B256 {
+        self.0.root(&mut |_, _| {})
+    }
+}
+
 /// Builds a state, such as that of a genesis with millions of accounts, of which only a part is in memory at a time.
 ///
 /// Accounts come in ascending order of their keys, each followed by its slots in ascending order of theirs.

@@ -17,7 +17,7 @@ use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use alloy_rlp::{Decodable, Encodable, Header as RlpHeader};
 use alloy_trie::{EMPTY_ROOT_HASH, KECCAK_EMPTY};
 
-pub use builder::StateBuilder;
+pub use builder::{AccountsRoot, StateBuilder, StorageRoot};
 pub use memory::MemoryState;
 pub use overlay::Overlay;
 pub use page::{Page, accounts_page, slots_page};

@@ -29,7 +29,8 @@ const FIELDS: [&str; 14] = [
     "parentHash",
     "timestamp",
 ];
-const ACCOUNT_FIELDS: [&str; 4] = ["balance", "code", "nonce", "storage"];
+/// Fields of an account that the ledger reads.
+pub const ACCOUNT_FIELDS: [&str; 4] = ["balance", "code", "nonce", "storage"];
 /// Fields of `config` that geth needs and our own templates have. They are reported only if they differ from those.
 const CONVENTIONAL: [&str; 2] = ["blobSchedule", "terminalTotalDifficulty"];
 /// Forks of Besu and GoQuorum, in lower case, that change none of Prague's rules.
@@ -54,18 +55,16 @@ const RESTRICTIONS: [&str; 6] = [
 ];
 /// What takes the place of a field, by a part of its name in lower case.
 const HINTS: [(&str, &str); 8] = [
-    ("period", "axolotl.timing.minBlockIntervalMs paces blocks"),
-    ("reward", "there is no block reward"),
-    ("beneficiary", "fees are burned"),
-    (
-        "sizelimit",
-        "the limits are Ethereum's: 24,576 bytes of code",
-    ),
-    ("codesize", "the limit is Ethereum's: 24,576 bytes of code"),
+    ("period", IMPORTED),
+    ("reward", IMPORTED),
+    ("beneficiary", IMPORTED),
+    ("sizelimit", IMPORTED),
+    ("codesize", IMPORTED),
     ("extradata", "the validators are Axolotl's nodes"),
     ("blobschedule", "there are no blob transactions"),
-    ("feeconfig", "set gasLimit and axolotl.baseFeeFloor"),
+    ("feeconfig", IMPORTED),
 ];
+const IMPORTED: &str = "`axolotl genesis import` translates such settings for a new chain";
 
 /// What is the matter with a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,8 +141,7 @@ impl fmt::Display for Finding {
                 f.write_str("is served to every reader of the genesis; move that account's funds")
             }
             (Issue::Restriction, false) => f.write_str(
-                "restricts access and would not be enforced; remove it, and grant roles with `axolotl genesis template \
-                 --administrator ADDRESS --sender ADDRESS`",
+                "restricts access and would not be enforced; `axolotl genesis import` turns allow lists into roles",
             ),
             (Issue::Restriction, true) => f.write_str("is NOT enforced"),
             (Issue::RolesOff, _) => f.write_str(
@@ -212,6 +210,12 @@ pub(super) fn review(document: &mut Value) -> Vec<Finding> {
     review.0
 }
 
+/// Returns whether a field of another client's genesis restricts who may transact.
+pub fn is_restriction(path: &str, value: &Value) -> bool {
+    let lower = path.to_lowercase();
+    *value != false && RESTRICTIONS.iter().any(|part| lower.contains(part))
+}
+
 /// Leaves each account with the fields that the ledger reads.
 pub fn review_accounts(alloc: &mut Map<String, Value>) -> Vec<Finding> {
     let mut review = Review::default();
@@ -263,7 +267,7 @@ impl Review {
         let issue = match value {
             Value::Null => return false,
             _ if lower == "config.axolotl" => Issue::Misplaced,
-            _ if *value != false && RESTRICTIONS.iter().any(has) => Issue::Restriction,
+            _ if is_restriction(path, value) => Issue::Restriction,
             _ if ["privatekey", "secretkey", "mnemonic"].iter().any(has) => Issue::PrivateKey,
             Value::Object(fields) if !fields.is_empty() && !has(&"blobschedule") => {
                 for (name, value) in fields {

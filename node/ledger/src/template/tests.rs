@@ -179,7 +179,7 @@ fn a_chain_of_an_earlier_release_keeps_its_genesis_and_its_template() {
     let mut document = with("config.txAllowListConfig", json!({ "adminAddresses": [A] }));
     document["gaslimit"] = "9000000".into();
     let file = read(&document);
-    let old = check_template(&file.verbatim, NOW).unwrap();
+    let old = check_template(&file.verbatim, None, NOW).unwrap();
     assert_eq!(old.gas_limit, 20_400_000);
     for chain in [&old, &file.spec] {
         assert_eq!(file.differences(&chain.genesis), []);

@@ -71,50 +71,47 @@ pub(super) fn hash(
     mut fields: Map<String, Value>,
     mut texts: Option<Sorter>,
 ) -> Result<(Value, Beginning, Hash), GenesisFileFault> {
-    let mut text = Text::default();
+    let mut nowhere = |_: &[u8]| Ok(());
+    let mut text = Text::new(&mut nowhere);
     let mut accounts = text.hasher.beginning();
-    text.add(b"{");
+    text.add(b"{")?;
     let mut sorted: Vec<(&String, &Value)> = fields.iter().collect();
     sorted.sort_unstable_by_key(|(field, _)| *field);
     for (field, value) in sorted {
         if field != "alloc" {
-            text.add(member(field, value).as_bytes());
+            text.add(member(field, value).as_bytes())?;
             continue;
         }
-        text.add(br#""alloc":{"#);
+        text.add(br#""alloc":{"#)?;
         if let Some(texts) = texts.take() {
             add_all(texts, &mut text)?;
         }
-        text.add(b"}");
+        text.add(b"}")?;
         accounts = text.hasher.beginning();
     }
-    text.add(b"}");
+    text.add(b"}")?;
     fields.remove("alloc");
     Ok((Value::Object(fields), accounts, text.hasher.finish()))
 }
 
-/// Returns the text of a document after its accounts; `None` when a field comes before them, or is `alloc` itself.
-pub(super) fn end(fields: &Map<String, Value>) -> Option<String> {
-    let mut sorted: Vec<(&String, &Value)> = fields.iter().collect();
-    sorted.sort_unstable_by_key(|(field, _)| *field);
-    let is_after = sorted
-        .first()
-        .is_some_and(|(field, _)| field.as_str() > "alloc");
-    let members = sorted
-        .into_iter()
-        .map(|(field, value)| format!(",{}", member(field, value)));
-    is_after.then(|| members.chain(["}".to_owned()]).collect())
+/// Writes the text of a document up to the end of its accounts, which come first, and returns it as a beginning.
+pub(super) fn write_accounts(texts: Sorter, out: Sink<'_>) -> Result<Beginning, GenesisFileFault> {
+    let mut text = Text::new(out);
+    text.add(br#"{"alloc":{"#)?;
+    add_all(texts, &mut text)?;
+    text.add(b"}")?;
+    Ok(text.hasher.beginning())
 }
 
 /// Adds the accounts in the order of their names.
-fn add_all(texts: Sorter, text: &mut Text) -> Result<(), GenesisFileFault> {
+fn add_all(texts: Sorter, text: &mut Text<'_>) -> Result<(), GenesisFileFault> {
     let mut texts = texts.sorted()?;
     let mut last = Vec::new();
     while let Some((key, part)) = texts.next()? {
         if key == last {
             return Err(GenesisFileFault::field(field_of(&key), FieldFault::Twice));
         }
-        text.add(&part);
+        text.add(&part)?;
         last = key;
     }
     Ok(())
@@ -131,20 +128,33 @@ fn field_of(key: &[u8]) -> String {
     }
 }
 
-/// Hashes parts of a text, with commas between the members of an object.
-#[derive(Default)]
-struct Text {
+/// Takes the parts of a text.
+pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), FileError>;
+
+/// Hashes parts of a text and passes them on, with commas between the members of an object.
+struct Text<'a> {
     hasher: TextHasher,
+    out: Sink<'a>,
     /// Whether a comma belongs before the next member.
     has_member: bool,
 }
 
-impl Text {
-    fn add(&mut self, part: &[u8]) {
+impl<'a> Text<'a> {
+    fn new(out: Sink<'a>) -> Self {
+        Self {
+            hasher: TextHasher::default(),
+            out,
+            has_member: false,
+        }
+    }
+
+    fn add(&mut self, part: &[u8]) -> Result<(), FileError> {
         if self.has_member && !part.starts_with(b"}") {
             self.hasher.update(b",");
+            (self.out)(b",")?;
         }
         self.hasher.update(part);
         self.has_member = !part.ends_with(b"{");
+        (self.out)(part)
     }
 }

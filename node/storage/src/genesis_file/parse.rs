@@ -1,11 +1,6 @@
 //! Reads the text of a document as a stream, and hands its accounts and slots to the sorters.
 
-use std::{
-    cell::Cell,
-    fmt,
-    io::{self, BufReader, Read},
-    rc::Rc,
-};
+use std::{fmt, io::Read, rc::Rc};
 
 use alloy_primitives::{Address, B256};
 use axolotl_common::{
@@ -13,19 +8,20 @@ use axolotl_common::{
     json,
 };
 use axolotl_ledger::{
-    FieldFault, GenesisError,
+    ACCOUNT_FIELDS, FieldFault, GenesisError,
     genesis::{AllocAccount, history_account, read_account, read_address, read_slot},
     permissions::{PERMISSIONS_ADDRESS, is_administrator},
+    standard_contracts,
     state::account_key,
 };
 use serde::de::{DeserializeSeed, Deserializer as _, Error, MapAccess, Visitor};
 use serde_json::{Map, Value, value::RawValue};
 
-use super::{Funds, GenesisFileFault, MAX_ENTRY_BYTES, accounts, canonical};
+use super::{
+    Funds, GenesisFileFault, accounts, canonical,
+    meter::{Meter, next_name, without_position},
+};
 use crate::{files::FileError, sorter::Sorter};
-
-/// Bytes that are read of the file at once.
-const READ_BYTES: usize = 256 << 10;
 
 /// What a document holds.
 pub(super) struct Parsed {
@@ -36,6 +32,12 @@ pub(super) struct Parsed {
     /// Text of the accounts by name, if it was asked for.
     pub(super) texts: Option<Sorter>,
     pub(super) funds: Funds,
+    /// Whether the permissions contract is among the accounts.
+    pub(super) has_roles: bool,
+    /// Addresses of standard contracts that have code.
+    pub(super) standard_contracts: usize,
+    /// Path of the first field of an account that the ledger does not read.
+    pub(super) unknown_field: Option<String>,
 }
 
 /// Reads a document.
@@ -44,7 +46,7 @@ pub(super) fn parse(
     accounts: Sorter,
     texts: Option<Sorter>,
 ) -> Result<Parsed, GenesisFileFault> {
-    let meter = Rc::new(Meter::default());
+    let (meter, metered) = Meter::on(file);
     let mut pass = Pass {
         meter: Rc::clone(&meter),
         accounts,
@@ -53,13 +55,12 @@ pub(super) fn parse(
         history: history_account(),
         has_history: false,
         permissions: account_key(&PERMISSIONS_ADDRESS),
+        has_roles: false,
+        standard_contracts: 0,
         has_administrator: false,
+        unknown_field: None,
         dev_accounts: DEV_ACCOUNTS.iter().filter_map(|a| a.parse().ok()).collect(),
         failed: None,
-    };
-    let metered = Metered {
-        inner: BufReader::with_capacity(READ_BYTES, file),
-        meter: Rc::clone(&meter),
     };
     let mut text = serde_json::Deserializer::from_reader(metered);
     let read = text.deserialize_map(Document(&mut pass));
@@ -83,6 +84,9 @@ pub(super) fn parse(
         accounts: pass.accounts,
         texts: pass.texts,
         funds: pass.funds,
+        has_roles: pass.has_roles,
+        standard_contracts: pass.standard_contracts,
+        unknown_field: pass.unknown_field,
     })
 }
 
@@ -91,8 +95,8 @@ fn fault(error: serde_json::Error, failed: Option<FileError>, meter: &Meter) -> 
     if let Some(failed) = failed {
         return failed.into();
     }
-    let line = meter.line.get();
-    if meter.is_exceeded.get() {
+    let line = meter.line();
+    if meter.is_exceeded() {
         return GenesisFileFault::LongEntry { line };
     }
     if error.is_eof() {
@@ -101,50 +105,6 @@ fn fault(error: serde_json::Error, failed: Option<FileError>, meter: &Meter) -> 
     let line = if error.is_io() { line } else { error.line() };
     let detail = without_position(&error);
     GenesisFileFault::Line { line, detail }
-}
-
-fn without_position(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    let position = format!(" at line {} column {}", error.line(), error.column());
-    text.strip_suffix(&position).unwrap_or(&text).to_owned()
-}
-
-/// Counts what the parser reads.
-struct Meter {
-    /// Bytes that the current entry may still have.
-    left: Cell<u64>,
-    is_exceeded: Cell<bool>,
-    line: Cell<usize>,
-}
-
-impl Default for Meter {
-    fn default() -> Self {
-        Self {
-            left: Cell::new(MAX_ENTRY_BYTES),
-            is_exceeded: Cell::new(false),
-            line: Cell::new(1),
-        }
-    }
-}
-
-/// Input of the parser, which ends in an entry that is too long.
-struct Metered<R> {
-    inner: R,
-    meter: Rc<Meter>,
-}
-
-impl<R: Read> Read for Metered<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.inner.read(buffer)?;
-        let Some(left) = self.meter.left.get().checked_sub(read as u64) else {
-            self.meter.is_exceeded.set(true);
-            return Err(io::ErrorKind::InvalidData.into());
-        };
-        self.meter.left.set(left);
-        let lines = buffer[..read].iter().filter(|byte| **byte == b'\n').count();
-        self.meter.line.set(self.meter.line.get() + lines);
-        Ok(read)
-    }
 }
 
 /// What is collected while a document is read.
@@ -158,7 +118,10 @@ struct Pass {
     has_history: bool,
     /// Key of the contract that holds the permissions.
     permissions: B256,
+    has_roles: bool,
+    standard_contracts: usize,
     has_administrator: bool,
+    unknown_field: Option<String>,
     dev_accounts: Vec<Address>,
     /// Failure of the disk.
     failed: Option<FileError>,
@@ -167,7 +130,7 @@ struct Pass {
 impl Pass {
     /// Begins an entry.
     fn next_entry(&self) {
-        self.meter.left.set(MAX_ENTRY_BYTES);
+        self.meter.next_entry();
     }
 
     /// Keeps a failure of the disk, which ends the parser.
@@ -189,6 +152,16 @@ impl Pass {
         self.funds.accounts += usize::from(!account.balance.is_zero());
         self.funds.has_dev_accounts |= self.dev_accounts.contains(address);
         self.has_history |= *address == self.history.address;
+        self.has_roles |= *address == PERMISSIONS_ADDRESS;
+        let is_standard = standard_contracts::ALL
+            .iter()
+            .any(|known| known.address == *address);
+        self.standard_contracts += usize::from(is_standard && account.has_code());
+        if self.unknown_field.is_none() {
+            let mut names = fields.keys();
+            let unknown = names.find(|field| !ACCOUNT_FIELDS.contains(&field.as_str()));
+            self.unknown_field = unknown.map(|field| format!("alloc.{name}.{field}"));
+        }
         let added = accounts::add(&mut self.accounts, &read);
         self.written::<E>(added)?;
         match &mut self.texts {
@@ -233,21 +206,6 @@ fn listed(error: &GenesisError) -> String {
     let faults = error.0.iter();
     let faults = faults.map(|fault| format!("{}: {}", fault.field, fault.why));
     faults.collect::<Vec<_>>().join("; ")
-}
-
-/// Reads the next name in an object, which must not be there yet.
-fn next_name<'de, A: MapAccess<'de>>(
-    map: &mut A,
-    known: &Map<String, Value>,
-) -> Result<Option<String>, A::Error> {
-    let name: Option<String> = map.next_key()?;
-    match name {
-        Some(name) if known.contains_key(&name) => {
-            let why = format_args!("the field `{name}` appears twice");
-            Err(A::Error::custom(why))
-        }
-        name => Ok(name),
-    }
 }
 
 /// Reads the value of a field into memory.
@@ -346,14 +304,14 @@ impl<'de> Visitor<'de> for Account<'_> {
         let mut fields = Map::new();
         while let Some(field) = next_name(&mut map, &fields)? {
             let value = if field == "storage" {
-                let left = self.pass.meter.left.get();
-                let storage = map.next_value_seed(Storage {
-                    pass: self.pass,
-                    name: self.name,
-                    key: &self.key,
-                })?;
-                self.pass.meter.left.set(left);
-                storage
+                let meter = Rc::clone(&self.pass.meter);
+                meter.apart(|| {
+                    map.next_value_seed(Storage {
+                        pass: self.pass,
+                        name: self.name,
+                        key: &self.key,
+                    })
+                })?
             } else {
                 next_value(&mut map)?
             };

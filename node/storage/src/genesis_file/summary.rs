@@ -7,13 +7,13 @@
 use alloy_primitives::B256;
 use axolotl_common::{
     Hash,
-    genesis::{GenesisDocument, GenesisError},
+    genesis::{GenesisDocument, GenesisError, text_after_accounts},
     text_hash::Beginning,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Funds, GenesisHead, Stamp, canonical};
+use super::{Funds, GenesisHead, Stamp};
 
 /// A genesis without its accounts, to be sent to a node that joins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ impl GenesisSummary {
     /// Makes the summary of a document; `None` for one that an earlier release has read, or with fields that come before the accounts.
     pub fn of(head: &GenesisHead) -> Option<Self> {
         let document = head.document.value();
-        document.as_object().and_then(canonical::end)?;
+        text_after_accounts(document)?;
         Some(Self {
             document: document.clone(),
             hash: head.document.hash(),
@@ -53,6 +53,17 @@ impl GenesisSummary {
             funds: head.funds,
             accounts: head.accounts.clone()?,
         })
+    }
+
+    /// Reads a genesis document, or the summary that stands for one with many accounts.
+    ///
+    /// # Errors
+    /// When the text is neither.
+    pub fn or_document(text: &[u8]) -> Result<(GenesisDocument, Option<Self>), SummaryFault> {
+        match serde_json::from_slice::<Self>(text) {
+            Ok(summary) => Ok((summary.check()?, Some(summary))),
+            Err(_) => Ok((GenesisDocument::parse(text)?, None)),
+        }
     }
 
     /// Hash of the whole document.
@@ -65,7 +76,7 @@ impl GenesisSummary {
     /// # Errors
     /// When they are not.
     pub fn check(&self) -> Result<GenesisDocument, SummaryFault> {
-        let end = self.document.as_object().and_then(canonical::end);
+        let end = text_after_accounts(&self.document);
         let found = end.and_then(|end| self.accounts.hash_with(end.as_bytes()));
         if found != Some(self.hash) {
             return Err(SummaryFault::OtherFields(self.hash));

@@ -1,0 +1,84 @@
+//! Genesis templates that are too large for memory.
+
+use std::{fs, io::BufReader, path::Path};
+
+use axolotl_common::{Hash, genesis::MAX_TEMPLATE_BYTES};
+use axolotl_ledger::{StreamedAlloc, TemplateFile, standard_contracts};
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::Value;
+
+use super::{
+    BATCH_BYTES, GenesisFileError, GenesisFileFault, accounts, at,
+    canonical::{self, Sink},
+    open, parse,
+    staged::StagedAccounts,
+};
+use crate::sorter::Sorter;
+
+/// Returns whether a template or genesis is read as a stream.
+pub fn is_large(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|found| found.len() > MAX_TEMPLATE_BYTES as u64)
+}
+
+/// Returns whether a document names validators, which a template does not; `None` when it cannot be read.
+pub fn has_validators(path: &Path) -> Option<bool> {
+    #[derive(Deserialize)]
+    struct Document {
+        axolotl: Option<Axolotl>,
+    }
+    #[derive(Deserialize)]
+    struct Axolotl {
+        validators: Option<IgnoredAny>,
+    }
+    let document: Document = serde_json::from_reader(BufReader::new(open(path).ok()?)).ok()?;
+    Some(
+        document
+            .axolotl
+            .is_some_and(|axolotl| axolotl.validators.is_some()),
+    )
+}
+
+/// Reads and checks a template at this time, seconds since 1970. Files for sorting go to the directory `scratch`.
+///
+/// # Errors
+/// When nodes would refuse a genesis formed from it, or the disk fails.
+pub fn read_large_template(
+    path: &Path,
+    scratch: &Path,
+    now: u64,
+) -> Result<TemplateFile, GenesisFileError> {
+    let read = read(path, scratch, now, &mut |_| Ok(()));
+    read.map(|(file, _)| file).map_err(|why| at(path, why))
+}
+
+/// As [`read_large_template`]; the canonical text up to the end of the accounts goes to `out`.
+pub(super) fn read(
+    path: &Path,
+    scratch: &Path,
+    now: u64,
+    out: Sink<'_>,
+) -> Result<(TemplateFile, StagedAccounts), GenesisFileFault> {
+    let sorter = || Sorter::new(scratch);
+    let mut read = parse::parse(open(path)?, sorter(), Some(sorter()))?;
+    if let Some(field) = read.unknown_field {
+        return Err(GenesisFileFault::UnknownField { field });
+    }
+    let texts = read
+        .texts
+        .expect("the parser returns the sorter that it got");
+    let alloc = StreamedAlloc {
+        text: canonical::write_accounts(texts, out)?,
+        state_root: accounts::build(read.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?,
+        has_roles: read.has_roles,
+        has_standard_contracts: read.standard_contracts == standard_contracts::ALL.len(),
+    };
+    read.fields.remove("alloc");
+    let file = TemplateFile::read_streamed(&Value::Object(read.fields).to_string(), &alloc, now)
+        .map_err(|error| GenesisFileFault::Template(Box::new(error)))?;
+    let staged = StagedAccounts {
+        text: alloc.text,
+        state_root: Hash(alloc.state_root.0),
+        funds: read.funds,
+    };
+    Ok((file, staged))
+}
