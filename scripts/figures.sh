@@ -59,6 +59,8 @@ STATE_HISTORY is set. `history` uses the defaults of a development chain.
               validators, over those without; 6 minutes
   backup      transfers per second while backups run, over those without; then restores one and compares the state root.
               FIGURES_ROUNDS (3) pairs of loads of FIGURES_DURATION (6) seconds; 2 minutes
+  import      time and peak memory of `genesis import` for dumps of 250,000 and 1,000,000 accounts (FIGURES_SIZES), and for one
+              contract with as many slots. Fails above 200 MB, or when the time is not linear; 2 minutes
   memory      memory of every process under steady load; an hour. Writes the samples to
               memory.csv in the target directory, and the plot to docs/memory-500.svg
   state-root  cost of state roots over large contracts; 20 minutes
@@ -194,6 +196,13 @@ memory() {
         "Resident memory, $rate transfers per second"
     stop_chain
     [[ -z $failed ]] || die "the bench failed, see above"
+}
+
+import() {
+    have python3 || die "python3 is missing; on Debian or Ubuntu: apt-get install python3"
+    need_program
+    # shellcheck disable=SC2086 # several sizes
+    show python3 "$repository/scripts/lib/imports.py" "$(binaries)/axolotl" ${FIGURES_SIZES:-250000 1000000}
 }
 
 # A benchmark of the ledger.
@@ -479,7 +488,7 @@ for argument in "$@"; do
         exit 0
         ;;
     load | highest | growth | serving | memory | state-root | hostile | scenarios | gateway | subscribers | logs | traces | metrics | dashboards | \
-        spares | backup | history | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
+        spares | backup | history | import | compare | speed | steady | scale | simulated | distance | failover | methods | reads | releases) ;;
     *)
         warn "unknown argument: $argument"
         usage >&2
@@ -487,7 +496,7 @@ for argument in "$@"; do
         ;;
     esac
 done
-(($#)) || set -- load highest growth spares serving backup state-root hostile scenarios gateway subscribers logs \
+(($#)) || set -- load highest growth spares serving backup import state-root hostile scenarios gateway subscribers logs \
     history traces metrics dashboards reads
 
 say "commit $(git -C "$repository" rev-parse --short HEAD 2>/dev/null || echo unknown), $(date -u +%Y-%m-%d)," \

@@ -1,11 +1,13 @@
 //! `axolotl genesis`: genesis documents for people who run a chain of their own.
 
 mod alloc;
+pub mod import;
+mod parameters;
 mod permissions;
 mod template;
 
 use std::{
-    env, fs,
+    env,
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
@@ -31,12 +33,18 @@ use axolotl_ledger::{ChainSpec, Finding, TemplateFile, findings_in};
 use axolotl_service::user_file;
 use axolotl_storage::{
     data_dir::MAX_GENESIS_BYTES,
-    genesis_file::{Funds, read_genesis},
+    genesis_file::{
+        Funds, GenesisSummary, has_validators, is_large, read_genesis, read_large_template,
+    },
 };
 use clap::{Args, Subcommand, ValueEnum};
+use indicatif::ProgressFinish;
 use serde_json::{Value, json};
 
-pub use self::{alloc::AllocArgs, permissions::PermissionArgs, template::TemplateArgs};
+pub use self::{
+    alloc::AllocArgs, import::ImportArgs, parameters::ParameterArgs, permissions::PermissionArgs,
+    template::TemplateArgs,
+};
 use super::{
     amount::ether,
     options::{OutputArgs, time},
@@ -76,6 +84,15 @@ pub enum GenesisCommand {
   axolotl genesis template --chain-id 4245 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=10ether \\
     --administrator 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 --sender 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
     Template(Box<TemplateArgs>),
+    /// Write a template from the genesis of Besu, GoQuorum, geth, Polygon Edge or Subnet-EVM, and from a state dump.
+    ///
+    /// Prints what was mapped, what differs and what has no counterpart. Blocks, receipts and validators do not carry over.
+    #[command(after_help = "Examples:
+  axolotl genesis import genesis.json --out chain.json
+  geth --datadir old dump > state.jsonl && axolotl genesis import genesis.json --state state.jsonl --out moved.json
+  axolotl genesis import --chain-id 31337 --state anvil-state.json --out local.json
+  axolotl up --genesis chain.json")]
+    Import(Box<ImportArgs>),
     /// Summarize a genesis document.
     #[command(after_help = "Example:
   axolotl genesis show genesis.json")]
@@ -110,6 +127,21 @@ pub struct OfflineArgs {
 }
 
 impl OfflineArgs {
+    /// Returns how to start the chain of a template with these keys.
+    fn next_step(&self, template: &Path, chain_id: u64) -> String {
+        let file = template.display();
+        match self.owners.is_empty() {
+            true => format!(
+                "{file} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {file}`, and add --docker \
+                 for containers"
+            ),
+            false => format!(
+                "{file} is the genesis of chain {chain_id}. Start its registry with RUNTIME=none and \
+                 GENESIS_TEMPLATE_FILE={file}; each owner then starts its own validators"
+            ),
+        }
+    }
+
     /// Adds the keys to the `axolotl` object of a genesis.
     fn add_to(&self, axolotl: &mut Value) {
         if !self.owners.is_empty() {
@@ -211,6 +243,7 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
     match args.command {
         GenesisCommand::Make(args) => make(&args)?,
         GenesisCommand::Template(args) => template::run(*args)?,
+        GenesisCommand::Import(args) => import::run(&args)?,
         GenesisCommand::Show(args) => {
             let (spec, funds) = read(&args.file)?;
             match args.output.json {
@@ -248,6 +281,9 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
 
 /// Whether a file names no validators.
 fn is_template(path: &Path) -> bool {
+    if is_large(path) {
+        return has_validators(path) == Some(false);
+    }
     let text = crate::read_file(path, MAX_TEMPLATE_BYTES as u64).unwrap_or_default();
     let document = serde_json::from_str::<Value>(&text);
     document.is_ok_and(|document| document.pointer("/axolotl/validators").is_none())
@@ -255,6 +291,16 @@ fn is_template(path: &Path) -> bool {
 
 /// Reads a template that the user named.
 pub(crate) fn read_template(path: &Path) -> anyhow::Result<TemplateFile> {
+    read_template_in(path, &env::temp_dir())
+}
+
+/// As [`read_template`]; the accounts of a large one are sorted in the directory `scratch`.
+fn read_template_in(path: &Path, scratch: &Path) -> anyhow::Result<TemplateFile> {
+    if is_large(path) {
+        let _spinner = output::spinner("checking the accounts of the template")
+            .with_finish(ProgressFinish::AndClear);
+        return Ok(read_large_template(path, scratch, now())?);
+    }
     let text = crate::read_file(path, MAX_TEMPLATE_BYTES as u64)?;
     ensure!(
         !text.trim().is_empty(),
@@ -262,6 +308,19 @@ pub(crate) fn read_template(path: &Path) -> anyhow::Result<TemplateFile> {
         path.display()
     );
     TemplateFile::read(&text, now()).with_context(|| path.display().to_string())
+}
+
+/// Reads a chain's genesis, or the summary that stands for one with many accounts.
+pub(crate) fn read_served(text: &[u8]) -> anyhow::Result<GenesisDocument> {
+    Ok(GenesisSummary::or_document(text)?.0)
+}
+
+/// Prints the limit of `--standard-contracts`, which no later change can lift.
+pub(crate) fn warn_of_deployer() {
+    output::note(
+        "warning: `forge script` refuses this CREATE2 deployer for `new C{salt: s}()`, because it compares the code hash; \
+         see docs/ethereum-tools.md",
+    );
 }
 
 /// Prints findings as warnings.
@@ -393,7 +452,7 @@ pub(crate) fn read_validator(text: &str) -> Result<Member, MemberFault> {
 /// stream, which ends at the first fault.
 pub(crate) fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
-    if fs::metadata(path).is_ok_and(|found| found.len() > MAX_TEMPLATE_BYTES as u64) {
+    if is_large(path) {
         let head = read_genesis(path, &env::temp_dir())?;
         let spec = ChainSpec::with_state_root(head.document, head.state_root);
         return Ok((spec.with_context(name)?, head.funds));

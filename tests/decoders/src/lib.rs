@@ -39,7 +39,7 @@ use axolotl_storage::{
     genesis_file::{GenesisSummary, read_genesis},
     schema::Checkpoint,
 };
-use axolotl_tools::wallet::Keystore;
+use axolotl_tools::{genesis::import, wallet::Keystore};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -364,6 +364,20 @@ pub const DECODERS: &[Decoder] = &[
             json::<GenesisSummary>(bytes)
         },
         is_canonical: false,
+    },
+    Decoder {
+        name: "foreign-genesis",
+        covers: &["tools/src/genesis/import/reader.rs"],
+        samples: samples::foreign_geneses,
+        recode: import::fuzzing::genesis,
+        is_canonical: true,
+    },
+    Decoder {
+        name: "state-dump",
+        covers: &["tools/src/genesis/import/reader.rs"],
+        samples: samples::state_dumps,
+        recode: import::fuzzing::dump,
+        is_canonical: true,
     },
     Decoder {
         name: "record",

@@ -1,8 +1,10 @@
 //! Valid inputs, from which mutations begin.
 
 mod clients;
+mod imports;
 
 pub(crate) use clients::{calls, faucet, gateway_calls};
+pub(crate) use imports::{foreign_geneses, state_dumps};
 
 use std::collections::BTreeMap;
 

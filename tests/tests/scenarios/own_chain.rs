@@ -1,6 +1,7 @@
 //! A chain of one's own, in one command: `axolotl up`, `axolotl down`.
 
 mod foreign_genesis;
+mod import;
 mod params;
 mod restore;
 mod settings;

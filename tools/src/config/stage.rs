@@ -9,7 +9,10 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_settings::{Launcher, Plan, Role, catalogue::is_input_file};
-use axolotl_storage::files::write_atomic;
+use axolotl_storage::{
+    files::{copy_text, write_atomic},
+    genesis_file::is_large,
+};
 use clap::Args;
 
 use super::{Settings, report};
@@ -45,7 +48,8 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
     report(&plan.findings, faults.collect())?;
     if let Some(template) = plan
         .text(Role::Registry, "GENESIS_TEMPLATE_FILE")
-        .filter(|path| is_mounted(path))
+        // This container has no room to sort the accounts of a large one; the registry checks it.
+        .filter(|path| is_mounted(path) && !is_large(path.as_ref()))
     {
         read_template(template.as_ref()).context("GENESIS_TEMPLATE_FILE")?;
     }
@@ -79,10 +83,14 @@ fn fill(directory: &Path, files: &[&Path]) -> anyhow::Result<()> {
     }
     for file in files {
         let copy = directory.join(file.file_name().unwrap_or_default());
-        let content = zeroize::Zeroizing::new(fs::read(file)?);
-        // A running service may read it at any moment.
-        if fs::read(&copy).ok().as_ref() != Some(&*content) {
-            write_atomic(&copy, &content)?;
+        if is_large(file) {
+            copy_text(file, &copy)?;
+        } else {
+            let content = zeroize::Zeroizing::new(fs::read(file)?);
+            // A running service may read it at any moment.
+            if fs::read(&copy).ok().as_ref() != Some(&*content) {
+                write_atomic(&copy, &content)?;
+            }
         }
         chown(&copy, Some(IMAGE_USER), Some(IMAGE_USER))?;
     }

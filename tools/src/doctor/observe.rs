@@ -10,10 +10,9 @@ use std::{
 
 use axolotl_common::{
     Hash,
-    genesis::{GenesisDocument, MAX_TEMPLATE_BYTES},
+    genesis::GenesisDocument,
     registry_api::{NodeSelfStatus, StatusResponse},
 };
-use axolotl_ledger::TemplateFile;
 use axolotl_service::{http_client::Trust, registry_urls::split};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
 use futures::future::join_all;
@@ -22,6 +21,7 @@ use tokio::net::{TcpStream, lookup_host};
 use super::DoctorArgs;
 use crate::{
     ask_here, client_of,
+    genesis::read_served,
     json_rpc::{JsonRpc, RpcError},
     nodes::{self, Membership},
     options::{RegistryArgs, asked_at},
@@ -203,13 +203,17 @@ async fn template(args: &DoctorArgs) -> Option<Result<Vec<String>, Unseen>> {
         .as_ref()
         .filter(|file| !file.is_empty())?;
     let compare = async {
-        let text = crate::read_file(file.as_ref(), MAX_TEMPLATE_BYTES as u64)?;
-        if text.is_empty() {
+        // The Compose file of release c010081 mounts /dev/null where no template is named.
+        if std::fs::metadata(file).is_ok_and(|found| found.len() == 0) {
             return Ok(Vec::new());
         }
-        let template = TemplateFile::read(&text, crate::genesis::now())?;
-        let genesis = registry::get(&args.registry, "/genesis", args.timeout).await?;
-        let chain = GenesisDocument::parse(&genesis.body)?;
+        let template = crate::genesis::read_template(file.as_ref())?;
+        let get = async |path| registry::get(&args.registry, path, args.timeout).await;
+        let summary = get("/genesis/summary").await;
+        let chain = match summary.and_then(|summary| read_served(&summary.body)) {
+            Ok(chain) => chain,
+            Err(_) => read_served(&get("/genesis").await?.body)?,
+        };
         let differences = template.differences(&chain);
         anyhow::Ok(differences.iter().map(ToString::to_string).collect())
     };

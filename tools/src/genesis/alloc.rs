@@ -6,7 +6,10 @@ use alloy_consensus::{EMPTY_ROOT_HASH, constants::KECCAK_EMPTY};
 use alloy_primitives::{Address, B256, Bytes, address, b256, keccak256};
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{genesis::dev_alloc, json::repeated_key};
-use axolotl_ledger::review_accounts;
+use axolotl_ledger::{
+    review_accounts,
+    standard_contracts::{self, CREATE2_DEPLOYER},
+};
 use axolotl_storage::data_dir::MAX_GENESIS_BYTES;
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -35,6 +38,9 @@ pub struct AllocArgs {
     /// May be repeated.
     #[arg(long, value_name = "FILE")]
     pub(super) predeploy: Vec<PathBuf>,
+    /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless a file puts code there.
+    #[arg(long)]
+    pub(super) standard_contracts: bool,
     #[command(flatten)]
     pub(super) wallet: WalletArgs,
 }
@@ -112,6 +118,14 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         bail!(Usage(refusal.to_string()));
     }
     super::warn_of(&findings);
+    if args.standard_contracts {
+        standard_contracts::add_to(&mut alloc);
+        if alloc[&format!("{:#x}", CREATE2_DEPLOYER.address)]["code"]
+            == json!(CREATE2_DEPLOYER.code())
+        {
+            super::warn_of_deployer();
+        }
+    }
     Ok(alloc)
 }
 

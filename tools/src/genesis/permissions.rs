@@ -1,6 +1,6 @@
 //! Who may send transactions and create contracts, as flags of `axolotl genesis` say it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use alloy_primitives::{Address, B256};
 use anyhow::ensure;
@@ -47,20 +47,7 @@ impl PermissionArgs {
             }
             return Ok(());
         }
-        let storage: Map<String, Value> = self
-            .roles(wallet)?
-            .into_iter()
-            .map(|(account, role)| {
-                let value = B256::with_last_byte(role as u8);
-                (account.into_word().to_string(), json!(value))
-            })
-            .collect();
-        let contract = json!({
-            "balance": "0x0",
-            "nonce": "0x1",
-            "code": permissions_code(),
-            "storage": storage,
-        });
+        let contract = self.members(wallet)?.contract();
         let address = PERMISSIONS_ADDRESS.to_string().to_lowercase();
         ensure!(
             alloc.insert(address, contract).is_none(),
@@ -72,34 +59,95 @@ impl PermissionArgs {
         Ok(())
     }
 
-    /// Returns the role of each account; that of the zero address is everybody's.
-    fn roles(&self, wallet: &WalletArgs) -> anyhow::Result<BTreeMap<Address, Role>> {
-        let of_senders = match self.deployers.is_empty() {
-            true => Role::Deployer,
-            false => Role::Sender,
+    /// Returns the accounts that the flags name.
+    ///
+    /// # Errors
+    /// When an address is wrong.
+    pub(super) fn members(&self, wallet: &WalletArgs) -> anyhow::Result<Members> {
+        let read = |account: &String| {
+            let account = wallet.address(account)?;
+            ensure!(
+                !account.is_zero(),
+                Usage(
+                    "the zero address cannot send transactions; specify another account".to_owned()
+                )
+            );
+            Ok(account)
         };
-        let mut roles = BTreeMap::new();
-        if self.senders.is_empty() {
-            roles.insert(Address::ZERO, of_senders);
-        }
-        for (accounts, role) in [
-            (&self.senders, of_senders),
-            (&self.deployers, Role::Deployer),
-            (&self.administrators, Role::Administrator),
+        let all = |accounts: &[String]| {
+            accounts
+                .iter()
+                .map(read)
+                .collect::<anyhow::Result<BTreeSet<_>>>()
+        };
+        let list = |accounts: &[String]| (!accounts.is_empty()).then(|| all(accounts)).transpose();
+        Ok(Members {
+            administrators: all(&self.administrators)?,
+            senders: list(&self.senders)?,
+            deployers: list(&self.deployers)?,
+        })
+    }
+}
+
+/// The accounts with a role. None of them is the zero address, whose role is everybody's.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Members {
+    pub(super) administrators: BTreeSet<Address>,
+    /// Without a list anyone can send.
+    pub(super) senders: Option<BTreeSet<Address>>,
+    /// Without a list every sender can create contracts.
+    pub(super) deployers: Option<BTreeSet<Address>>,
+}
+
+impl Members {
+    /// Adds the accounts of others.
+    pub(super) fn extend(&mut self, others: Self) {
+        self.administrators.extend(others.administrators);
+        for (own, added) in [
+            (&mut self.senders, others.senders),
+            (&mut self.deployers, others.deployers),
         ] {
-            for account in accounts {
-                let account = wallet.address(account)?;
-                ensure!(
-                    !account.is_zero(),
-                    Usage(
-                        "the zero address cannot send transactions; specify another account"
-                            .to_owned()
-                    )
-                );
-                roles.insert(account, role);
+            if let Some(added) = added {
+                own.get_or_insert_default().extend(added);
             }
         }
-        Ok(roles)
+    }
+
+    /// Returns the entry of `alloc` for the contract that holds the roles.
+    pub(super) fn contract(&self) -> Value {
+        let slot = |(account, role): (Address, Role)| {
+            let value = B256::with_last_byte(role as u8);
+            (account.into_word().to_string(), json!(value))
+        };
+        json!({
+            "balance": "0x0",
+            "nonce": "0x1",
+            "code": permissions_code(),
+            "storage": self.roles().into_iter().map(slot).collect::<Map<_, _>>(),
+        })
+    }
+
+    /// Returns the role of each account; that of the zero address is everybody's.
+    pub(super) fn roles(&self) -> BTreeMap<Address, Role> {
+        let of_senders = match self.deployers {
+            None => Role::Deployer,
+            Some(_) => Role::Sender,
+        };
+        let everybody = BTreeSet::from([Address::ZERO]);
+        let mut roles = BTreeMap::new();
+        for (accounts, role) in [
+            (self.senders.as_ref().or(Some(&everybody)), of_senders),
+            (self.deployers.as_ref(), Role::Deployer),
+            (Some(&self.administrators), Role::Administrator),
+        ] {
+            roles.extend(
+                accounts
+                    .into_iter()
+                    .flatten()
+                    .map(|account| (*account, role)),
+            );
+        }
+        roles
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{
-    genesis::{MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES, chain_config},
+    genesis::{MAX_IDLE_INTERVAL_MS, chain_config},
     limits::DEFAULT_GAS_LIMIT,
 };
 use axolotl_ledger::TemplateFile;
@@ -17,9 +17,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{
-    OfflineArgs, PermissionArgs, Rule,
+    OfflineArgs, ParameterArgs, PermissionArgs, Rule,
     alloc::{AllocArgs, alloc},
-    now, warn_of,
+    now, parameters, warn_of,
 };
 use crate::{
     amount::Amount,
@@ -64,6 +64,8 @@ pub struct TemplateArgs {
     #[arg(long)]
     unprotected_transactions: bool,
     #[command(flatten)]
+    parameters: ParameterArgs,
+    #[command(flatten)]
     offline: OfflineArgs,
     #[command(flatten)]
     permissions: PermissionArgs,
@@ -83,29 +85,13 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
     };
     let template = template(&args, chain_id)?;
     let text = format!("{template:#}\n");
-    anyhow::ensure!(
-        text.len() <= MAX_TEMPLATE_BYTES,
-        "the template has {} bytes, and a registry accepts at most {MAX_TEMPLATE_BYTES}: create the full \
-         document with `axolotl genesis make`, as docs/run-your-own.md shows",
-        text.len()
-    );
     let checked = TemplateFile::read(&text, now()).and_then(|file| file.for_new_chain());
     let warnings = checked.map_err(|error| Usage(error.to_string()))?;
     match &args.out {
         None => output::print(&text)?,
         Some(path) => {
             write_new(path, text.as_bytes(), 0o644)?;
-            let file = path.display();
-            output::note(&match args.offline.owners.is_empty() {
-                true => format!(
-                    "{file} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {file}`, and add --docker \
-                     for containers"
-                ),
-                false => format!(
-                    "{file} is the genesis of chain {chain_id}. Start its registry with RUNTIME=none and \
-                     GENESIS_TEMPLATE_FILE={file}; each owner then starts its own validators"
-                ),
-            });
+            output::note(&args.offline.next_step(path, chain_id));
         }
     }
     if args.alloc.dev {
@@ -149,12 +135,16 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
     let mut alloc = alloc(&args.alloc)?;
     args.permissions
         .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
-    Ok(json!({
+    let mut template = json!({
         "config": config,
         "gasLimit": format!("{:#x}", args.gas_limit),
         "alloc": alloc,
         "axolotl": axolotl,
-    }))
+    });
+    for given in args.parameters.assignments(&args.alloc.wallet)? {
+        parameters::set(&mut template, given.field, given.value);
+    }
+    Ok(template)
 }
 
 /// Asks a person for what was not given as flags. Returns the chain id.

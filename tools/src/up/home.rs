@@ -13,18 +13,24 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Seek, Write},
+    iter,
     os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Component, Path, PathBuf},
 };
 
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
-use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
+use axolotl_storage::{
+    DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there, genesis_file::staged::SUMMARY_FILE,
+};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::site::REMEMBERED;
-use crate::output::{self, Usage};
+use crate::{
+    genesis::read_served,
+    output::{self, Usage},
+};
 
 /// Longest text about the holder of the lock.
 const HOLDER_BYTES: u64 = 64;
@@ -178,14 +184,12 @@ impl Home {
         Some(Lock(file))
     }
 
-    /// Returns the chain's genesis, as its nodes keep it.
+    /// Returns the chain's genesis as its nodes keep it, or without its accounts where they are many.
     pub(super) fn genesis(&self) -> Option<GenesisDocument> {
         let nodes = fs::read_dir(self.join("nodes")).ok()?.flatten();
-        nodes.into_iter().find_map(|node| {
-            let file = node.path().join("data/genesis.json");
-            let text = read_if_there(&file, MAX_GENESIS_BYTES).ok()??;
-            GenesisDocument::parse(&text).ok()
-        })
+        let copies = nodes.map(|node| node.path().join("data/genesis.json"));
+        let mut files = iter::once(self.join("registry").join(SUMMARY_FILE)).chain(copies);
+        files.find_map(|file| read_served(&read_if_there(&file, MAX_GENESIS_BYTES).ok()??).ok())
     }
 
     /// Writes the description.

@@ -69,6 +69,9 @@ pub struct UpArgs {
     /// chain.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
     genesis: Option<std::ffi::OsString>,
+    /// Put a CREATE2 deployer and Multicall3 at their usual addresses into the genesis of a new chain.
+    #[arg(long, conflicts_with = "from_snapshot")]
+    standard_contracts: bool,
     /// Run in the background and return once the chain accepts transactions; stop it with `axolotl down`.
     #[arg(long)]
     detach: bool,
@@ -94,7 +97,7 @@ pub struct UpArgs {
     /// Minimum number of nodes when scaling; passed to the registry.
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
-    /// Startup timeout.
+    /// Startup timeout. A template above 2 MiB adds 4 s for each MiB.
     #[arg(long, default_value = "60s", value_parser = crate::options::time, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
@@ -127,11 +130,18 @@ impl UpArgs {
         settings: &mut Settings,
         mut environment: Environment,
     ) -> anyhow::Result<()> {
+        self.timeout = self
+            .timeout
+            .saturating_add(template::loading_time(self.template()));
         let template = self.template().map(std::path::absolute).transpose()?;
         for (name, flag) in [
             ("GATEWAY_PORT", Some(self.port.to_string())),
             ("REGISTRY_PORT", Some(self.registry_port.to_string())),
             ("MIN_NODES", self.min_nodes.clone()),
+            (
+                "STANDARD_CONTRACTS",
+                self.standard_contracts.then(|| "true".to_owned()),
+            ),
             ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
             (
                 "GENESIS_TEMPLATE_FILE",

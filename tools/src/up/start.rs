@@ -91,7 +91,7 @@ pub(super) async fn start(
     // Without a node's copy of the genesis, only the registry can tell whether the chain is new.
     match (args.template(), &genesis) {
         (Some(file), None) if home.has_store() && made.is_some() => drop(read_template(file)?),
-        (file, genesis) => template::check(file, genesis.as_ref())?,
+        (file, genesis) => template::check(args, file, genesis.as_ref())?,
     }
     report(&services::unapplied(&args.plan, &running), Vec::new())?;
     let mut description = Description {

@@ -11,8 +11,9 @@ fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, Role)> {
         senders: text(senders),
         deployers: text(deployers),
     };
-    args.roles(&WalletArgs { wallet: None })
+    args.members(&WalletArgs { wallet: None })
         .unwrap()
+        .roles()
         .into_iter()
         .collect()
 }

@@ -47,6 +47,30 @@ fn what_no_flag_says_is_asked_for() {
 }
 
 #[test]
+fn limits_rewards_and_standard_contracts_have_flags() {
+    let flags = [
+        "--dev",
+        "--standard-contracts",
+        "--max-code-bytes=48k",
+        "--max-transaction-bytes=200000",
+        "--block-reward=2gwei",
+        "--fee-recipient",
+        OWNER,
+    ];
+    let template = asked(&flags, &["4242", ""]).unwrap();
+    let axolotl = &template["axolotl"];
+    assert_eq!(axolotl["maxCodeBytes"], 49_152);
+    assert_eq!(axolotl["maxTransactionBytes"], 200_000);
+    assert_eq!(axolotl["blockReward"], "2000000000");
+    assert_eq!(axolotl["feeRecipient"], OWNER);
+    assert!(!axolotl_ledger::standard_contracts::are_missing_in(
+        &template
+    ));
+    TemplateFile::read(&template.to_string(), now()).unwrap();
+    assert!(asked(&["--dev", "--block-reward=1"], &["4242", ""]).is_err());
+}
+
+#[test]
 fn only_a_pace_that_was_asked_for_is_written() {
     let timing = |flags: &[&str]| {
         let template = asked(&[&["--dev"], flags].concat(), &["4242", ""]);

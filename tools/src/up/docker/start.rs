@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_common::{genesis::GenesisDocument, registry_api::StatusResponse};
+use axolotl_common::registry_api::StatusResponse;
 use axolotl_service::http_client::Trust;
 use axolotl_settings::{
     Plan, Role, Source,
@@ -25,7 +25,7 @@ use super::{
 use crate::{
     client_of,
     config::{Settings, report},
-    genesis::read_template,
+    genesis::{read_served, read_template},
     output::{self, Usage},
     status::{gateway::GatewayStatus, has_target_nodes},
     up::{
@@ -72,7 +72,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     let is_kept = project.is_kept();
     match args.template() {
         Some(file) if is_kept => drop(read_template(file)?),
-        file => template::check(file, None)?,
+        file => template::check(args, file, None)?,
     }
     if let Some(spares) = args.spares {
         compose.keep("SPARE_NODES", &spares.to_string())?;
@@ -106,11 +106,11 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     let registry = Registry::find(&project, args.timeout).await?;
     let (status, gateway) = wait(args, &project, &registry).await?;
     if is_kept {
-        let genesis = registry.get("/genesis").await?;
-        template::check(
-            args.template(),
-            GenesisDocument::parse(&genesis).ok().as_ref(),
-        )?;
+        let genesis = match registry.get("/genesis/summary").await {
+            Ok(summary) => summary,
+            Err(_) => registry.get("/genesis").await?,
+        };
+        template::check(args, args.template(), read_served(&genesis).ok().as_ref())?;
     }
     for warning in status.warnings.iter().chain(&gateway.warnings) {
         let is_unprotected = warning.code == "stale_settings"

@@ -1,0 +1,187 @@
+//! Moving in from another client: `axolotl genesis import`, then `axolotl up`.
+
+use std::fs;
+
+use alloy_primitives::{Address, B256, U256, keccak256};
+use anyhow::{Context, ensure};
+use axolotl_common::genesis::MAX_TEMPLATE_BYTES;
+use axolotl_ledger::standard_contracts::{CREATE2_DEPLOYER, MULTICALL3};
+use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
+use serde_json::{Value, json};
+
+use super::Machine;
+
+const RECIPIENT: Address = Address::repeat_byte(0xb2);
+/// Returns its slot 1.
+const CONTRACT: Address = Address::repeat_byte(0xc3);
+const CODE: &str = "0x6001545f5260205ff3";
+
+fn save(machine: &Machine, name: &str, document: &Value) -> anyhow::Result<()> {
+    Ok(fs::write(
+        machine.cluster.home().join(name),
+        document.to_string(),
+    )?)
+}
+
+async fn number(chain: &JsonRpc, method: &'static str, params: Value) -> anyhow::Result<U256> {
+    Ok(serde_json::from_value(chain.call(method, params).await?)?)
+}
+
+/// Returns number and time of the newest block.
+async fn head(chain: &JsonRpc) -> anyhow::Result<[U256; 2]> {
+    let mut block = chain
+        .call("eth_getBlockByNumber", json!(["latest", false]))
+        .await?;
+    Ok([
+        serde_json::from_value(block["number"].take())?,
+        serde_json::from_value(block["timestamp"].take())?,
+    ])
+}
+
+/// Estimates the deployment of a contract with so many bytes.
+async fn deploys(chain: &JsonRpc, from: Address, bytes: u16) -> bool {
+    let request = json!([{ "from": from, "data": format!("0x61{bytes:04x}5ff3") }]);
+    chain.call("eth_estimateGas", request).await.is_ok()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_besu_chain_continues_with_its_rules_and_a_large_state() -> anyhow::Result<()> {
+    let machine = Machine::prepare()?;
+    let sender = Account::dev(0).address();
+    let qbft =
+        json!({ "blockperiodseconds": 2, "blockreward": "1000", "miningbeneficiary": RECIPIENT });
+    let config = json!({ "chainId": 1337, "londonBlock": 0, "zeroBaseFee": true, "contractSizeLimit": 49_152, "qbft": qbft });
+    save(
+        &machine,
+        "besu.json",
+        &json!({ "config": config, "gasLimit": "0x1fffffffffffff" }),
+    )?;
+    let mut accounts = json!({
+        sender.to_string(): { "nonce": 41, "balance": "0x0" },
+        CONTRACT.to_string(): { "nonce": 1, "balance": "0x5", "code": CODE, "storage": { "0x1": "0x2a" } },
+    });
+    for filler in 0..MAX_TEMPLATE_BYTES / 48_000 + 1 {
+        accounts[format!("0xff{filler:038x}")] = json!({ "nonce": 1, "code": "00".repeat(24_000) });
+    }
+    save(&machine, "state.json", &json!({ "accounts": accounts }))?;
+    let report = machine
+        .type_in("genesis import besu.json --state state.json --out chain.json --json")
+        .await?;
+    ensure!(serde_json::from_str::<Value>(&report)?["client"] == "besu");
+    ensure!(
+        fs::metadata(machine.cluster.home().join("chain.json"))?.len() > MAX_TEMPLATE_BYTES as u64
+    );
+
+    let (_, chain) = machine
+        .up(&["--nodes", "1", "--genesis", "chain.json"])
+        .await?;
+    ensure!(chain.chain_id().await? == 1337);
+    ensure!(
+        chain
+            .call("eth_getCode", json!([CONTRACT, "latest"]))
+            .await?
+            == CODE
+    );
+    ensure!(
+        number(&chain, "eth_call", json!([{ "to": CONTRACT }, "latest"])).await? == U256::from(42)
+    );
+    ensure!(chain.balance(CONTRACT).await? == U256::from(5));
+    ensure!(deploys(&chain, sender, 49_152).await && !deploys(&chain, sender, 49_153).await);
+
+    let summary: Value = machine.cluster.get("/genesis/summary").await?;
+    ensure!(summary["document"]["axolotl"]["timing"]["minBlockIntervalMs"] == 2_000);
+
+    // The sender has no ether. Each transfer needs a block of its own.
+    let send = format!("send --dev 0 {CONTRACT} 0 --rpc {}", chain.url());
+    machine.type_in(&send).await?;
+    let [first, since] = head(&chain).await?;
+    for _ in 0..3 {
+        machine.type_in(&send).await?;
+    }
+    let [last, until] = head(&chain).await?;
+    ensure!(chain.nonce(sender).await? == 45);
+    // Timestamps are whole seconds.
+    let least = (last - first - U256::ONE) * U256::from(2);
+    ensure!(
+        until - since >= least,
+        "blocks {first} to {last} took from {since} to {until}"
+    );
+    ensure!(
+        number(&chain, "eth_getBalance", json!([RECIPIENT, last])).await?
+            == last * U256::from(1_000)
+    );
+
+    machine.type_in("down").await?;
+    machine
+        .type_in("genesis import besu.json --out other.json")
+        .await?;
+    machine
+        .refuses("up --detach --genesis other.json", "alloc")
+        .await?;
+    let (_, chain) = machine.up(&["--genesis", "chain.json"]).await?;
+    ensure!(chain.nonce(sender).await? == 45);
+    machine.type_in("down").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn allow_lists_are_enforced_and_up_adds_the_standard_contracts() -> anyhow::Result<()> {
+    let machine = Machine::prepare()?;
+    let [admin, member] = [0, 1].map(|index| Account::dev(index).address());
+    let config = json!({
+        "chainId": 43_999,
+        "feeConfig": { "gasLimit": 8_000_000, "minBaseFee": 0 },
+        "txAllowListConfig": { "blockTimestamp": 0, "adminAddresses": [admin], "enabledAddresses": [member] },
+        "contractDeployerAllowListConfig": { "blockTimestamp": 0, "adminAddresses": [admin] },
+    });
+    save(
+        &machine,
+        "subnet.json",
+        &json!({ "config": config, "alloc": {} }),
+    )?;
+    machine
+        .refuses(
+            "up --detach --genesis subnet.json",
+            "axolotl genesis import",
+        )
+        .await?;
+    machine
+        .type_in("genesis import subnet.json --out chain.json")
+        .await?;
+    let (_, chain) = machine
+        .up(&[
+            "--nodes",
+            "1",
+            "--genesis",
+            "chain.json",
+            "--standard-contracts",
+        ])
+        .await?;
+
+    let send = |from: u8| format!("send --dev {from} {RECIPIENT} 0 --rpc {}", chain.url());
+    machine.type_in(&send(1)).await?;
+    machine.refuses(&send(2), "not permitted").await?;
+    ensure!(deploys(&chain, admin, 1).await && !deploys(&chain, member, 1).await);
+
+    let get_chain_id = &keccak256("getChainId()").to_string()[..10];
+    let id = number(
+        &chain,
+        "eth_call",
+        json!([{ "to": MULTICALL3.address, "data": get_chain_id }, "latest"]),
+    )
+    .await?;
+    ensure!(id == U256::from(43_999));
+    let request =
+        json!([{ "from": admin, "to": CREATE2_DEPLOYER.address, "data": B256::ZERO }, "latest"]);
+    let created: Address = chain
+        .call("eth_call", request)
+        .await?
+        .as_str()
+        .context("no output")?
+        .parse()?;
+    ensure!(created == CREATE2_DEPLOYER.address.create2_from_code(B256::ZERO, b""));
+
+    // The flag matters for a new chain only.
+    machine.type_in("down").await?;
+    machine.up(&["--genesis", "chain.json"]).await?;
+    machine.type_in("down").await.map(drop)
+}

@@ -1,0 +1,269 @@
+//! The settings of a foreign genesis as a flat list. Each one is taken out when it is translated, so that none can be
+//! dropped in silence. Names are matched in any letter case, as geth and Besu do.
+
+use std::collections::BTreeSet;
+
+use alloy_primitives::{Address, U256};
+use axolotl_ledger::{
+    FieldFault,
+    genesis::{number_of, read_address},
+};
+use serde_json::{Map, Value};
+
+/// Most settings: the largest real files list some hundred validators, with six each.
+const MAX_FIELDS: usize = 4_096;
+/// Longest path of a setting, bytes. Each field holds a copy of its parents' names.
+const MAX_PATH_BYTES: usize = 256;
+
+/// Why the settings of a genesis cannot be imported.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SettingFault {
+    #[error(
+        "not a genesis: it has more than {MAX_FIELDS} settings, or a name longer than {MAX_PATH_BYTES} bytes"
+    )]
+    TooMany,
+    #[error("`{path}` appears twice, in another letter case; keep one")]
+    Twice { path: String },
+    #[error("`{path}`: {why}")]
+    Value { path: String, why: Box<FieldFault> },
+    #[error("`{path}`: expected {expected}")]
+    Form {
+        path: String,
+        expected: &'static str,
+    },
+    #[error(
+        "it has an `axolotl` object, so it needs no import; pass a template to `axolotl up --genesis`"
+    )]
+    Own,
+    #[error("this is a state dump; pass it as --state, beside a genesis or --chain-id")]
+    Dump,
+    #[error("not a genesis: it has no `config` and no `params`")]
+    NoGenesis,
+    #[error(
+        "`{path}`: the accounts of block 0 are in the old chain's database; pass a dump with --state"
+    )]
+    StateElsewhere { path: String },
+    #[error(
+        "the nonce of {0} has no 0x, and Besu reads it as hexadecimal all the same; add the 0x"
+    )]
+    Nonce(Address),
+    #[error("it has no chain ID; specify one with --chain-id")]
+    NoChainId,
+    #[error(
+        "`{path}` restricts access in a way that cannot be imported; grant roles instead with --administrator and {flag}, \
+         or remove the field if the new chain should be open"
+    )]
+    Restriction { path: String, flag: &'static str },
+}
+
+impl SettingFault {
+    /// Returns the fault for a restriction, with the flag that grants the right which it restricts.
+    pub(super) fn restriction(field: &Field) -> Self {
+        let flag = if field.restricts_deployers() {
+            "--deployer"
+        } else {
+            "--sender"
+        };
+        let path = field.path.clone();
+        Self::Restriction { path, flag }
+    }
+}
+
+/// A setting.
+#[derive(Clone, Debug)]
+pub(super) struct Field {
+    /// As the file spells it, for people.
+    pub(super) path: String,
+    /// Each name in lower case and after a dot, without the wrapper `genesis`.
+    pub(super) key: String,
+    /// First block of a transition; else 0.
+    pub(super) from_block: u64,
+    pub(super) value: Value,
+}
+
+impl Field {
+    /// Returns whether its last names are these.
+    pub(super) fn is(&self, names: &str) -> bool {
+        self.key
+            .strip_suffix(names)
+            .is_some_and(|parents| parents.ends_with('.'))
+    }
+
+    /// Returns whether a restriction is about creating contracts, and not about sending.
+    pub(super) fn restricts_deployers(&self) -> bool {
+        self.key.contains("deploy")
+    }
+
+    /// Returns whether it is the setting with this key, or a part of it.
+    fn is_in(&self, key: &str) -> bool {
+        self.key
+            .strip_prefix(key)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    }
+
+    fn fault(&self, why: FieldFault) -> SettingFault {
+        let (path, why) = (self.path.clone(), Box::new(why));
+        SettingFault::Value { path, why }
+    }
+
+    pub(super) fn expected(&self, expected: &'static str) -> SettingFault {
+        let path = self.path.clone();
+        SettingFault::Form { path, expected }
+    }
+
+    pub(super) fn amount(&self) -> Result<U256, SettingFault> {
+        match &self.value {
+            Value::Number(number) if number.is_f64() => {
+                Err(self.expected("a whole number; write a large one in quotes"))
+            }
+            value => number_of(value).map_err(|why| self.fault(why)),
+        }
+    }
+
+    pub(super) fn number(&self) -> Result<u64, SettingFault> {
+        u64::try_from(self.amount()?).map_err(|_| self.fault(FieldFault::TooLarge))
+    }
+
+    /// Reads `true` or `false`, which Besu also takes in quotes.
+    pub(super) fn switch(&self) -> Result<bool, SettingFault> {
+        let quoted = || self.value.as_str()?.to_ascii_lowercase().parse().ok();
+        self.value
+            .as_bool()
+            .or_else(quoted)
+            .ok_or_else(|| self.expected("true or false"))
+    }
+
+    fn address_of(&self, value: &Value) -> Result<Address, SettingFault> {
+        let address = value.as_str().ok_or(FieldFault::NoAddress);
+        address
+            .and_then(|address| read_address(address.trim()))
+            .map_err(|why| self.fault(why))
+    }
+
+    /// Reads an address; an empty text and the zero address stand for none.
+    pub(super) fn address(&self) -> Result<Option<Address>, SettingFault> {
+        match self.value == "" {
+            true => Ok(None),
+            false => Ok(Some(self.address_of(&self.value)?).filter(|address| !address.is_zero())),
+        }
+    }
+
+    pub(super) fn addresses(&self) -> Result<Vec<Address>, SettingFault> {
+        let all = self
+            .value
+            .as_array()
+            .ok_or_else(|| self.expected("a list of addresses"))?;
+        all.iter().map(|value| self.address_of(value)).collect()
+    }
+}
+
+/// The settings that were not taken yet.
+#[derive(Default)]
+pub(super) struct Fields(Vec<Field>);
+
+impl Fields {
+    pub(super) fn of(document: Map<String, Value>) -> Result<Self, SettingFault> {
+        let mut fields = Self::default();
+        fields.add(Field {
+            path: String::new(),
+            key: String::new(),
+            from_block: 0,
+            value: Value::Object(document),
+        })?;
+        Ok(fields)
+    }
+
+    fn add(&mut self, field: Field) -> Result<(), SettingFault> {
+        if self.0.len() >= MAX_FIELDS || field.path.len() > MAX_PATH_BYTES {
+            return Err(SettingFault::TooMany);
+        }
+        let Field {
+            path,
+            key,
+            from_block,
+            value,
+        } = field;
+        match value {
+            Value::Null => {}
+            Value::Object(members) if !members.is_empty() => {
+                let mut seen = BTreeSet::new();
+                for (name, value) in members {
+                    let dot = if path.is_empty() { "" } else { "." };
+                    let (path, lower) = (
+                        format!("{path}{dot}{}", name.escape_debug()),
+                        name.to_ascii_lowercase(),
+                    );
+                    let key = match key.is_empty() && lower == "genesis" {
+                        true => String::new(),
+                        false => format!("{key}.{lower}"),
+                    };
+                    if !seen.insert(lower) {
+                        return Err(SettingFault::Twice { path });
+                    }
+                    self.add(Field {
+                        path,
+                        key,
+                        from_block,
+                        value,
+                    })?;
+                }
+            }
+            Value::Array(items) if items.iter().any(Value::is_object) => {
+                for mut value in items {
+                    let block = take_block(&mut value, &path)?;
+                    self.add(Field {
+                        path: block.map_or_else(
+                            || format!("{path}[]"),
+                            |block| format!("{path}[block {block}]"),
+                        ),
+                        key: key.clone(),
+                        from_block: block.unwrap_or(from_block),
+                        value,
+                    })?;
+                }
+            }
+            value => self.0.push(Field {
+                path,
+                key,
+                from_block,
+                value,
+            }),
+        }
+        Ok(())
+    }
+
+    /// Returns whether there is one of the settings with these keys.
+    pub(super) fn has(&self, keys: &[&str]) -> bool {
+        self.0
+            .iter()
+            .any(|field| keys.iter().any(|key| field.is_in(key)))
+    }
+
+    /// Takes out the setting with this key, with all its parts.
+    pub(super) fn take_below(&mut self, key: &str) -> Vec<Field> {
+        self.take_all(|field| field.is_in(key))
+    }
+
+    pub(super) fn take_all(&mut self, mut is_wanted: impl FnMut(&Field) -> bool) -> Vec<Field> {
+        self.0.extract_if(.., |field| is_wanted(field)).collect()
+    }
+}
+
+/// Removes the height from an item of a list of transitions.
+fn take_block(item: &mut Value, path: &str) -> Result<Option<u64>, SettingFault> {
+    let name = item.as_object().and_then(|item| {
+        item.keys()
+            .find(|name| name.eq_ignore_ascii_case("block"))
+            .cloned()
+    });
+    let Some(value) = name.and_then(|name| item.as_object_mut()?.remove(&name)) else {
+        return Ok(None);
+    };
+    let block = Field {
+        path: format!("{path}[].block"),
+        key: String::new(),
+        from_block: 0,
+        value,
+    };
+    block.number().map(Some)
+}
