@@ -426,10 +426,10 @@ pub(crate) enum MemberFault {
 }
 
 /// Reads the key of a node, or its peer id.
-pub(crate) fn read_node_key(text: &str) -> Result<PublicKey, ParseIdError> {
-    match text.starts_with("12D3") {
-        true => PublicKey::from_peer_id(text),
-        false => text.parse(),
+pub(crate) fn read_node_key(key: &str) -> Result<PublicKey, ParseIdError> {
+    match key.starts_with("12D3") {
+        true => PublicKey::from_peer_id(key),
+        false => key.parse(),
     }
 }
 

@@ -75,6 +75,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "answers of the nodes that are measured, bounded in size",
     ),
     (
+        "tools/src/owner.rs",
+        "a file or an answer that the user of a command names",
+    ),
+    (
         "tools/src/snapshot/restart.rs",
         "a file or an answer that the user of a command names",
     ),

@@ -1,6 +1,6 @@
 use axolotl_common::{
     Appointment, Approval, Epoch, EpochRecord, ForkActivation, ForkChange, Height, OfflineKeys,
-    VolumeId,
+    VolumeId, owners::Founder,
 };
 
 use super::*;
@@ -265,5 +265,28 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
         let found = [Duration::ZERO, DELAY].map(|known| judged(&[1, 2, 3, 4, 91], known));
         assert_eq!(found, [at_once, later], "{:?}", record.record.kind);
         assert_eq!(judged(&[91, 93], Duration::ZERO), None);
+    }
+}
+
+#[test]
+fn the_first_owners_cannot_approve_away_the_change_delay() {
+    let founder = Founder {
+        name: "thief".parse().unwrap(),
+        key: key(80).public(),
+        validators: (1..=4).map(|seed| key(seed).public()).collect(),
+    };
+    let mut record = change(members(&[1, 2, 3, 4]), &[]).record;
+    let ownership = Founder::ownership(&[founder], &record.members);
+    record.ownership = Some(Box::new(ownership.unwrap()));
+    let signed = record.sign(&chain(), &key(99));
+    let table = [
+        (&[][..], DELAY, Some("owners_not_approved")),
+        (&[80, 1], Duration::ZERO, Some("change_delay")),
+        (&[80], DELAY, None),
+        (&[80, 91, 92], Duration::ZERO, None),
+    ];
+    for (approving, known, expected) in table {
+        let found = judge(&approved(signed.clone(), approving), &[], known, 0);
+        assert_eq!(found, expected, "{approving:?}");
     }
 }

@@ -3,6 +3,7 @@
 mod engine;
 mod late_calls;
 mod monitoring;
+mod owners;
 mod signing;
 
 use std::time::Duration;

@@ -142,7 +142,10 @@ impl World {
             rpc_url: format!("http://node{number}:8545"),
             version: String::new(),
             zone: None,
-            versions: Versions::default(),
+            versions: Versions {
+                owners: true,
+                ..Versions::default()
+            },
         };
         let counter = self.counter();
         let signed = Signed { key, counter };
