@@ -53,7 +53,9 @@ def pages(browser):
                 page.reload()
             return page.locator("#connection.live").count() == 1
 
-        wait_until("the page is not live", is_live)
+        # Tests that load the page again wait for this too.
+        page.until_live = lambda: wait_until("the page is not live", is_live)
+        page.until_live()
         return page
 
     yield open_one

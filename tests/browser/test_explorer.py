@@ -151,6 +151,7 @@ def test_standard_errors_and_authorizations_need_no_abi(page, shop):
 
 def test_a_wallets_link_leads_to_a_decoded_custom_error(page, shop):
     page.goto(f"{REGISTRY}/tx/{shop.custom}")
+    page.until_live()
     error = page.locator("[data-section=error]")
     expect(page.locator("#explored .heading")).to_contain_text("reverted")
     expect(error.locator("pre")).to_have_text("0x" + encoded("OverLimit(uint256,address)", 500, shop.owner).hex())
@@ -339,6 +340,7 @@ def test_abis_are_read_as_tools_save_them(page):
     expect(upload(page, files(accepted))).to_have_text([f"{name}: Added {added}." for added, (name, _) in accepted.items()])
     expect(upload(page, files(refused))).to_contain_text(list(refused))
     page.reload()
+    page.until_live()
     expect(column(page, "name")).to_contain_text(["Readable", "Meta", "Info", "Second", "Plain"])
     page.get_by_role("button", name="Remove all").click()
     expect(page.locator("#abis")).to_contain_text("None yet")

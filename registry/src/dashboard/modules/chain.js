@@ -25,7 +25,7 @@ export class Gateway {
   }
 
   async #post(body) {
-    try {
+    const send = async () => {
       const response = await fetch(this.url, {
         method: "POST",
         headers: { "content-type": "application/json" },
@@ -33,7 +33,11 @@ export class Gateway {
         credentials: "omit",
         signal: AbortSignal.timeout(TIMEOUT_MS),
       });
-      return await response.json();
+      return response.json();
+    };
+    try {
+      // Browsers drop requests when the machine's networks change. The page only reads, so it may ask again.
+      return await send().catch((error) => (error instanceof TypeError ? send() : Promise.reject(error)));
     } catch (cause) {
       throw new Unreachable(cause.message, { cause });
     }
