@@ -15,14 +15,16 @@ const TIMEOUT_MS = 8_000;
 
 /**
  * Returns blocks and transactions per second, from the newest blocks (newest first).
- * @param {{ seen: number, transactions: unknown[] }[]} blocks
+ * @param {{ seen: number, timestamp: string, transactions: unknown[] }[]} blocks
  * @param {number} now
  */
 export function rates(blocks, now) {
   const recent = blocks.filter((block) => now - block.seen < WINDOW_MS);
   const all = recent.length === blocks.length && recent.length > 0;
   // More blocks came than are kept: they cover a shorter time.
-  const covered = all ? Math.max(now - recent[recent.length - 1].seen, 1000) : WINDOW_MS;
+  const oldest = recent[recent.length - 1];
+  // A busy page sees blocks late and in bursts; their timestamps still show how far apart they were.
+  const covered = all ? Math.max(now - oldest.seen, 1000 * (Number(recent[0].timestamp) - Number(oldest.timestamp)), 1000) : WINDOW_MS;
   const time = Math.min(covered, WINDOW_MS) / 1000;
   const transactions = recent.reduce((sum, block) => sum + block.transactions.length, 0);
   return { blocks: recent.length / time, transactions: transactions / time };
