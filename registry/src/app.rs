@@ -18,7 +18,7 @@ use crate::{
     alerts,
     authority::{load_or_make_key, read_or_make_bearer_token},
     cluster_backup::open_store,
-    config::Config,
+    config::{Config, GenesisConfig, RuntimeKind},
     http::{self, Api},
     join_token,
     reconciler::Reconciler,
@@ -66,6 +66,10 @@ impl App {
             let prepare = move || genesis.prepare(chain.as_ref(), &data_dir);
             tokio::task::spawn_blocking(prepare).await??
         };
+        // The settings were checked without reading a large template.
+        if config.runtime != RuntimeKind::None && !template.validator_keys().is_empty() {
+            bail!("{}", GenesisConfig::OWNERS_NEED_NO_RUNTIME);
+        }
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
         let appointment = read_appointment(&appointment_path(&config.data_dir))?;

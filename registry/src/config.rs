@@ -579,16 +579,10 @@ impl Config {
         if let Some(Err(error)) = args.key_password_file.as_deref().map(password::check) {
             f.add(error.to_string());
         }
-        let names_validators =
-            |formed: &GenesisConfig| !formed.template.validator_keys().is_empty();
-        if formed.as_ref().is_some_and(names_validators)
+        if formed.as_ref().is_some_and(GenesisConfig::names_validators)
             && runtime.is_some_and(|kind| kind != RuntimeKind::None)
         {
-            f.add(
-                "GENESIS_TEMPLATE_FILE: the template names owners, who start their own validators; run `axolotl registry serve` \
-                 with RUNTIME=none (docs/consortium.md)"
-                    .to_owned(),
-            );
+            f.add(GenesisConfig::OWNERS_NEED_NO_RUNTIME.to_owned());
         }
         let data_dir = absolute(&args.data_dir);
         let config = (|| {

@@ -73,6 +73,15 @@ enum TemplateFault {
 }
 
 impl GenesisConfig {
+    /// Why a template with owners is refused where the registry starts nodes.
+    pub(crate) const OWNERS_NEED_NO_RUNTIME: &str = "GENESIS_TEMPLATE_FILE: the template names owners, who start their own \
+        validators; run `axolotl registry serve` with RUNTIME=none (docs/consortium.md)";
+
+    /// Returns whether the template names its validators' keys; `false` for a large one, which was not read yet.
+    pub(super) fn names_validators(&self) -> bool {
+        matches!(&self.source, Source::Template(_, file) if !file.template.validator_keys().is_empty())
+    }
+
     /// Reads and checks the settings; `None` when one is wrong.
     pub(super) fn read(
         args: &GenesisArgs,
