@@ -238,6 +238,7 @@ fn an_epoch_that_the_log_lacks_is_announced_again() {
         .iter()
         .filter(|event| event.code == "epoch_in_force");
     assert_eq!(epochs.count(), 2);
+    cluster.life.reconcile(&mut cluster.machine).unwrap();
     (0..4).for_each(|_| cluster.without_the_last(None));
     assert_eq!(cluster.incident().nodes, [NodeId::numbered(4)]);
 }
