@@ -25,8 +25,11 @@ use crate::{
     },
 };
 
-/// Returns how many candidates the seats need.
+/// Returns how many candidates the seats need. No node is started for an owned seat: its owner may endorse a spare instead.
 fn for_seats(desired: &Desired, observed: &Observed) -> usize {
+    if observed.owners.is_some() {
+        return 0;
+    }
     vacancies::newcomers(desired, observed, victims(observed).len())
         .max(vacancies::of_locked_record(observed))
 }
@@ -73,7 +76,7 @@ fn is_calm(view: View<'_>) -> bool {
     observed.no_contact.is_none()
         && observed.recovering.is_none()
         && observed.voting() >= observed.quorum_now()
-        && !observed.seats.iter().any(is_victim)
+        && (observed.owners.is_some() || !observed.seats.iter().any(is_victim))
         && !upgrades::has_turn(view)
 }
 
