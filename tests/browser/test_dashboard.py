@@ -111,10 +111,14 @@ def test_a_killed_validator_fails_and_its_replacement_votes(open_page):
     before = set(status()["nodes"])
     row = page.locator(f"tr[data-node={VICTIM}]")
     expect(row).to_have_attribute("data-voting", "true")
+    # The row may be gone by the time the crashes end, so the page notes the states that it had.
+    note_states = """(row) => {
+        window.states = new Set();
+        new MutationObserver(() => states.add(row.dataset.state)).observe(row, { attributeFilter: ["data-state"] });
+    }"""
+    row.evaluate(note_states)
     crash(VICTIM)
-    # Its replacement needs seconds; until then the node is there, and failed.
-    expect(row).to_have_attribute("data-state", "failed")
-    picture(page, "failed")
+    wait_until(f"{VICTIM} was never shown as failed", lambda: page.evaluate("states.has('failed')"))
 
     def voting():
         rows = page.locator("tr[data-node][data-voting=true]").evaluate_all("rows => rows.map(row => row.dataset.node)")
