@@ -33,7 +33,7 @@ use crate::{
         upgrading::Upgrader,
     },
     membership::disruption::Budget,
-    observe::{budget, fences, rule_changes, volumes},
+    observe::{budget, fences, volumes},
     planner::observed::KeptStep,
     recovery::Recovery,
     state::State,
@@ -864,7 +864,7 @@ impl Core {
         let chain = self.state.membership.chain();
         let change = chain.map_or(ParamsChange::Cancel, |chain| match chain.waiting_params() {
             Some((_, ParamsChange::Set(_))) => ParamsChange::Withdraw,
-            _ => rule_changes::params(&self.state, chain).cancellation(),
+            _ => self.state.params(chain).cancellation(),
         });
         self.change_rules(at, SeatChange::Params { change })
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Height, Member, NodeId, PublicKey, Zone, genesis::GenesisError, registry_api::Role,
+    Height, Member, NodeId, ParamsSchedule, PublicKey, Zone, genesis::GenesisError,
+    params::PARAMS_VERSION, registry_api::Role,
 };
 
 use crate::{
@@ -154,6 +155,35 @@ impl State {
         (!is_held).then_some(Fence::NoLease)
     }
 
+    /// Returns the parameters of the chain: by its records, or, where the store lacks older ones, as more validators report them
+    /// than may lie.
+    pub(crate) fn params(&self, chain: &Chain) -> ParamsSchedule {
+        if chain.has_all_records {
+            return chain.params;
+        }
+        let set = &chain.validators;
+        let reported = set.members().iter().filter_map(|member| {
+            let (_, beat) = self.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
+            beat.params.as_deref().filter(|_| beat.epoch == set.epoch())
+        });
+        let liars = set.rule().byzantine_faults(set.len());
+        let is_true =
+            |one: &&ParamsSchedule| reported.clone().filter(|other| other == one).count() > liars;
+        reported
+            .clone()
+            .find(is_true)
+            .map_or(chain.params, |params| *params)
+    }
+
+    /// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
+    pub(crate) fn params_version(&self, chain: &Chain) -> u32 {
+        let is_reported = !chain.has_all_records && self.params(chain) != chain.params;
+        match chain.params_epoch.is_some() || chain.waiting_params().is_some() || is_reported {
+            true => PARAMS_VERSION,
+            false => 0,
+        }
+    }
+
     /// Whether the release of a node has a version of the protocol in common with that of each validator, and knows the
     /// forks and parameter records of the chain.
     pub(crate) fn speaks_with_validators(&self, record: &NodeRecord) -> bool {
@@ -163,7 +193,7 @@ impl State {
         let versions = &record.versions;
         let knows_rules = |chain: &Chain| {
             chain.newest_fork() <= versions.fork
-                && crate::observe::rule_changes::params_version(self, chain) <= versions.params
+                && self.params_version(chain) <= versions.params
                 && (versions.owners || chain.ownerships().next().is_none())
         };
         self.membership.chain().is_none_or(knows_rules)

@@ -167,7 +167,7 @@ pub(crate) fn fork_between(state: &State, upgrade: &Upgrade) -> Option<Fork> {
 /// Returns whether the chain has a parameter record that the release before cannot follow.
 pub(crate) fn params_between(state: &State, upgrade: &Upgrade) -> bool {
     let chain = state.membership.chain();
-    chain.is_some_and(|chain| super::rule_changes::params_version(state, chain) > upgrade.params)
+    chain.is_some_and(|chain| state.params_version(chain) > upgrade.params)
 }
 
 /// Returns a node whose data the release before cannot read any more, with the format of the data.

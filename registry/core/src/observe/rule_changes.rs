@@ -1,7 +1,7 @@
 //! Checks changes of forks and parameters against the validators and the head.
 
 use axolotl_common::{
-    Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, ParamsSchedule, Versions,
+    Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, Versions,
     membership::RecordKind,
     params::{FixedParams, PARAMS_VERSION},
 };
@@ -36,7 +36,7 @@ pub(crate) fn displaced(state: &State, now: Now) -> Option<SeatChange> {
                 RecordKind::Params(ParamsChange::Withdraw),
                 RecordKind::Params(ParamsChange::Set(_)),
             ) => {
-                let change = params(state, chain).cancellation();
+                let change = state.params(chain).cancellation();
                 Some(SeatChange::Params { change })
             }
             (RecordKind::Params(change), _) if *change != ParamsChange::Withdraw => {
@@ -112,38 +112,11 @@ fn check_params(
         }
     }
     let changed =
-        params(state, chain).with(change, head.next(), &FixedParams::from(&chain.document));
+        state
+            .params(chain)
+            .with(change, head.next(), &FixedParams::from(&chain.document));
     changed.map_err(|fault| Refusal::ParamsRefused { fault })?;
     Ok(())
-}
-
-/// Returns the parameters of the chain: by its records, or, where the store lacks older ones, as more validators report them
-/// than may lie.
-pub(crate) fn params(state: &State, chain: &Chain) -> ParamsSchedule {
-    if chain.has_all_records {
-        return chain.params;
-    }
-    let set = &chain.validators;
-    let reported = set.members().iter().filter_map(|member| {
-        let (_, beat) = state.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
-        beat.params.as_deref().filter(|_| beat.epoch == set.epoch())
-    });
-    let liars = set.rule().byzantine_faults(set.len());
-    let is_true =
-        |one: &&ParamsSchedule| reported.clone().filter(|other| other == one).count() > liars;
-    reported
-        .clone()
-        .find(is_true)
-        .map_or(chain.params, |params| *params)
-}
-
-/// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
-pub(crate) fn params_version(state: &State, chain: &Chain) -> u32 {
-    let is_reported = !chain.has_all_records && params(state, chain) != chain.params;
-    match chain.params_epoch.is_some() || chain.waiting_params().is_some() || is_reported {
-        true => PARAMS_VERSION,
-        false => 0,
-    }
 }
 
 /// Returns the validators whose release is too old, or unknown.

@@ -6,11 +6,11 @@ use axolotl_common::{
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
 
-use crate::{membership::chain::Chain, observe::rule_changes, state::State};
+use crate::{membership::chain::Chain, state::State};
 
 /// Returns the parameters as they stand for the block above `head`.
 pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus {
-    let schedule = rule_changes::params(state, chain).seen_from(head.next());
+    let schedule = state.params(chain).seen_from(head.next());
     let pending = chain.waiting_params().map(|(record, change)| {
         let change = change.clone();
         let is_immediate = change == ParamsChange::Cancel;
