@@ -62,6 +62,7 @@
 //! The length of the veto is modelled in [`veto`].
 //! [`pruning`] has the nodes that prune to a size budget.
 //! [`owners`] has a registry operator who also owns a seat.
+//! [`params`] has the changes of parameters that only the offline keys may approve.
 //! Registry replicas have two worlds: [`failover`] for their store, and [`late_calls`] for their runtime.
 //!
 //! # Properties
@@ -124,6 +125,7 @@ pub mod failover;
 pub mod late_calls;
 pub mod lockout;
 pub mod owners;
+pub mod params;
 pub mod properties;
 pub mod pruning;
 pub mod rebuild;

@@ -3,7 +3,7 @@
 //! The model uses only these functions to decide whether a node or the registry may take a step, so a mutant is one
 //! rule changed in one place.
 
-use axolotl_common::{KeyPair, OfflineKeys, QuorumRule, membership::MovedSeats};
+use axolotl_common::{KeyPair, OfflineKeys, ParamsChange, QuorumRule, membership::MovedSeats};
 
 use crate::state::{Lock, Value};
 
@@ -149,7 +149,7 @@ pub enum Mutant {
     RestartWithoutOwners,
     /// The owner of one seat decides for all.
     OneOwnerDecides,
-    /// The owners' approval of one record counts for any other.
+    /// An approval of one record counts for any other.
     ApprovalUnbound,
     /// A revoked node gains a seat by its old endorsement.
     RevocationIgnored,
@@ -159,6 +159,16 @@ pub enum Mutant {
     OwnersDropped,
     /// A placeholder may move to the seat of another owner.
     VacancyMoves,
+    /// The change delay justifies any parameter record, although there are offline keys.
+    WaitingApprovesParams,
+    /// The change delay justifies switching permissions on.
+    PermissionsUnguarded,
+    /// The change delay justifies cancelling approved parameters.
+    WaitingRevokes,
+    /// A cancellation that needs no approval is valid against parameters that needed one.
+    CancelUndoesApproved,
+    /// Only the proposer judges a parameter record.
+    ProposerTrusted,
     /// Half of the offline keys decide.
     ThresholdOfHalf,
     /// A signer does not look at what it has signed before.
@@ -380,6 +390,26 @@ pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
     obeys(mutant, facts.is_replaced)
         && (facts.is_accepted || mutant == Mutant::SeatNotAccepted)
         && in_time
+}
+
+/// Returns whether a validator of a chain with offline keys votes for a parameter record. Which records need their approval is
+/// the product's own function.
+pub fn votes_for_params(
+    mutant: Mutant,
+    change: &ParamsChange,
+    is_approved: bool,
+    has_waited: bool,
+) -> bool {
+    let is_exempt = match mutant {
+        Mutant::WaitingApprovesParams => true,
+        Mutant::PermissionsUnguarded => change
+            .request()
+            .is_some_and(|request| request.values.permissions_administrator.is_some()),
+        Mutant::WaitingRevokes => *change == ParamsChange::Revoke,
+        _ => false,
+    };
+    let may_wait = is_exempt || !change.needs_approval();
+    is_approved || (may_wait && (has_waited || *change == ParamsChange::Cancel))
 }
 
 /// Returns whether a node obeys an authority that was replaced, as far as the node knows, or was not.

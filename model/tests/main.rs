@@ -5,6 +5,7 @@
 mod failover;
 mod lockout;
 mod owners;
+mod params;
 mod pruning;
 mod rebuild;
 mod recovery;

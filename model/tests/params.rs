@@ -1,0 +1,36 @@
+//! Parameter records against a thief of the authority's key: every order of events, and each rule broken on purpose.
+
+use axolotl_model::{
+    params::{CANCEL_IS_APPROVED, ParamsTheft, SET_IS_APPROVED},
+    rules::Mutant,
+};
+use stateright::{Checker, HasDiscoveries, Model};
+
+#[test]
+fn waiting_never_changes_money_or_permissions() {
+    let checker = ParamsTheft(Mutant::None).checker().spawn_bfs().join();
+    println!("{} states", checker.unique_state_count());
+    assert!(checker.is_done());
+    checker.assert_properties();
+}
+
+#[test]
+fn each_broken_rule_of_the_approval_is_caught() {
+    for (mutant, property) in [
+        (Mutant::WaitingApprovesParams, SET_IS_APPROVED),
+        (Mutant::PermissionsUnguarded, SET_IS_APPROVED),
+        (Mutant::ApprovalUnbound, SET_IS_APPROVED),
+        (Mutant::ProposerTrusted, SET_IS_APPROVED),
+        (Mutant::WaitingRevokes, CANCEL_IS_APPROVED),
+        (Mutant::CancelUndoesApproved, CANCEL_IS_APPROVED),
+    ] {
+        let checker = ParamsTheft(mutant).checker();
+        let checker = checker
+            .finish_when(HasDiscoveries::AnyOf([property].into()))
+            .spawn_bfs()
+            .join();
+        let history = checker.discovery(property).map(|path| path.into_actions());
+        println!("{mutant:?} breaks \"{property}\" after {history:?}");
+        assert!(history.is_some(), "{mutant:?} is not caught");
+    }
+}
