@@ -8,6 +8,7 @@ use axolotl_common::{
 };
 use axolotl_ledger::{Unlimited, block::encode_record};
 
+mod params;
 mod refused;
 
 use crate::{

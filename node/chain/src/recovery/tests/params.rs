@@ -1,0 +1,120 @@
+//! Recoveries while a change of parameters is on its way.
+
+use alloy_primitives::{Address, U256};
+use axolotl_common::{
+    ParamsChange,
+    params::{AccountAddress, ParamsRequest, ParamsUpdate, Wei},
+};
+use axolotl_ledger::state::account_key;
+
+use super::*;
+
+const TREASURY: Address = Address::repeat_byte(0x7e);
+const NEW_GAS_LIMIT: u64 = 30_000_000;
+/// Far more than the fees of all blocks, so that the treasury's balance counts the rewards.
+const REWARD: u128 = 1_000_000_000 * GWEI;
+
+/// Returns the hash of a parameter record of epoch 2, and the record as a request.
+fn params_request(chain: &Chain, height: Option<Height>) -> (Hash, Bytes) {
+    let values = ParamsUpdate {
+        gas_limit: Some(NEW_GAS_LIMIT),
+        fee_recipient: Some(AccountAddress(TREASURY.into_array())),
+        block_reward: Some(Wei(REWARD)),
+        ..ParamsUpdate::default()
+    };
+    let change = ParamsChange::Set(Box::new(ParamsRequest { values, height }));
+    let head = chain.head();
+    let record = EpochRecord {
+        number: Epoch(2),
+        kind: RecordKind::Params(change),
+        succeeds: head.validators.record_hash(),
+        members: head.validators.members().to_vec(),
+        base_height: head.height(),
+        expiry_height: None,
+        handover: None,
+        ownership: None,
+    };
+    let chain = &chain.spec().chain;
+    let hash = record.hash(chain);
+    (hash, encode_record(&record.sign(chain, &authority())))
+}
+
+/// Asserts that the new parameters apply from block `first` on, and to no block below.
+fn assert_rules(chain: &Chain, first: u64) {
+    let old_gas_limit = chain.spec().genesis_params().gas_limit;
+    assert_ne!(old_gas_limit, NEW_GAS_LIMIT);
+    let gas_limit = |height: u64| match height >= first {
+        true => NEW_GAS_LIMIT,
+        false => old_gas_limit,
+    };
+    let head = chain.head().header.number;
+    for height in 1..=head {
+        let stored = chain.block(Height(height)).unwrap().unwrap();
+        let header = &stored.block.header;
+        assert_eq!(
+            (header.gas_limit, header.beneficiary == TREASURY),
+            (gas_limit(height), height >= first),
+            "block {height} of {head}, new parameters from {first}"
+        );
+    }
+    assert_eq!(chain.next_params().gas_limit, gas_limit(head + 1));
+    let state = chain.state(Height(head)).unwrap();
+    let treasury = state.account(&account_key(&TREASURY)).unwrap();
+    assert_eq!(
+        treasury.unwrap_or_default().balance / U256::from(REWARD),
+        U256::from((head + 1).saturating_sub(first)),
+        "rewards up to block {head}, new parameters from {first}"
+    );
+}
+
+/// Checks the rules of a chain that has just recovered, reopens it, and does both again above block `first`.
+fn assert_goes_on(dir: &Path, chain: Chain, first: u64, voters: &[u8]) {
+    assert_rules(&chain, first);
+    let chain = reopened(dir, chain);
+    assert_rules(&chain, first);
+    grow_by(&chain, first + 1, voters);
+    assert_rules(&chain, first);
+    assert_rules(&reopened(dir, chain), first);
+}
+
+#[test]
+fn the_parameter_record_of_an_adopted_block_takes_force_at_its_height() {
+    // Without a height, the new parameters begin with the block that carries the recovery record.
+    for (height, first) in [(None, 5), (Some(Height(7)), 7)] {
+        let (dir, chain) = three_blocks();
+        let (hash, request) = params_request(&chain, height);
+        let (block, lock) = locked(&chain, vec![request], Some(Epoch(2)));
+        let draft = draft(&chain, 5, hash, &[2, 3], &[2, 3, 6, 7], Some(lock));
+        chain.stage(ballot(1), &draft, Some(&block)).unwrap();
+        assert!(chain.params().unwrap().next.is_none(), "only staged");
+
+        let record = sign(&chain, draft, &[2, 3, 6]);
+        let adopted = activated(chain.activate(&record, None)).unwrap();
+        assert_eq!(adopted.block.record().unwrap().record.number, Epoch(2));
+        assert_eq!(chain.head().place(), (4, Epoch(5)));
+        assert_goes_on(dir.path(), chain, first, &[2, 3, 6]);
+    }
+}
+
+#[test]
+fn scheduled_parameters_outlast_a_recovery_before_their_height() {
+    const FIRST: u64 = 7;
+    // The quorum is lost two blocks below the height, or while the first block with the new parameters is locked.
+    for (head, adopts) in [(FIRST - 2, false), (FIRST - 1, true)] {
+        let (dir, chain) = three_blocks();
+        let (_, request) = params_request(&chain, Some(Height(FIRST)));
+        let carrier = built(&chain, block_txs(4), vec![request]);
+        let certificate = decided(&chain, &carrier, &[1, 2, 3]);
+        chain.append(carrier, certificate).unwrap();
+        chain.publish().unwrap();
+        grow_by(&chain, head, &[1, 2, 3]);
+        assert_eq!(chain.head().place(), (head, Epoch(2)));
+
+        let (block, lock) = locked(&chain, Vec::new(), None);
+        let draft = two_survive(&chain, 5, adopts.then_some(lock));
+        let record = sign(&chain, draft, &[1, 2, 6]);
+        activated(chain.activate(&record, Some(&block)));
+        assert_eq!(chain.head().place(), (head + u64::from(adopts), Epoch(5)));
+        assert_goes_on(dir.path(), chain, FIRST, &[1, 2, 6]);
+    }
+}
