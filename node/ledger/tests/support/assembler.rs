@@ -12,7 +12,53 @@
 use std::{collections::BTreeMap, iter::Peekable, vec::IntoIter};
 
 use alloy_primitives::{B256, U256, keccak256};
-use revm::bytecode::opcode::{JUMPDEST, MLOAD, MSTORE, OpCode, PUSH0, PUSH2};
+
+const MLOAD: u8 = 0x51;
+const MSTORE: u8 = 0x52;
+const JUMPDEST: u8 = 0x5b;
+const PUSH0: u8 = 0x5f;
+const PUSH2: u8 = 0x61;
+
+/// Returns the opcode and the number of inputs of the instructions that the sources use.
+fn instruction(name: &str) -> (u8, usize) {
+    match name {
+        "add" => (0x01, 2),
+        "mul" => (0x02, 2),
+        "sub" => (0x03, 2),
+        "lt" => (0x10, 2),
+        "gt" => (0x11, 2),
+        "eq" => (0x14, 2),
+        "iszero" => (0x15, 1),
+        "and" => (0x16, 2),
+        "or" => (0x17, 2),
+        "not" => (0x19, 1),
+        "shr" => (0x1c, 2),
+        "balance" => (0x31, 1),
+        "callvalue" => (0x34, 0),
+        "calldataload" => (0x35, 1),
+        "calldatasize" => (0x36, 0),
+        "calldatacopy" => (0x37, 3),
+        "returndatasize" => (0x3d, 0),
+        "returndatacopy" => (0x3e, 3),
+        "blockhash" => (0x40, 1),
+        "coinbase" => (0x41, 0),
+        "timestamp" => (0x42, 0),
+        "number" => (0x43, 0),
+        "prevrandao" => (0x44, 0),
+        "gaslimit" => (0x45, 0),
+        "chainid" => (0x46, 0),
+        "basefee" => (0x48, 0),
+        "mstore" => (MSTORE, 2),
+        "jump" => (0x56, 1),
+        "jumpi" => (0x57, 2),
+        "gas" => (0x5a, 0),
+        "call" => (0xf1, 7),
+        "return" => (0xf3, 2),
+        "create2" => (0xf5, 4),
+        "revert" => (0xfd, 2),
+        _ => panic!("there is no instruction {name}"),
+    }
+}
 
 #[derive(Default)]
 struct Assembler {
@@ -62,21 +108,13 @@ impl Assembler {
                 push(U256::from_be_slice(&keccak256(&signature[1..])[..4]))
             }
             Expression::Call(name, arguments) => {
-                let mnemonic = name.replace("prevrandao", "difficulty").to_uppercase();
-                let op = (0..=u8::MAX)
-                    .filter_map(OpCode::new)
-                    .find(|op| op.as_str() == mnemonic);
-                let op = op.unwrap_or_else(|| panic!("there is no instruction {name}"));
-                assert_eq!(
-                    arguments.len(),
-                    usize::from(op.inputs()),
-                    "arguments of {name}"
-                );
+                let (opcode, inputs) = instruction(&name);
+                assert_eq!(arguments.len(), inputs, "arguments of {name}");
                 arguments
                     .into_iter()
                     .rev()
                     .for_each(|argument| self.emit(argument));
-                vec![op.get()]
+                vec![opcode]
             }
             Expression::Atom(atom) => {
                 if let Some(text) = atom.strip_prefix('"') {

@@ -126,7 +126,9 @@ async fn a_besu_chain_continues_with_its_rules_and_a_large_state() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread")]
 async fn allow_lists_are_enforced_and_up_adds_the_standard_contracts() -> anyhow::Result<()> {
     let machine = Machine::prepare()?;
-    let [admin, member] = [0, 1].map(|index| Account::dev(index).address());
+    let [admin, member, stranger] = [0, 1, 2].map(|index| Account::dev(index).address());
+    let funded = json!({ "balance": "1" });
+    let alloc = json!({ member.to_string(): funded, stranger.to_string(): funded });
     let config = json!({
         "chainId": 43_999,
         "feeConfig": { "gasLimit": 8_000_000, "minBaseFee": 0 },
@@ -136,7 +138,7 @@ async fn allow_lists_are_enforced_and_up_adds_the_standard_contracts() -> anyhow
     save(
         &machine,
         "subnet.json",
-        &json!({ "config": config, "alloc": {} }),
+        &json!({ "config": config, "alloc": alloc }),
     )?;
     machine
         .refuses(
