@@ -12,7 +12,7 @@ use std::{
 
 use alloy_primitives::Address;
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_service::user_file;
+use axolotl_ledger::params::{AddressFault, typed_address};
 use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 
 use super::keystore::{Keystore, MAX_KEYSTORE_BYTES};
@@ -283,18 +283,13 @@ pub fn write_new(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
 /// When the text is no address.
 pub fn read_address(text: &str) -> Result<Address, Usage> {
     let wrong = |why: &str| Usage(format!("{text:?} is not a valid address: {why}"));
-    let digits = user_file::value::hex_digits(text).unwrap_or(text);
-    let address: Address = digits
-        .parse()
-        .map_err(|_| wrong("expected 0x and 40 hexadecimal digits"))?;
-    let mixed = digits.bytes().any(|byte| byte.is_ascii_uppercase())
-        && digits.bytes().any(|byte| byte.is_ascii_lowercase());
-    if mixed && address.to_checksum(None)[2..] != *digits {
-        return Err(wrong(
+    match typed_address(text) {
+        Ok(address) => Ok(Address::from(address.0)),
+        Err(AddressFault::Form) => Err(wrong("expected 0x and 40 hexadecimal digits")),
+        Err(AddressFault::Checksum) => Err(wrong(
             "its mixed-case checksum (EIP-55) is invalid; check for a typo",
-        ));
+        )),
     }
-    Ok(address)
 }
 
 fn check_name(name: &str) -> Result<(), Usage> {
