@@ -16,10 +16,7 @@ use alloy_eips::{
 };
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use alloy_rlp::Encodable;
-use axolotl_common::{
-    ChainId, ChainParams,
-    limits::{DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES, MAX_MAX_TRANSACTION_BYTES},
-};
+use axolotl_common::{ChainId, ChainParams, limits::MAX_MAX_TRANSACTION_BYTES};
 
 use crate::{
     execution::intrinsic_gas,
@@ -27,12 +24,6 @@ use crate::{
     params::{bytes, max_initcode_bytes, max_transactions_bytes},
     rules::Rules,
 };
-
-/// Largest encoded transaction, bytes, unless a chain sets another limit.
-pub const MAX_TRANSACTION_BYTES: usize = DEFAULT_MAX_TRANSACTION_BYTES as usize;
-
-/// Longest code that creates a contract, bytes (EIP-3860), unless a chain sets another limit.
-pub const MAX_INITCODE_BYTES: usize = 2 * DEFAULT_MAX_CODE_BYTES as usize;
 
 /// A decoded transaction that is shared.
 pub type Tx = Arc<Transaction>;

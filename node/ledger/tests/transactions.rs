@@ -4,12 +4,8 @@ use crate::support::*;
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxLegacy};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256, address, hex, keccak256};
-use axolotl_common::ChainId;
-use axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES;
-use axolotl_ledger::{
-    Rules, SkipReason, Transaction, TransactionError,
-    transaction::{MAX_INITCODE_BYTES, MAX_TRANSACTION_BYTES},
-};
+use axolotl_common::{ChainId, limits::MAX_MAX_TRANSACTION_BYTES};
+use axolotl_ledger::{Rules, SkipReason, Transaction, TransactionError};
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 
@@ -80,9 +76,9 @@ fn what_is_no_transaction_here_is_refused_in_geths_words() {
         },
     );
     assert!(refused(&long).starts_with("oversized data: transaction size "));
-    // A blob transaction in its network form carries its blobs of 128 KiB.
+    // A blob transaction in its network form carries its blobs of 128 KiB each.
     assert_eq!(
-        refused(&[&[3][..], &vec![0; MAX_TRANSACTION_BYTES]].concat()),
+        refused(&[&[3][..], &vec![0; MAX_MAX_TRANSACTION_BYTES as usize]].concat()),
         "transaction type not supported"
     );
     let mut tail = good.clone();
@@ -165,7 +161,7 @@ fn static_rules_in_geths_words() {
         (
             TxEip1559 {
                 gas_limit: 10_000_000,
-                input: vec![1; MAX_INITCODE_BYTES + 1].into(),
+                input: vec![1; 49_153].into(),
                 ..transfer(0, TxKind::Create)
             },
             "max initcode size exceeded: code size 49153, limit 49152".to_owned(),
