@@ -18,8 +18,7 @@ use std::{
 
 use alloy_primitives::{B256, Bytes, keccak256};
 use axolotl_chain::Chain;
-use axolotl_common::PublicKey;
-use axolotl_common::limits::MAX_MAX_TRANSACTION_BYTES;
+use axolotl_common::{ChainParams, PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
 use axolotl_ledger::{FlatState, TransactionError, Tx};
 use axolotl_metrics::spans::Spans;
 use axolotl_network::{
@@ -181,9 +180,10 @@ impl Transactions {
         sent(self.network.send_transactions(peer, &raws));
     }
 
-    /// Adds a transaction of a peer to the pool; `state` is that of the head. Returns whether it was added.
-    fn pool(&self, tx: Tx, state: &dyn FlatState) -> bool {
-        let sender = sender_state(&self.chain.next_params(), state, tx.sender());
+    /// Adds a transaction of a peer to the pool; `state` is that of the head, `params` those of the next block. Returns whether
+    /// it was added.
+    fn pool(&self, tx: Tx, state: &dyn FlatState, params: &ChainParams) -> bool {
+        let sender = sender_state(params, state, tx.sender());
         let (hash, from) = (tx.hash(), tx.sender());
         let added = self.txpool.add(tx, Origin::Peer, sender);
         if added.as_ref().is_ok_and(|added| !added.executable)
@@ -204,6 +204,7 @@ impl Transactions {
     /// Decodes and pools a batch.
     fn take(&self, batch: &[Bytes]) -> Content {
         let state = LazyCell::new(|| self.chain.state(self.chain.head().height()).ok());
+        let params = LazyCell::new(|| self.chain.next_params());
         let (mut new, mut is_malformed) = (Vec::new(), false);
         for raw in batch {
             let hash = keccak256(raw);
@@ -219,7 +220,7 @@ impl Transactions {
             match self.txpool.decode(&hash, raw) {
                 Ok(tx) => {
                     if let Some(state) = &*state
-                        && self.pool(tx, &**state)
+                        && self.pool(tx, &**state, &params)
                     {
                         new.push(hash);
                     }
@@ -375,8 +376,9 @@ impl Readmission {
         let Ok(state) = chain.state(chain.head().height()) else {
             return;
         };
+        let params = chain.next_params();
         for tx in std::mem::take(&mut self.later) {
-            let sender = sender_state(&chain.next_params(), &*state, tx.sender());
+            let sender = sender_state(&params, &*state, tx.sender());
             match txpool.add(Arc::clone(&tx), Origin::Returned, sender) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.admitted.push(tx),
                 Err(error) if error.may_pass() => self.later.push(tx),
