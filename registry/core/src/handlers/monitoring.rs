@@ -286,9 +286,8 @@ fn onset_ms(state: &State, timeline: &Timeline, at: Moment) -> u64 {
 }
 
 fn member_of<'a>(state: &'a State, node: &Node) -> Option<&'a Member> {
-    let members = state.membership.chain()?.validators.members();
-    let key = node.record.public_key;
-    members.iter().find(|member| member.public_key == key)
+    let validators = &state.membership.chain()?.validators;
+    validators.member(&node.record.public_key)
 }
 
 /// Returns the condition of a validator, as the planner sees it.
