@@ -17,13 +17,25 @@ use tokio::{
     sync::watch,
     task::{JoinHandle, block_in_place, spawn_blocking},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     admin::Readiness,
     config::{Config, ConfigError, ValueFault, checks},
     registry_link::{Backoff, DownloadError, RegistryLink},
 };
+
+/// The file in the data directory that a genesis is downloaded to.
+const DOWNLOAD: &str = "genesis.download";
+
+/// What a node needs before it opens its chain.
+pub(super) struct Obtained {
+    /// The genesis without its accounts.
+    pub(super) head: GenesisHead,
+    pub(super) label: NodeId,
+    /// Keeps the node registered; to be dropped once the accounts of the genesis are in the state store.
+    pub(super) loading: Option<DropGuard>,
+}
 
 /// Returns the genesis without its accounts and the label of this node; `None` when the node is stopped before
 /// they are known.
@@ -36,7 +48,8 @@ pub(super) async fn obtain(
     registry: Option<&RegistryLink>,
     readiness: &watch::Sender<Readiness>,
     shutdown: &CancellationToken,
-) -> anyhow::Result<Option<(GenesisHead, NodeId)>> {
+) -> anyhow::Result<Option<Obtained>> {
+    let files = [data.path().join(DOWNLOAD), data.genesis_path()];
     let known = match &config.genesis_file {
         Some(path) => {
             let read = tokio::select! {
@@ -57,7 +70,13 @@ pub(super) async fn obtain(
     let label = data.label().cloned().or_else(|| config.node_id.clone());
     if let (Some(known), Some(label)) = (&known, &label) {
         data.set_label(label.clone())?;
-        return Ok(Some((known.clone(), label.clone())));
+        let loading =
+            registry.map(|link| link.register_while_loading(label, &known.document, files));
+        return Ok(Some(Obtained {
+            head: known.clone(),
+            label: label.clone(),
+            loading,
+        }));
     }
     let Some(registry) = registry else {
         bail!("no genesis: set GENESIS_FILE, or REGISTRY_URL to get it from a registry");
@@ -77,6 +96,7 @@ pub(super) async fn obtain(
         data.check_chain(&known.document, &document)?;
     }
     data.set_label(label.clone())?;
+    let loading = Some(registry.register_while_loading(&label, &document, files));
     let head = match known {
         Some(known) => known,
         None if document.has_alloc() => {
@@ -89,7 +109,11 @@ pub(super) async fn obtain(
             () = shutdown.cancelled() => return Ok(None),
         },
     };
-    Ok(Some((head, label)))
+    Ok(Some(Obtained {
+        head,
+        label,
+        loading,
+    }))
 }
 
 /// Gets a genesis with many accounts from the registry: without them, if the node can take over the state of a peer.
@@ -120,7 +144,7 @@ pub(super) async fn download(
     data: &DataDir,
     hash: Hash,
 ) -> anyhow::Result<GenesisHead> {
-    let path = data.path().join("genesis.download");
+    let path = data.path().join(DOWNLOAD);
     tracing::info!(%hash, "downloading the genesis from the registry; millions of accounts take minutes");
     let mut backoff = Backoff::new();
     loop {

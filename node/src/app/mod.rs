@@ -239,8 +239,11 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         Ok(())
     });
 
-    let Some((head, label)) =
-        genesis::obtain(&config, &mut data, registry.as_ref(), &readiness, &shutdown).await?
+    let Some(genesis::Obtained {
+        head,
+        label,
+        loading,
+    }) = genesis::obtain(&config, &mut data, registry.as_ref(), &readiness, &shutdown).await?
     else {
         return finish(&data);
     };
@@ -249,7 +252,8 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
     genesis::warn_about(&spec, head.funds.has_dev_accounts);
     let replaying = Starting::ReplayingBlocks { done: 0, total: 0 };
     readiness.send_replace(Readiness::Starting(replaying));
-    let Some(chain) = state::open_chain(&config, &spec, &data, &readiness, &shutdown).await? else {
+    let opened = state::open_chain(&config, &spec, &data, loading, &readiness, &shutdown).await?;
+    let Some(chain) = opened else {
         return finish(&data);
     };
     genesis::check_trusted(&chain, config.trusted_block)?;

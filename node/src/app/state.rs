@@ -14,7 +14,7 @@ use axolotl_engine::sync::SyncMode;
 use axolotl_ledger::ChainSpec;
 use axolotl_storage::DataDir;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::genesis::{download, executes_all};
 use crate::{
@@ -55,6 +55,7 @@ pub(super) async fn open_chain(
     config: &Config,
     spec: &Arc<ChainSpec>,
     data: &DataDir,
+    mut loading: Option<DropGuard>,
     readiness: &watch::Sender<Readiness>,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Option<Chain>> {
@@ -73,6 +74,8 @@ pub(super) async fn open_chain(
     };
     let opened = tokio::task::spawn_blocking(move || {
         Chain::open(&dir, spec, genesis, options, &mut |replay| {
+            // The genesis is loaded. A replay can take far longer than replacing this node.
+            drop(loading.take());
             let progress = Starting::ReplayingBlocks {
                 done: replay.done,
                 total: replay.total,

@@ -11,6 +11,7 @@
 //! | [`registration`] | genesis and label for a node that starts |
 //! | [`drain`] | asks the registry to take this node out |
 //! | [`download`] | the genesis, where it has many accounts |
+//! | [`loading`] | keeps the node registered while it loads such a genesis |
 //! | [`presence`] | keeps the node registered and its heartbeats going |
 //! | [`reports`] | contents of heartbeats, and immediate reports |
 //! | [`control`] | reads directives from a stream, and checks them |
@@ -24,6 +25,7 @@ pub(crate) mod directives;
 mod download;
 pub(crate) mod drain;
 mod end;
+mod loading;
 pub(crate) mod peers;
 pub mod presence;
 pub(crate) mod registration;

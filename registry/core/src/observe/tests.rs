@@ -206,6 +206,35 @@ fn news_of_a_validator_is_its_own_report_or_that_of_peers_and_grows_old() {
     }
 }
 
+#[test]
+fn a_validator_that_keeps_registering_is_waited_for_until_it_falls_silent() {
+    use crate::planner::observed::Condition;
+
+    let mut state = state(4);
+    let at = |seconds: u64| AT + Duration::from_secs(seconds);
+    let first = |state: &State, now: Now| {
+        snapshot::observe(state, now, None).seats[0]
+            .condition
+            .clone()
+    };
+    // As a node does while it loads a large genesis.
+    for seconds in (0..=120).step_by(5) {
+        let record = NodeRecord::of_member(&member(1), 1);
+        state.nodes.apply_record(record, Some(at(seconds)));
+        for i in 2..=4 {
+            beat(&mut state, at(seconds), i, 1);
+        }
+        let condition = first(&state, at(seconds + 14));
+        let is_awaited = matches!(condition, Condition::Waiting { .. });
+        assert!(is_awaited, "after {seconds} s: {condition:?}");
+    }
+    let condition = first(&state, at(135));
+    assert!(
+        matches!(condition, Condition::Failed { .. }),
+        "{condition:?}"
+    );
+}
+
 /// A heartbeat of `i` that misses the votes of `missed`, with its head at 100.
 fn beat_missing(state: &mut State, now: Now, i: u8, missed: &[u8]) {
     beat_of(state, now, i, missed, |_| {});
