@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | planned | yes | if it changes the shares or vacates a seat |
 //! | planned, the first with owners | | of the new owners, besides the rules of a chain without owners |
-//! | fork, parameters | no | always |
+//! | fork, parameters | no | unless it only withdraws a parameter record that waits |
 //! | recovery | no | never |
 //! | forced | no | for the data loss ([`Authorities::consent_to`](crate::Authorities::consent_to)) |
 //! | restart | yes | always |
@@ -22,6 +22,7 @@ use crate::{
     ids::{ChainRef, NodeId},
     membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
     mutant,
+    params::ParamsChange,
 };
 
 /// Why the owners in a record or a genesis are refused.
@@ -214,7 +215,8 @@ pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'
     };
     let is_needed = match record.kind {
         RecordKind::Recovery | RecordKind::Forced => false,
-        RecordKind::Planned => {
+        // A withdrawal changes nothing, and owners who reject a proposal will not meet to approve its end.
+        RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw) => {
             owners.shares() != new.shares() || record.members.iter().zip(&new.seats).any(vacates)
         }
         _ => true,

@@ -2,6 +2,7 @@
 
 use axolotl_common::{
     Height, ParamsChange,
+    owners::deciders,
     params::FixedParams,
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
@@ -15,11 +16,12 @@ pub(super) fn params(state: &State, chain: &Chain, head: Height) -> ParamsStatus
         let change = change.clone();
         let is_immediate = change == ParamsChange::Cancel;
         let delay = chain.document.axolotl().change_delay();
+        let needs_owners = deciders(&chain.validators, record).is_some();
         PendingParams {
             epoch: record.number,
             record: record.hash(&chain.document.chain()),
-            needs_owners: chain.validators.ownership().is_some(),
-            needs_approval: chain.validators.ownership().is_some()
+            needs_owners,
+            needs_approval: needs_owners
                 || (change.needs_approval() && chain.authorities().offline.is_some()),
             delay_s: if is_immediate { 0 } else { delay.as_secs() },
             change,
