@@ -290,6 +290,11 @@ pub(crate) async fn owners(command: OwnersCommand) -> anyhow::Result<String> {
             "This takes effect once the owners of more than two thirds of the seats approve it: `axolotl owner changes`\n",
         );
     }
+    if matches!(change, OwnerChange::Init { .. }) {
+        text.push_str(
+            "If the chain has offline keys, their holders must approve it too: `axolotl authority changes`\n",
+        );
+    }
     Ok(text)
 }
 

@@ -225,8 +225,15 @@ pub(crate) async fn status(rpc: &RpcArgs) -> anyhow::Result<NodeSelfStatus> {
     Ok(serde_json::from_value(status.map_err(advise)?)?)
 }
 
-/// Returns what a record changes about forks or parameters.
+/// Returns what a record changes about forks or parameters, or the first owners that it names.
 fn rules(change: &ChangeReport) -> Option<String> {
+    if change.first_owners {
+        let owners = change.owners.iter();
+        let owners: Vec<String> = owners
+            .map(|share| format!("{} {} (seats: {})", share.name, share.key, share.seats))
+            .collect();
+        return Some(format!("first owners: {}", owners.join(", ")));
+    }
     let fork = change.fork.map(|fork| fork.to_string());
     fork.or_else(|| change.params.as_ref().map(ToString::to_string))
 }
@@ -259,7 +266,7 @@ async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
         "EPOCH",
         "GAIN A SEAT",
         "LOSE THEIR SEAT",
-        "FORK OR PARAMETERS",
+        "OTHER CHANGES",
         "APPROVALS",
         "WAITS FOR",
     ];

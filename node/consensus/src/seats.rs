@@ -8,7 +8,8 @@
 //! 3. each node that gains a seat has accepted it, so that no seat is given to a key that does not exist, nor to a node that
 //!    could not follow the chain, and
 //! 4. its number leaves room for a recovery, should the quorum be lost while the block is locked, and
-//! 5. the offline keys, if the chain has any, approve a change of the fee recipient, the block reward or permissions, and
+//! 5. the offline keys, if the chain has any, approve a change of the fee recipient, the block reward or permissions, and the
+//!    first owners, who decide these from then on, and
 //! 6. one of these holds:
 //!    - nobody gains or loses a seat, and the record cancels a fork or parameters, or a member approves it, which a sealed one does (each
 //!      record voids all that wait, so a stream of needless ones would keep a failed validator in its seat);
@@ -99,9 +100,9 @@ pub enum SeatFault {
     /// The record has the highest number that is allowed.
     #[error("its number leaves no room for a recovery record")]
     LastNumber,
-    /// The record decides who gets ether or who may transact, and the offline keys have not approved it.
+    /// The record decides who gets ether, who may transact or who owns the seats, and the offline keys have not approved it.
     #[error(
-        "it changes the fee recipient, the block reward or permissions, which the offline keys must approve"
+        "it changes the fee recipient, the block reward or permissions, or names the first owners, which the offline keys must approve"
     )]
     NotApproved,
     /// A node that votes would lose its seat, or the number of validators would change, and too little time has passed.
@@ -218,7 +219,7 @@ impl SeatView<'_> {
             offline == Some(true)
         };
         let params = signed.record.kind.params();
-        if params.is_some_and(ParamsChange::needs_approval)
+        if (adds_owners || params.is_some_and(ParamsChange::needs_approval))
             && authorities.offline.is_some()
             && !is_approved()
             && !mutant!(WaitingApprovesParams)
