@@ -178,6 +178,16 @@ fn shares_forks_and_vacancies_take_more_than_two_thirds_of_the_seats() {
 }
 
 #[test]
+fn a_withdrawal_needs_no_approval_and_changes_no_share() {
+    let old = genesis();
+    let mut record = next(&old);
+    record.kind = RecordKind::Params(crate::ParamsChange::Withdraw);
+    assert_eq!(judged(&old, &record, &[]), Ok(()));
+    owned(&mut record).owners[3].key = owner_key(9).public();
+    assert_eq!(judged(&old, &record, &[1, 2, 3]), Err(OwnerFault::Shares));
+}
+
+#[test]
 fn a_vacant_seat_has_no_key_and_leaves_a_quorum() {
     let old = genesis();
     let mut record = next(&old);

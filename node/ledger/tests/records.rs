@@ -3,8 +3,9 @@
 use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_common::{
-    Epoch, EpochRecord, Hash, Height, SignedRecord, ValidatorSet,
+    Approval, Decision, Epoch, EpochRecord, Hash, Height, KeyPair, SignedRecord, ValidatorSet,
     membership::RecordKind,
+    owners::Founder,
     recovery::{Acknowledgement, Ballot, Handover, RegistryStart, StartId},
 };
 use axolotl_ledger::{
@@ -24,7 +25,7 @@ fn record(chain: &TestChain) -> EpochRecord {
         base_height: Height(0),
         expiry_height: Some(Height(2)),
         handover: None,
-        ownership: None,
+        ownership: chain.validators.ownership().cloned().map(Box::new),
     }
 }
 
@@ -189,6 +190,49 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
             let error = with(requests).unwrap_err();
             assert!(error.to_string().contains(why), "{why}: {error}");
         }
+    }
+}
+
+#[test]
+fn the_first_block_of_a_forced_or_restarted_epoch_keeps_the_owners_consent() {
+    let owner = |i: u8| KeyPair::from_seed(&[100 + i; 32]);
+    let founder = |i: u8| Founder {
+        name: format!("org{i}").parse().unwrap(),
+        key: owner(i).public(),
+        validators: vec![member(i).public_key],
+    };
+    let mut document = genesis(&[]);
+    document["axolotl"]["owners"] = serde_json::to_value([1, 2, 3, 4].map(founder)).unwrap();
+    for (kind, why) in [
+        (RecordKind::Forced, "too few owners accepted"),
+        (RecordKind::Restart, "the owners of 3 seats must approve"),
+    ] {
+        let chain = TestChain::of(document.clone());
+        let name = chain.spec.chain;
+        let mut signed = recovery(&chain, kind, &[1, 2, 5]);
+        let decision = match signed.record.kind {
+            RecordKind::Forced => Decision::DataLoss { epoch: Epoch(0) },
+            _ => Decision::Record {
+                hash: signed.record.hash(&name),
+            },
+        };
+        let approve = |i: u8| Approval::new(&name, &decision, &owner(i));
+        signed.approvals = [1, 2, 3].map(approve).to_vec();
+        let chain = under(chain, signed.clone());
+        let built = chain.build(&mut Queue::default());
+        let with = |owners: [u8; 3]| {
+            let requests = vec![encode_record(&SignedRecord {
+                approvals: owners.map(approve).to_vec(),
+                ..signed.clone()
+            })];
+            let mut header = built.block.header.clone();
+            header.requests_hash = Some(axolotl_ledger::block::requests_hash(&requests));
+            chain.execute(Block::new(header, Vec::new(), requests))
+        };
+        // Other owners than those whom this node knows will do.
+        with([2, 3, 4]).unwrap();
+        let error = with([1, 1, 2]).unwrap_err();
+        assert!(error.to_string().contains(why), "{why}: {error}");
     }
 }
 

@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     authority::{Approval, Authorities, Decision, OfflineKeys},
     membership::{MAX_DRAFT_BYTES, SignedRecord},
+    owners::{Endorsement, Founder, Tenure},
 };
 
 /// A block is the byte of which its hash consists. A block is valid when another byte follows.
@@ -247,6 +248,53 @@ fn a_draft_gives_way_to_one_of_a_higher_ballot_and_is_of_a_bounded_size() {
     let one = statements[0].clone();
     statements.resize(MAX_DRAFT_BYTES / 100, one);
     assert_eq!(staged(&good, (ballot(1), None)), Some("draft_size"));
+}
+
+#[test]
+fn a_forced_record_needs_endorsements_and_the_owners_consent() {
+    let founder = |seed: u8| Founder {
+        name: format!("org{seed}").parse().unwrap(),
+        key: key(110 + seed).public(),
+        validators: vec![key(seed).public()],
+    };
+    let mut first = record(0, &[1, 2, 3, 4]);
+    let mut ownership = Founder::ownership(&[1, 2, 3, 4].map(founder), &first.members).unwrap();
+    first.ownership = Some(Box::new(ownership.clone()));
+    let lost = ValidatorSet::new(&CHAIN, &first, QuorumRule::Byzantine);
+    let endorsed = |node: u8, owner: u8| {
+        Tenure::Endorsed(Endorsement::new(&CHAIN, &member(node), &key(110 + owner)).signature)
+    };
+    ownership.seats[2].tenure = endorsed(5, 3);
+    // The owner who endorses node 6 for the seat of org4, and those who accept the loss.
+    let place = |head: Height, endorser: u8, owners: &[u8]| {
+        let mut ownership = ownership.clone();
+        ownership.seats[3].tenure = endorsed(6, endorser);
+        let forced = EpochRecord {
+            kind: RecordKind::Forced,
+            succeeds: lost.record_hash(),
+            ownership: Some(Box::new(ownership)),
+            ..draft(&[1, 2, 5, 6], None)
+        };
+        let mut signed = sign(forced, &[1, 5, 6]);
+        let decision = Decision::DataLoss { epoch: Epoch(0) };
+        let accept = |owner: &u8| Approval::new(&CHAIN, &decision, &key(110 + *owner));
+        signed.approvals = owners.iter().map(accept).collect();
+        with(head, |view| {
+            let view = ChainView {
+                validators: &Arc::new(lost.clone()),
+                sets: &Sets::from([(Epoch(0), lost.clone())]),
+                ..*view
+            };
+            code(place_record(&view, &signed, None, &Ledger))
+        })
+    };
+    assert_eq!(place(H, 4, &[1, 2, 3]), None);
+    assert_eq!(place(H, 1, &[1, 2, 3]), Some("owners"));
+    // Without the consent it neither takes force nor stops a node whose chain goes on.
+    for head in [H, H.next()] {
+        assert_eq!(place(head, 4, &[1, 1, 2]), Some("loss_not_accepted"));
+    }
+    assert_eq!(place(H.next(), 4, &[1, 2, 3]), Some("conflict_above"));
 }
 
 /// The record with which 5 to 8 continue the chain above H, changed before it is signed.

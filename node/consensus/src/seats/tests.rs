@@ -269,7 +269,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
 }
 
 #[test]
-fn the_first_owners_cannot_approve_away_the_change_delay() {
+fn waiting_never_justifies_the_first_owners() {
     let founder = Founder {
         name: "thief".parse().unwrap(),
         key: key(80).public(),
@@ -281,8 +281,9 @@ fn the_first_owners_cannot_approve_away_the_change_delay() {
     let signed = record.sign(&chain(), &key(99));
     let table = [
         (&[][..], DELAY, Some("owners_not_approved")),
-        (&[80, 1], Duration::ZERO, Some("change_delay")),
-        (&[80], DELAY, None),
+        (&[91, 92], DELAY, Some("owners_not_approved")),
+        (&[80, 1], Duration::ZERO, Some("approval_needed")),
+        (&[80, 91], DELAY, Some("approval_needed")),
         (&[80, 91, 92], Duration::ZERO, None),
     ];
     for (approving, known, expected) in table {

@@ -1,10 +1,11 @@
-//! docs/consortium.md as it stands, each node on a machine of its own. Then the validators of that chain fail.
+//! docs/consortium.md as it stands, each node on a machine of its own. The owners change a parameter, their spares join by state
+//! sync, and then the validators of that chain fail.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{Role, StatusResponse};
-use axolotl_tests::{Timers, document::Step, machines::Machines, wait};
+use axolotl_tests::{Timers, document::Step, filled::COPIED, machines::Machines, wait};
 
 use super::own_machines::{at, follow, section};
 
@@ -13,6 +14,8 @@ const PAGE: &str = "docs/consortium.md";
 const CHANGED: Duration = Duration::from_secs(120);
 /// The registry's machine.
 const REGISTRY: u8 = 9;
+/// The gas limit that the owners approve.
+const GAS_LIMIT: u64 = 30_000_000;
 
 struct Consortium {
     machines: Machines,
@@ -89,6 +92,10 @@ impl Consortium {
         };
         self.machines.run(machine, &self.start[block].text).await?;
         match step {
+            4 if machine > REGISTRY => {
+                let spare = format!("export SYNC=snapshot\n{}", self.start[4].text);
+                self.machines.start(machine, &spare)
+            }
             4 => self.machines.start(machine, &self.start[4].text),
             _ => Ok(()),
         }
@@ -103,6 +110,71 @@ impl Consortium {
             ensure!(said.contains(&format!("Approved by org{owner}")), "{said}");
         }
         Ok(())
+    }
+
+    async fn params(&self, line: &str, expected: &str) -> anyhow::Result<()> {
+        let script = format!("cd ~/axolotl && axolotl registry params {line}");
+        let said = self.machines.run(REGISTRY, &script).await?;
+        ensure!(said.contains(expected), "{said}");
+        Ok(())
+    }
+
+    /// Waits until a node's newest block has [`GAS_LIMIT`].
+    async fn has_gas_limit(&self, machine: u8) -> anyhow::Result<()> {
+        let call =
+            r#"{"jsonrpc":"2.0","id":1,"method":"eth_getBlockByNumber","params":["latest",false]}"#;
+        let script = format!(
+            "curl -sf -H 'content-type: application/json' -d '{call}' http://localhost:8545 | jq -r .result.gasLimit | grep -x {GAS_LIMIT:#x}"
+        );
+        self.machines.until(machine, &script, CHANGED).await?;
+        Ok(())
+    }
+
+    /// Withdraws one proposal. Another takes effect with the third of four approvals.
+    async fn change_gas_limit(&self) -> anyhow::Result<()> {
+        let waits = "axolotl owner changes";
+        self.params("set block-reward=1ether", waits).await?;
+        self.params("cancel", "a block has carried the record")
+            .await?;
+        self.params(&format!("set gas-limit={GAS_LIMIT}"), waits)
+            .await?;
+        let proposed = self.status().await?.params.context("no parameters")?;
+        let record = proposed.pending.context("no proposal")?.record;
+        let approve = format!("cd ~/axolotl && axolotl owner approve {record} --key owner.key");
+        self.approve("1 2", &approve).await?;
+        let approved = self.status().await?.height;
+        let later = self
+            .until("two blocks", |status| status.height > approved.next())
+            .await?;
+        let params = later.params.context("no parameters")?;
+        ensure!(
+            params.pending.is_some() && params.in_force.gas_limit != GAS_LIMIT,
+            "{params:?}"
+        );
+        self.approve("3", &approve).await?;
+        self.has_gas_limit(1).await?;
+        let is_set = |status: &StatusResponse| {
+            status.params.as_ref().is_some_and(|params| {
+                params.in_force.gas_limit == GAS_LIMIT && params.in_force.block_reward.0 == 0
+            })
+        };
+        self.until("the new gas limit", is_set).await.map(drop)
+    }
+
+    /// Waits until these nodes have a state of the epoch in force to serve, and a new node is far enough behind to ask for it.
+    async fn serve_state(&self, machines: &[u8]) -> anyhow::Result<()> {
+        let count = "curl -sf http://localhost:8080/metrics | sed -n 's/^axolotl_chain_checkpoint_seconds_count //p'";
+        let mut scripts = Vec::new();
+        for machine in machines {
+            let before: u64 = self.machines.run(*machine, count).await?.trim().parse()?;
+            scripts.push((*machine, format!("test $({count}) -gt {before}")));
+        }
+        for (machine, script) in scripts {
+            self.machines.until(machine, &script, CHANGED).await?;
+        }
+        self.until("ten blocks", |status| status.height.0 >= 10)
+            .await
+            .map(drop)
     }
 
     async fn follow(&mut self, title: &str) -> anyhow::Result<Vec<Step>> {
@@ -147,12 +219,20 @@ async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
     chain.follow("Start the chain").await?;
     // Before there are spares, no slow heartbeat can cause a replacement that would void a proposal.
     chain.follow("Change the owners").await?;
-    let before = chain
+    let changed = chain
         .seated("node1:org1 node2:org2 node3:org3 node5:org5")
         .await?;
-    ensure!(before.owners.len() == 4, "{:?}", before.owners);
+    ensure!(changed.owners.len() == 4, "{:?}", changed.owners);
     chain.machines.end(4).await?;
+    chain.change_gas_limit().await?;
+    chain.serve_state(&[1, 2, 3, 5]).await?;
+    let before = chain.status().await?;
     let spare = chain.follow("Add a spare").await?;
+    for machine in [11, 13] {
+        let copied = format!("grep '{COPIED}' $MACHINES/machine$K.log");
+        chain.machines.until(machine, &copied, CHANGED).await?;
+        chain.has_gas_limit(machine).await?;
+    }
 
     // The seat of org2 waits, although two other owners have a spare ready.
     chain.spare_is_ready("org1").await?;
