@@ -8,7 +8,8 @@ use axolotl_common::SignedRecord;
 use axolotl_ledger::block::{PARAMS_REQUEST_TYPE, decode_record, encode_record};
 use axolotl_network::limits::MAX_RECORD_BYTES;
 
-/// Types of requests with records of newer releases; other types are garbage.
+/// Types of requests with records of newer releases; other types are garbage. An owned chain's records all share the first of
+/// these types, whatever their kind.
 const NEWER_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST_TYPE + 1..=0xaf;
 
 #[derive(Clone, Debug, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
