@@ -448,7 +448,7 @@ metrics() {
 dashboards() {
     need_jq
     start_chain
-    local with beats began report rows=() refused=
+    local with beats began report own rows=() refused=
     for with in 0 200; do
         if ((with)); then
             # A process each: the registry refuses some of as many requests as one curl sends in the same instant.
@@ -472,12 +472,15 @@ dashboards() {
             --duration "${FIGURES_DURATION:-30}s" --json) || warn "dashboards: $with: something was not final"
         beats=$(($(registry_metric axolotl_registry_heartbeats_total) - beats))
         beats=$(awk -v beats="$beats" -v time="$(seconds_since "$began")" 'BEGIN { printf "%.1f", 60 * beats / time }')
-        rows+=("$(jq -r --arg with "$with" --arg beats "$beats" '
+        # RSS includes the pages of the program, which the nodes share and the kernel can drop.
+        own=$(awk '/^(Pss|Anonymous):/ { printf "%.0f MB | ", $2 * 1024 / 1e6 }' \
+            "/proc/$(jq -e '.processes[] | select(.name == "registry").pid' <<<"$report")/smaps_rollup")
+        rows+=("$(jq -r --arg with "$with" --arg beats "$beats" --arg own "$own" '
             .processes[] | select(.name == "registry") |
-            "| \($with) | \(.rss_mb_max | round) MB | \(.cpu_percent * 10 | round / 10) % | \($beats) |"' <<<"$report")")
+            "| \($with) | \(.rss_mb_max | round) MB | \($own)\(.cpu_percent * 10 | round / 10) % | \($beats) |"' <<<"$report")")
     done
     stop_chain
-    printf '\n%s\n%s\n' "| Dashboards | memory of the registry | CPU | heartbeats a minute |" '|---|---|---|---|'
+    printf '\n%s\n%s\n' "| Dashboards | RSS of the registry | PSS | anonymous | CPU | heartbeats a minute |" '|---|---|---|---|---|---|'
     printf '%s\n' "${rows[@]}"
 }
 
