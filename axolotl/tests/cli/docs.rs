@@ -118,6 +118,13 @@ async fn the_page_shows_what_the_commands_print() {
         "key.hex",
         "59c6995e998f97a5a0044966f0945389dc9e86dae88c7a8412f4603b6b78690d\n",
     );
+    home.write(
+        "besu.json",
+        r#"{"config": {"chainId": 1337, "londonBlock": 0, "zeroBaseFee": true, "contractSizeLimit": 49152,
+                "qbft": {"blockperiodseconds": 2, "epochlength": 30000}},
+            "gasLimit": "0x1312d00",
+            "alloc": {"70997970c51812dc3a010c7d01b50e0d17dc79c8": {"balance": "1000000000000000000"}}}"#,
+    );
 
     let mut written: Vec<String> = Vec::new();
     let mut copied = 0;
