@@ -10,7 +10,7 @@ use utoipa::{
     openapi::{
         Content, KnownFormat, LicenseBuilder, Ref, RefOr, ResponseBuilder, Schema, SchemaFormat,
         path::Operation,
-        schema::{ArrayItems, SchemaType},
+        schema::{AdditionalProperties, ArrayItems, SchemaType},
         security::{Http, HttpAuthScheme, SecurityScheme},
     },
 };
@@ -83,12 +83,58 @@ const COMMON: [(&str, &str, &str, Of); 8] = [
     ),
 ];
 
-/// Numbers with an upper bound of their own.
-const NUMBERS: [(&str, u64); 3] = [
-    ("Height", MAX_HEIGHT),
-    ("Epoch", MAX_HEIGHT),
-    ("Round", MAX_ROUND as u64),
+/// What the parser of a type requires, and its derived schema does not say.
+#[derive(Clone, Copy, Debug)]
+enum Constraint {
+    Maximum(u64),
+    Pattern(&'static str),
+    /// The maximum of this field, in each variant that has it.
+    FieldMaximum(&'static str, u64),
+    /// An object whose only key names the variant.
+    SingleKey,
+}
+
+const CONSTRAINTS: [(&str, Constraint); 7] = [
+    ("Height", Constraint::Maximum(MAX_HEIGHT)),
+    ("Epoch", Constraint::Maximum(MAX_HEIGHT)),
+    ("Round", Constraint::Maximum(MAX_ROUND as u64)),
+    (
+        "AccountAddress",
+        Constraint::Pattern("^(0x)?[0-9a-fA-F]{40}$"),
+    ),
+    (
+        "Wei",
+        Constraint::Pattern("^([0-9]{1,38}|0x[0-9a-fA-F]{1,32})$"),
+    ),
+    (
+        "OwnerChange",
+        Constraint::FieldMaximum("seats", u8::MAX as u64),
+    ),
+    ("EndorsementRequest", Constraint::SingleKey),
 ];
+
+impl Constraint {
+    /// Adds the constraint to a schema, or to each of its variants.
+    fn apply(self, schema: &mut RefOr<Schema>) {
+        match schema {
+            RefOr::T(Schema::OneOf(one)) => one.items.iter_mut().for_each(|item| self.apply(item)),
+            RefOr::T(Schema::Object(object)) => match self {
+                Self::Maximum(most) => object.maximum = Some(Number::UInt(most as usize)),
+                Self::Pattern(pattern) => object.pattern = Some(pattern.to_owned()),
+                Self::FieldMaximum(name, most) => {
+                    if let Some(field) = object.properties.get_mut(name) {
+                        Self::Maximum(most).apply(field);
+                    }
+                }
+                Self::SingleKey => {
+                    let none = AdditionalProperties::FreeForm(false);
+                    object.additional_properties = Some(Box::new(none));
+                }
+            },
+            _ => {}
+        }
+    }
+}
 
 /// Returns title, licence and security schemes.
 pub fn head() -> utoipa::openapi::OpenApi {
@@ -130,10 +176,8 @@ pub fn complete(mut document: utoipa::openapi::OpenApi) -> utoipa::openapi::Open
     let schemas = document.components.iter_mut();
     for (name, schema) in schemas.flat_map(|components| components.schemas.iter_mut()) {
         bound(schema);
-        if let (Some((_, most)), RefOr::T(Schema::Object(object))) =
-            (NUMBERS.iter().find(|(number, _)| number == name), schema)
-        {
-            object.maximum = Some(Number::UInt(*most as usize));
+        if let Some((_, constraint)) = CONSTRAINTS.iter().find(|(of, _)| of == name) {
+            constraint.apply(schema);
         }
     }
     document
