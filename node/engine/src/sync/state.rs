@@ -526,7 +526,9 @@ impl State {
             let Stage::Wanted(tried) = &mut range.stage else {
                 continue;
             };
-            if nth > 0 && buffered + MAX_SYNC_RESPONSE_BYTES > MAX_BUFFERED_BYTES {
+            // A batch that is refused comes back in front, and would be a second exception to the bound.
+            let is_due = nth == 0 && self.applying.is_none();
+            if !is_due && buffered + MAX_SYNC_RESPONSE_BYTES > MAX_BUFFERED_BYTES {
                 break;
             }
             let able = |peer: &Peer| {

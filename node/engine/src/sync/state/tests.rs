@@ -249,6 +249,29 @@ fn big_blocks_are_not_hoarded() {
     assert!(most <= MAX_BUFFERED_BYTES, "{most}");
 }
 
+#[test]
+fn refused_batches_do_not_raise_the_bound_on_bytes() {
+    let mut state = State::new(Height(0));
+    let claims = (1..=40).flat_map(|n| state.step(ms(0), Input::Claim(peer(n), Height(100_000))));
+    let mut actions: Vec<_> = claims.collect();
+    // A short answer splits the first range, and its refusal puts the front part back.
+    for last in (90..100).rev() {
+        let mut requests = actions
+            .iter()
+            .filter(|a| matches!(a, Action::Request { .. }));
+        let (id, ..) = request(requests.find(|a| request(a).2 == 1).unwrap());
+        actions = state.step(ms(1), Input::Answer(id, blocks(1..=last)));
+        actions.extend(state.step(ms(1), Input::Tick));
+        let (tip, refused) = (Height(0), true);
+        actions.extend(state.step(ms(1), Input::Applied { tip, refused }));
+        let buffered = state.buffered_bytes();
+        assert!(
+            buffered <= MAX_BUFFERED_BYTES + MAX_SYNC_RESPONSE_BYTES,
+            "{buffered}"
+        );
+    }
+}
+
 /// How a peer of the simulation behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
