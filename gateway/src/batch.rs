@@ -24,9 +24,14 @@ pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<
             && outbox::fits(call.id.as_deref(), &call.text)
             && is_allowed(call)
     };
-    // After a lost answer, both copies of a transaction could take "already known" for their own success.
+    let slot = |call: &Call| match &call.kind {
+        Kind::Send(sent) => Some((sent.sender, sent.nonce)),
+        _ => None,
+    };
+    // A run is sent again after a lost answer. Two copies of a transaction could then both take "already known" for their
+    // own success, and a transaction would be refused because of its own replacement.
     let takes = |run: &[Call], call: &Call| {
-        let is_new = || run.iter().all(|other| other.kind != call.kind);
+        let is_new = || run.iter().all(|other| slot(other) != slot(call));
         run.len() < MAX_CALLS && joins(&run[0]) && joins(call) && is_new()
     };
     let mut runs: Vec<Vec<Call>> = Vec::new();

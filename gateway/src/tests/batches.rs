@@ -108,6 +108,20 @@ async fn a_duplicate_succeeds_once_whatever_becomes_of_the_batch() {
 }
 
 #[tokio::test]
+async fn a_replacement_is_sent_only_after_the_answer_to_what_it_replaces() {
+    let node = Node::start(1);
+    let client = Client::before(&[&node]).await;
+    let (_, mut calls) = in_sequence(&client, 2).await;
+    let from = &client.call("eth_accounts", json!([])).await[0];
+    let other = json!([{ "from": from, "to": from, "nonce": "0x0", "value": "0x1" }]);
+    let mut replacement = calls[0].clone();
+    replacement["params"][0] = client.call("eth_signTransaction", other).await["raw"].take();
+    calls.push(replacement);
+    outcomes(&client, &calls).await;
+    assert_eq!(node.chain().batches, [2]);
+}
+
+#[tokio::test]
 async fn a_refused_batch_turns_no_refusal_into_a_success() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
