@@ -17,6 +17,7 @@ With FILTER only the tests whose name contains it.
 Environment:
   AXOLOTL_SIM_SEEDS seeds of each of the simulator's 20 scenarios (default: 10000, which makes 200,000)
   AXOLOTL_SIM_FIRST_SEED  replays the random batch that a run printed
+  PROPTEST_RNG_SEED replays the property tests of a run
   AXOLOTL_CASES     random histories whose state roots, proofs and older states are compared (default: 10000)
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
 TEXT
@@ -34,17 +35,23 @@ case ${1:-} in
     ;;
 esac
 
+random_seed() {
+    say $((RANDOM << 30 | RANDOM << 15 | RANDOM))
+}
+
 # --no-capture runs one test at a time, which the measurements need.
 run_all() {
-    step "every test in its long form"
+    export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(random_seed)}
+    step "every test in its long form: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
     run_tests soak --no-capture ${1:+"$1"}
-    local first=${AXOLOTL_SIM_FIRST_SEED:-$((RANDOM << 30 | RANDOM << 15 | RANDOM))}
+    local first=${AXOLOTL_SIM_FIRST_SEED:-$(random_seed)}
     step "simulator, random batch: AXOLOTL_SIM_FIRST_SEED=$first"
     AXOLOTL_SIM_FIRST_SEED=$first run_tests soak --no-tests=pass --filterset 'binary(simulation)' ${1:+"$1"}
     step "lost quorums of processes, four times more"
     local lost='binary(scenarios) & test(/(^|::)(quorum_loss|lost_volumes|partitions|recovery_operator)::/)'
     for _ in 2 3 4 5; do
-        AXOLOTL_SOAK=0 run_tests soak --no-capture --no-tests=pass --filterset "$lost - test(a_far_validator)" ${1:+"$1"}
+        AXOLOTL_SOAK=0 AXOLOTL_SEED=$(random_seed) \
+            run_tests soak --no-capture --no-tests=pass --filterset "$lost - test(a_far_validator)" ${1:+"$1"}
     done
     [[ -z ${1:-} ]] || return 0
     step "ratios of speed, beside their bounds"

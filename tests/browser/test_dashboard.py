@@ -32,7 +32,8 @@ SLOW_MS = 30_000
 MARKUP = """javascript:alert(1)//"'><img src=x onerror=alert(1)><script>alert(1)</script>"""
 # What else a text may hold: each has some of these, in whatever order.
 PARTS = ['"', "'", "<", ">", "&lt;", "<!--", "-->", "</script>", "</svg>", "</option>", "]]>", "`${alert(1)}`", "\\", "\n", "\u2028"]
-SEED = int(os.environ.get("AXOLOTL_SEED") or random.SystemRandom().getrandbits(32))
+IS_SOAK = os.environ.get("AXOLOTL_SOAK") == "1"
+SEED = int(os.environ.get("AXOLOTL_SEED") or (random.SystemRandom().getrandbits(32) if IS_SOAK else 1))
 DRAWN = ["state", "role", "kind", "phase", "time", "last_seen", "stage", "resolution", "start", "now"]
 VIEWS = {"overview": "", "events": "events", "explorer": "explorer", "operate": "operate"}
 

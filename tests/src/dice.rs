@@ -10,12 +10,14 @@ use std::time::Duration;
 pub struct Dice(u64);
 
 impl Dice {
-    /// A generator whose seed is printed.
+    /// A generator whose seed is printed: 1, or a random one in a long run.
     pub fn new(test: &str) -> Self {
         let given = std::env::var("AXOLOTL_SEED").ok();
-        let seed = given
-            .and_then(|seed| seed.parse().ok())
-            .unwrap_or_else(|| u64::from_le_bytes(axolotl_common::crypto::random_bytes()));
+        let seed = match given.and_then(|seed| seed.parse().ok()) {
+            Some(seed) => seed,
+            None if crate::soak() => u64::from_le_bytes(axolotl_common::crypto::random_bytes()),
+            None => 1,
+        };
         println!("{test}: AXOLOTL_SEED={seed}");
         Self(seed)
     }

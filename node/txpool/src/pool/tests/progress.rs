@@ -1,7 +1,5 @@
 //! No state of the pool locks an account.
 
-use proptest::test_runner::RngSeed;
-
 use super::*;
 use crate::pool::Pool;
 
@@ -33,7 +31,7 @@ fn mine(pool: &mut Pool, states: &mut BTreeMap<Address, SenderState>) -> usize {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(128) })]
+    #![proptest_config(ProptestConfig::with_cases(128))]
 
     /// Queued transactions exhaust the sender's limit, its balance, or the pool's memory.
     #[test]
