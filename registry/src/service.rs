@@ -265,12 +265,16 @@ impl Registry {
         if let Err(error) = &result
             && error.is_fatal()
         {
-            tracing::error!(%error, "the registry is stopping: it cannot persist its state");
-            // Only the first reason counts.
-            let _ = outside.fatal.set(error.to_string());
-            outside.ending.cancel();
+            self.stop_for(error);
         }
         result
+    }
+
+    fn stop_for(&self, error: &ServiceError) {
+        tracing::error!(%error, "the registry is stopping: it cannot persist its state");
+        // Only the first reason counts.
+        let _ = self.0.outside.fatal.set(error.to_string());
+        self.0.outside.ending.cancel();
     }
 
     async fn run<T: Send + 'static>(

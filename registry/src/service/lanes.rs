@@ -1,6 +1,6 @@
 //! The queues in front of the core's lock. However many strangers and readers wait, a heartbeat waits for one of each.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 use tokio::{
     sync::Semaphore,
@@ -41,6 +41,16 @@ impl Lanes {
         lane: Lane,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
+        let done = self.run_boxed(lane, Box::new(|| Box::new(work()))).await?;
+        Ok(*done.downcast().expect("the work returned a `T`"))
+    }
+
+    /// Not generic: each caller would otherwise get its own copy of tokio's task code, a fifth of the crate in all.
+    async fn run_boxed(
+        &self,
+        lane: Lane,
+        work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+    ) -> Result<Box<dyn Any + Send>, JoinError> {
         let turns = Arc::clone(&self.0[lane as usize]);
         // A task of its own: a stream whose client reads nothing is not polled, and would sit on its turn.
         let waiting = tokio::spawn(async move {
