@@ -8,7 +8,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -62,6 +62,28 @@ pub(super) fn discard_unfinished_creation(dir: &Path) -> io::Result<()> {
     let settings = dir.join("conf");
     if settings.is_file() && !dir.join("db").try_exists()? {
         fs::remove_file(settings)?;
+    }
+    Ok(())
+}
+
+/// Removes a snapshot that a crash interrupted. sled writes one at each opening under a temporary name, but takes that file for
+/// the newest snapshot and reports it as corruption. The previous snapshot and the log are intact until it is renamed.
+pub(super) fn discard_unfinished_snapshots(dir: &Path) -> io::Result<()> {
+    let log = dir.join("db");
+    if !log.is_file() {
+        return Ok(());
+    }
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|end| end == "generating") {
+            // sled's lock. Its holder may be writing this file.
+            let log = File::open(&log)?;
+            match log.try_lock() {
+                Ok(()) => fs::remove_file(path).and(log.unlock())?,
+                Err(TryLockError::WouldBlock) => {}
+                Err(TryLockError::Error(error)) => return Err(error),
+            }
+        }
     }
     Ok(())
 }

@@ -41,6 +41,7 @@ impl Embedded {
             source,
         };
         durability::discard_unfinished_creation(dir).map_err(io_error)?;
+        durability::discard_unfinished_snapshots(dir).map_err(io_error)?;
         durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
         let db = sled::Config::new()
             .path(dir)

@@ -64,6 +64,21 @@ fn a_creation_that_was_cut_short_starts_over() {
 }
 
 #[test]
+fn an_opening_that_was_cut_short_loses_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let unfinished = dir.path().join("snap.00000000FFFFFFFF.generating");
+    for (starts, length) in [0, 9, 100, 0].into_iter().enumerate() {
+        let mut store = Store::open(dir.path()).unwrap_or_else(|error| panic!("{error}"));
+        assert!(!unfinished.exists());
+        assert_eq!(store.load().unwrap().starts.len(), starts);
+        begin_start(&mut store, StartId([starts as u8; 16]), 5);
+        std::fs::write(&unfinished, vec![1; length]).unwrap();
+        assert!(Store::open(dir.path()).is_err());
+        assert!(unfinished.exists(), "a second process removed it");
+    }
+}
+
+#[test]
 fn starts_count_up_and_a_second_process_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     for expected in 1..=3 {
