@@ -34,7 +34,9 @@ pub(super) const TICK: Now = Now::from_millis(500);
 const HEAD: Hash = Hash([0x99; 32]);
 
 pub(super) fn key(seed: u8) -> KeyPair {
-    KeyPair::from_seed(&[seed; 32])
+    static KEYS: [OnceLock<KeyPair>; 256] = [const { OnceLock::new() }; 256];
+    let key = KEYS[usize::from(seed)].get_or_init(|| KeyPair::from_seed(&[seed; 32]));
+    key.clone()
 }
 
 pub(super) fn public(seed: u8) -> PublicKey {
