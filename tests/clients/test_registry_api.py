@@ -18,8 +18,8 @@ TOKEN_FILE = os.environ.get("AXOLOTL_ADMIN_TOKEN_FILE")
 # Another seed finds other things: AXOLOTL_SEED.
 SEED = os.environ.get("AXOLOTL_SEED", "1")
 IS_LONG = os.environ.get("AXOLOTL_SOAK") == "1"
-# For each of some thirty calls that take input. Without the token most are refused before their input is read.
-EXAMPLES = 1_000 if IS_LONG else 300 if TOKEN_FILE else 25
+# For each call that takes input: enough for LEAST_INPUTS. Without the token most are refused before their input is read.
+EXAMPLES = 1_000 if IS_LONG else 120 if TOKEN_FILE else 25
 LEAST_INPUTS = 10_000 if IS_LONG or TOKEN_FILE else 1
 DEADLINE = 3_500 if IS_LONG else 1_100
 

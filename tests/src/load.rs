@@ -209,10 +209,10 @@ impl Sender {
                             block_hash: receipt.block_hash,
                         });
                     }
-                    Ok(None) => wait::span(wait::POLL).await,
+                    Ok(None) => wait::span(wait::backoff(begun.elapsed())).await,
                     // This node is down: ask another, but not in a hot loop.
                     Err(_) => {
-                        wait::span(wait::POLL).await;
+                        wait::span(wait::backoff(begun.elapsed())).await;
                         break;
                     }
                 }

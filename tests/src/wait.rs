@@ -4,8 +4,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 
-/// How often a condition is looked at.
+/// How often a condition is looked at, at first.
 pub const POLL: Duration = Duration::from_millis(20);
+/// The same in a long wait.
+const SLOW_POLL: Duration = Duration::from_millis(200);
+
+/// Returns the pause between polls after waiting this long. Most waits are for a timer, and polling them at the first rate
+/// costs as much CPU as the cluster itself. A soak run measures, so it does not back off.
+pub fn backoff(waited: Duration) -> Duration {
+    match crate::soak() {
+        true => POLL,
+        false => (waited / 16).clamp(POLL, SLOW_POLL),
+    }
+}
 
 /// Looks at `condition` until it gives a value, for `deadline` at most.
 ///
@@ -21,7 +32,7 @@ pub async fn until<T, F>(
 where
     F: Future<Output = anyhow::Result<T>>,
 {
-    until_polling(what, deadline, POLL, condition).await
+    poll(what, deadline, backoff, condition).await
 }
 
 /// [`until`] with an interval of its own, for what is measured finely.
@@ -31,13 +42,26 @@ where
 pub async fn until_polling<T, F>(
     what: &str,
     deadline: Duration,
-    poll: Duration,
+    interval: Duration,
+    condition: impl FnMut() -> F,
+) -> anyhow::Result<T>
+where
+    F: Future<Output = anyhow::Result<T>>,
+{
+    poll(what, deadline, |_| interval, condition).await
+}
+
+async fn poll<T, F>(
+    what: &str,
+    deadline: Duration,
+    pause: impl Fn(Duration) -> Duration,
     mut condition: impl FnMut() -> F,
 ) -> anyhow::Result<T>
 where
     F: Future<Output = anyhow::Result<T>>,
 {
-    let end = Instant::now() + deadline;
+    let begun = Instant::now();
+    let end = begun + deadline;
     let mut seen = "nothing yet".to_owned();
     loop {
         let left = end.saturating_duration_since(Instant::now());
@@ -50,7 +74,7 @@ where
             return Err(anyhow!("waited {deadline:?} for {what}; last seen: {seen}"));
         }
         // The pause of the poll.
-        tokio::time::sleep(poll).await;
+        tokio::time::sleep(pause(begun.elapsed())).await;
     }
 }
 
