@@ -7,7 +7,7 @@ address_history() {
     have python3 || die "python3 is missing; on Debian or Ubuntu: apt-get install python3"
     need_program
     bin=$(binaries)
-    local size final rate=${FIGURES_RATE:-2000} registry anonymous
+    local size final rate=${FIGURES_RATE:-2000} registry anonymous tokens=()
     new_home
     show "$bin/axolotl" up --detach --silent --nodes 1
     for size in ${FIGURES_SIZES:-10000 100000}; do
@@ -15,8 +15,9 @@ address_history() {
             --duration "$((size * 1000 / rate))ms" >"$scratch/report"
         final=$(jq .finalised "$scratch/report")
         ((final * 100 >= size * 99)) || die "history: only ${final:-0} of $size transactions are final; lower FIGURES_RATE"
-        python3 "$repository/scripts/lib/history.py" "$gateway_url" | jq -c --argjson size "$final" '. + { $size }' >>"$scratch/pages"
+        tokens+=("$final:$("$bin/axolotl" block --rpc "$gateway_url" --json | jq -er .number)")
     done
+    python3 "$repository/scripts/lib/history.py" "$gateway_url" "${tokens[@]}" >"$scratch/pages"
     registry=$(jq -e '.processes[] | select(.name == "registry").pid' "$scratch/report")
     anonymous=$(awk '/^RssAnon/ { printf "%.0f", $2 * 1024 / 1e6 }' "/proc/$registry/status")
     printf '\n%s\n%s\n' '| Page | History | Transactions shown | Median | Per transaction | Over the shortest history |' \
