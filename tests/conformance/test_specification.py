@@ -16,10 +16,10 @@ from node import call, call_all, dev_account, fetch, number, receipt, sign
 from programs import Programs
 from specification import Specification, data
 
-TRANSACTIONS = 1_000 if os.environ.get("AXOLOTL_SOAK") == "1" else 200
+IS_SOAK = os.environ.get("AXOLOTL_SOAK") == "1"
+TRANSACTIONS = 1_000 if IS_SOAK else 200
 # Together they stay below half of a block's gas, so that the base fee does not rise for the others.
 BATCH = 20
-IS_SOAK = os.environ.get("AXOLOTL_SOAK") == "1"
 SEED = int(os.environ.get("AXOLOTL_SEED") or (random.SystemRandom().getrandbits(32) if IS_SOAK else 1))
 
 
