@@ -4,7 +4,7 @@ use std::{env, fs, path::PathBuf, process::Command};
 
 /// Each is used only where it works: they need a recent linker, and packed relocations glibc 2.36.
 const SMALLER: [&str; 2] = [
-    // Every process reads all relocations at its start; this packs their 5 MB into 50 KB.
+    // Every process reads all relocations at its start; this packs their 5 MB into 34 KB.
     "-Wl,-z,pack-relative-relocs",
     // Folds identical functions, of which unoptimised crates have many.
     "-Wl,--icf=all",

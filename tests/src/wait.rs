@@ -10,7 +10,7 @@ pub const POLL: Duration = Duration::from_millis(20);
 const SLOW_POLL: Duration = Duration::from_millis(200);
 
 /// Returns the pause between polls after waiting this long. Most waits are for a timer, and polling them at the first rate
-/// costs as much CPU as the cluster itself. A soak run measures, so it does not back off.
+/// takes CPU from the clusters beside it. A soak run measures, so it does not back off.
 pub fn backoff(waited: Duration) -> Duration {
     match crate::soak() {
         true => POLL,
