@@ -101,7 +101,6 @@ pub fn pytest(environment: &Path, tests: &Path) -> Command {
         .args(["-m", "pytest", "-q", "-p", "no:cacheprovider"])
         .arg(tests)
         .current_dir(clients())
-        .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("PYTHONPATH", clients())
         .env("PATH", path_with(environment));
     pytest
@@ -132,7 +131,8 @@ async fn make(name: &str, tests: PathBuf) -> anyhow::Result<PathBuf> {
     venv.args(["-m", "venv", "--clear"]).arg(&directory);
     run("python3 -m venv", &mut venv, INSTALL).await?;
     let mut pip = Command::new(directory.join("bin/python"));
-    pip.args(["-m", "pip", "install", "--quiet"])
+    // The tests import a small part of the modules, and compile those on first use.
+    pip.args(["-m", "pip", "install", "--quiet", "--no-compile"])
         .args(["--disable-pip-version-check", "--requirement"])
         .arg(&requirements);
     run("pip install", &mut pip, INSTALL).await?;
