@@ -65,6 +65,24 @@ quick_tier() {
     say "./scripts/test.sh --system adds lints, containers, Kubernetes, network partitions, browser, Python clients and packages."
 }
 
+# Simulations have no deadlines, so they fill the time in which the other tests wait. They get a nextest of their own,
+# because a test that must run alone would wait for them.
+run_system_tests() {
+    local log=$TMPDIR/simulations.log simulations code=0
+    exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset 'binary(simulation)' >"$log" 2>&1 &
+    simulations=$!
+    run_tests system --filterset 'not binary(simulation)' || code=$?
+    step "simulations"
+    if wait "$simulations"; then
+        cat "$log"
+    else
+        code=1
+        cat "$log"
+        list_failures "$log"
+    fi
+    return "$code"
+}
+
 system_tier() {
     prepare_system
     if ((${#filters[@]} == 0)); then
@@ -75,7 +93,11 @@ system_tier() {
     check_tiers
     build_test_images
     step "system tier"
-    run_tests system "${filters[@]}"
+    if ((${#filters[@]})); then
+        run_tests system "${filters[@]}"
+    else
+        run_system_tests
+    fi
     done_all
     say "./scripts/soak.sh adds the long forms, random simulator seeds and the fuzzers."
 }

@@ -8,6 +8,8 @@
 workspace=(--release --workspace --locked)
 # Tests run the program that is built with them.
 unset AXOLOTL_BIN AXOLOTL_PROFILE
+# Python packages are compiled on first use.
+unset PYTHONDONTWRITEBYTECODE
 
 step_name=
 step_began=$SECONDS
@@ -47,6 +49,12 @@ run_tests() { # PROFILE [ARGUMENT...]
     step "failures"
     list_failures "$TMPDIR/tests.log"
     return 1
+}
+
+# Replaces this shell with a command that gets only the CPU time that nothing else wants. Where Linux shares the CPU
+# between sessions first, that takes a session of its own with the lowest weight.
+exec_when_idle() { # COMMAND...
+    exec setsid sh -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec chrt --idle 0 "$@"' sh "$@"
 }
 
 # Repeats each failure with its seed, last steps and error, without the node logs that bury them.
