@@ -36,10 +36,10 @@ impl World {
     fn next_of_turn(&mut self, node: usize) -> Option<(usize, Arc<[u8]>, bool)> {
         let next = self.events.first_entry()?;
         let is_soon = next.key().0 <= self.now + TURN;
-        if !is_soon || !matches!(next.get(), Event::Deliver { to, .. } if *to == node) {
+        if !is_soon || !matches!(**next.get(), Event::Deliver { to, .. } if to == node) {
             return None;
         }
-        match next.remove() {
+        match *next.remove() {
             Event::Deliver {
                 from,
                 bytes,

@@ -316,7 +316,8 @@ pub(crate) struct World {
     rng: ChaCha8Rng,
     now: Micros,
     number: u64,
-    events: BTreeMap<(Micros, u64), Event>,
+    /// Boxed, because every insertion and removal shifts its neighbours.
+    events: BTreeMap<(Micros, u64), Box<Event>>,
     net: Network,
     pub(crate) nodes: Vec<Node>,
     invariants: Invariants,
@@ -467,7 +468,7 @@ impl World {
 
     fn at(&mut self, at: Micros, event: Event) {
         self.number += 1;
-        self.events.insert((at, self.number), event);
+        self.events.insert((at, self.number), Box::new(event));
     }
 
     fn after(&mut self, delay: Micros, event: Event) {

@@ -38,7 +38,7 @@ impl World {
                     what: "events without end".into(),
                 });
             }
-            self.handle(event)?;
+            self.handle(*event)?;
             if self.is_over()? {
                 self.check_turns()?;
                 let chains: Vec<_> = self
