@@ -41,6 +41,7 @@ build_tests() {
 build_test_images() {
     step "images"
     AXOLOTL_BIN=$(binaries) "$repository/scripts/build-images.sh" --tag test
+    export TEST_IMAGES_BUILT=1
 }
 
 # Runs the tests of a profile in .config/nextest.toml.

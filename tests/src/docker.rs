@@ -72,11 +72,14 @@ pub(crate) fn node_image() -> String {
     format!("axolotl-node:{TAG}")
 }
 
-/// Builds the images of the programs under test, once for each test program.
+/// Builds the images of the programs under test, unless `scripts/test.sh` has done that.
 ///
 /// # Errors
 /// When the programs are not built, or no engine answers.
 pub async fn images() -> anyhow::Result<()> {
+    if std::env::var_os("TEST_IMAGES_BUILT").is_some() {
+        return Ok(());
+    }
     IMAGES
         .get_or_try_init(|| async {
             binaries::axolotl()?;

@@ -28,7 +28,7 @@ const RESEND: Duration = Duration::from_millis(500);
 /// Senders run flat out for this long after a test last waited for them, which is when tests inject faults.
 const BURST: Duration = Duration::from_secs(1);
 /// Pause between a sender's transfers otherwise. Flat out, a cluster takes most of a core, and several run at once.
-const PAUSE: Duration = Duration::from_millis(400);
+const PAUSE: Duration = Duration::from_secs(1);
 /// Timeout for one transfer, faults included; a long run stops validators for ten minutes.
 fn deadline() -> Duration {
     Duration::from_secs(if crate::soak() { 900 } else { 180 })
