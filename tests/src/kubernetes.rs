@@ -409,11 +409,18 @@ impl KubernetesCluster {
             .collect()
     }
 
-    /// The pod of each validator, by its label.
+    /// The pod of each validator, by its label. Waits, because a node may vote before its kubelet has reported the pod's address.
     ///
     /// # Errors
-    /// When one has none.
+    /// When one has none after the deadline.
     pub async fn validator_pods(&self) -> anyhow::Result<BTreeMap<String, Pod>> {
+        wait::until_polling("the validators' pods", LIST_TIMEOUT, POLL, async || {
+            self.reported_validator_pods().await
+        })
+        .await
+    }
+
+    async fn reported_validator_pods(&self) -> anyhow::Result<BTreeMap<String, Pod>> {
         let pods = self.pods().await?;
         let voters = self.voters().await?;
         let pod_of = |(label, client): (String, JsonRpc)| {
@@ -434,7 +441,7 @@ impl KubernetesCluster {
         wait::until_polling("the registry to be at rest", MOVED, POLL, async || {
             let plan = self.status().await?.plan;
             ensure!(plan.is_empty(), "{plan:?}");
-            self.validator_pods().await
+            self.reported_validator_pods().await
         })
         .await
     }
