@@ -34,9 +34,6 @@ def test_schemathesis_finds_nothing(tmp_path):
     command += ["--exclude-path", "/events", "--exclude-path", "/live"]
     if TOKEN_FILE:
         command += ["--header", f"Authorization: Bearer {Path(TOKEN_FILE).read_text().strip()}"]
-    elif not IS_LONG:
-        # Most boundary values of the coverage phase would be refused unread. The run with the token sends them all.
-        command += ["--phases", "examples,fuzzing,stateful"]
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=DEADLINE)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     print(ended.stdout)
