@@ -68,19 +68,15 @@ quick_tier() {
 # Simulations have no deadlines, so they fill the time in which the other tests wait. They get a nextest of their own,
 # because a test that must run alone would wait for them.
 run_system_tests() {
-    local log=$TMPDIR/simulations.log simulations code=0
+    local log=$TMPDIR/simulations.log simulations code=0 simulated=0
     exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset 'binary(simulation)' >"$log" 2>&1 &
     simulations=$!
     run_tests system --filterset 'not binary(simulation)' || code=$?
     step "simulations"
-    if wait "$simulations"; then
-        cat "$log"
-    else
-        code=1
-        cat "$log"
-        list_failures "$log"
-    fi
-    return "$code"
+    wait "$simulations" || simulated=$?
+    cat "$log"
+    ((simulated == 0)) || list_failures "$log"
+    ((code == 0 && simulated == 0))
 }
 
 system_tier() {
