@@ -29,5 +29,6 @@ pub mod registry_link;
 mod release;
 mod resources;
 mod scrub;
+mod tasks;
 mod traces;
 mod vote_paths;

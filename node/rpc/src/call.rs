@@ -144,15 +144,16 @@ impl RpcCall {
     {
         let place = places.take(self.caller.client).await;
         let (call, span) = (self.clone(), tracing::Span::current());
-        tokio::task::spawn_blocking(move || {
+        // Boxed, or tokio's task code is compiled again for each method.
+        let work: Box<dyn FnOnce() -> Result<T, RpcError> + Send> = Box::new(move || {
             // What is logged names the request.
             let _entered = span.entered();
             call.call_deadline.check()?;
             let answer = work(&call);
             drop(place);
             answer
-        })
-        .await
-        .map_err(RpcError::internal)?
+        });
+        let answer = tokio::task::spawn_blocking(work).await;
+        answer.map_err(RpcError::internal)?
     }
 }

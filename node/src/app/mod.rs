@@ -44,7 +44,6 @@ use tokio::{
     runtime::Handle,
     signal::unix::{SignalKind, signal},
     sync::watch,
-    task::JoinSet,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -64,7 +63,9 @@ use crate::{
     },
     release,
     resources::ResourceMeter,
-    scrub, traces, vote_paths,
+    scrub,
+    tasks::Tasks,
+    traces, vote_paths,
 };
 use axolotl_engine::{
     engine::{Engine, EngineMetrics, EngineParts, HANDOVER_TIMEOUT, StatusBook},
@@ -77,9 +78,6 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(8);
 
 /// Time for which the end of a task waits for an earlier error of the engine.
 const REASON_WAIT: Duration = Duration::from_millis(500);
-
-/// Tasks whose end ends the process.
-type Critical = JoinSet<anyhow::Result<()>>;
 
 /// Runs a node until it is stopped.
 ///
@@ -163,7 +161,8 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         peer_id = %key.public().peer_id(), volume = %data.volume_id(), incarnation = data.incarnation(),
         version = env!("CARGO_PKG_VERSION"), "node starting"
     );
-    let mut critical = Critical::new();
+    // The end of any of these ends the process.
+    let mut critical = Tasks::default();
 
     // Probes are answered from the first moment on.
     let (readiness, ready) = watch::channel(Readiness::Starting(Starting::JustStarted));
@@ -535,13 +534,12 @@ async fn wait_for(
 }
 
 /// Ends tasks, then writes a checkpoint so that the next start has nothing to replay.
-async fn stop(mut critical: Critical, sync: Option<&SyncHandle>, chain: Chain, txpool: TxPool) {
+async fn stop(mut critical: Tasks, sync: Option<&SyncHandle>, chain: Chain, txpool: TxPool) {
     let orderly = async {
         if let Some(sync) = sync {
             sync.ended().await;
         }
-        critical.abort_all();
-        while critical.join_next().await.is_some() {}
+        critical.shutdown().await;
         let close = move || {
             if let Err(error) = txpool.flush() {
                 tracing::warn!(%error, "the transaction journal lacks the most recent transactions");

@@ -11,7 +11,7 @@ use axolotl_engine::sync::Trust;
 use axolotl_storage::DataDir;
 use tokio::{
     sync::{Notify, mpsc, watch},
-    task::{JoinSet, block_in_place},
+    task::block_in_place,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +21,7 @@ use super::{
     directives::{DIRECTIVE_RECORD, Servant},
     peers::PeerList,
 };
-use crate::node::Node;
+use crate::{node::Node, tasks::Tasks};
 
 /// Updates and directives that may wait; further updates are dropped, further directives wait in the
 /// stream.
@@ -56,7 +56,7 @@ impl RegistryLink {
     /// Stays registered, reports, and executes directives, until `shutdown`.
     pub(crate) async fn report(self, report: Report) -> anyhow::Result<()> {
         let this = Arc::new(self);
-        let mut tasks: JoinSet<anyhow::Result<()>> = JoinSet::new();
+        let mut tasks = Tasks::default();
         let (updates, received) = mpsc::channel(QUEUE);
         let (node, registry) = (Arc::clone(&report.node), Arc::clone(&this));
         let genesis = Arc::clone(node.chain.spec());

@@ -87,7 +87,7 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 16] = [
+const NODE_MODULES: [(&str, &[&str]); 17] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
@@ -109,11 +109,12 @@ const NODE_MODULES: [(&str, &[&str]); 16] = [
     ("release", &[]),
     ("resources", &["metrics"]),
     ("scrub", &[]),
+    ("tasks", &[]),
     ("traces", &["admin", "node"]),
     ("vote_paths", &["node"]),
     (
         "registry_link",
-        &["admin", "config", "history", "node", "release"],
+        &["admin", "config", "history", "node", "release", "tasks"],
     ),
     ("app", &[ALL]),
     ("process", &["app", "config", "registry_link"]),
