@@ -6,9 +6,12 @@ use std::{
 };
 
 use axolotl_metrics::Catalog;
+use der::{
+    Decode, Tag, Tagged,
+    asn1::{AnyRef, GeneralizedTime, UtcTime},
+};
 use prometheus_client::metrics::gauge::Gauge;
 use rustls::sign::CertifiedKey;
-use x509_parser::parse_x509_certificate;
 
 /// When the certificate ends that new connections get. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +40,16 @@ impl Expiry {
     }
 }
 
+/// Reads `notAfter` (RFC 5280, section 4.1).
 fn end_of(certified: &CertifiedKey) -> Option<u64> {
-    let (_, own) = parse_x509_certificate(certified.cert.first()?).ok()?;
-    u64::try_from(own.validity().not_after.timestamp()).ok()
+    let certificate = Vec::<AnyRef<'_>>::from_der(certified.cert.first()?).ok()?;
+    let fields: Vec<AnyRef<'_>> = certificate.first()?.decode_as().ok()?;
+    // The third sequence, after the algorithm and the issuer. The version before them is optional.
+    let mut sequences = fields.iter().filter(|field| field.tag() == Tag::Sequence);
+    let [_, end]: [AnyRef<'_>; 2] = sequences.nth(2)?.decode_as().ok()?;
+    let end = match end.tag() {
+        Tag::UtcTime => end.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+        _ => end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+    };
+    Some(end.as_secs())
 }

@@ -165,6 +165,17 @@ async fn a_certificate_is_renewed_while_a_connection_stays_open() {
 }
 
 #[test]
+fn the_expiry_is_read_in_both_forms_of_time() {
+    // Years before 2050 are written with two digits.
+    for (year, end) in [(2049, 2_524_521_600), (2050, 2_556_057_600)] {
+        let directory = tempfile::tempdir().unwrap();
+        Authority::new().issue(directory.path(), NAME, year);
+        let tls = files(directory.path()).unwrap();
+        assert_eq!(tls.expiry().0.get(), end, "{year}");
+    }
+}
+
+#[test]
 fn files_without_a_certificate_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let alone = ServerTls::from_settings(Some("cert.pem".as_ref()), Some("".as_ref()));
