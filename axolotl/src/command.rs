@@ -1,19 +1,20 @@
 //! The command line of `axolotl`.
 
+use axolotl_bench::BenchArgs;
+use axolotl_client::wallet::WalletCommandArgs;
 use axolotl_gateway::GatewayArgs;
+use axolotl_genesis::GenesisArgs;
 use axolotl_node::config::NodeArgs;
-use axolotl_registry::config::with_environment;
+use axolotl_registry_cli::config::with_environment;
 use axolotl_tools::{
     authority::AuthorityArgs,
     backup::BackupArgs,
     balance::BalanceArgs,
-    bench::BenchArgs,
     block::BlockArgs,
     config::ConfigCommand,
     conflict::ConflictArgs,
     contract::ContractArgs,
     doctor::DoctorArgs,
-    genesis::GenesisArgs,
     health::HealthArgs,
     keys::KeysArgs,
     log_level::LogLevelArgs,
@@ -24,7 +25,6 @@ use axolotl_tools::{
     status::StatusArgs,
     tx::TxArgs,
     up::{BuildImagesArgs, DownArgs, PruneArgs, SiteArgs, SuperviseArgs, UpArgs},
-    wallet::WalletCommandArgs,
 };
 use clap::{CommandFactory, Parser, Subcommand};
 
@@ -87,20 +87,8 @@ The registry deletes removed nodes' data after the retention period. To do so no
     #[command(after_help = "Example:
   axolotl build-images --tag 0.1.0")]
     BuildImages(BuildImagesArgs),
-    /// Run a node.
-    #[command(after_help = "Examples:
-  axolotl node --registry-url http://127.0.0.1:9090 --join-token-file join_token
-  axolotl node --node-id node1 --genesis-file genesis.json \\
-    --bootstrap-peers /dns4/node2/tcp/50051/p2p/12D3KooW…    # without a registry")]
-    Node(Box<NodeArgs>),
-    /// Run the JSON-RPC gateway (load balancing and failover).
-    #[command(after_help = "Examples:
-  axolotl gateway                           # nodes of the registry on this machine
-  axolotl gateway --nodes http://10.0.0.1:8545,http://10.0.0.2:8545    # without a registry")]
-    Gateway(Box<GatewayArgs>),
-    /// Run or administer the registry of a network.
-    #[command(subcommand)]
-    Registry(axolotl_registry::config::Command),
+    #[command(flatten)]
+    Service(Service),
     /// Show the network's status as reported by the registry, and check the gateway.
     #[command(after_help = "Examples:
   axolotl status
@@ -202,6 +190,25 @@ The registry deletes removed nodes' data after the retention period. To do so no
     Manual(ManualArgs),
 }
 
+/// The commands that run until they are stopped, and those of the registry.
+#[derive(Subcommand, Debug)]
+pub(crate) enum Service {
+    /// Run a node.
+    #[command(after_help = "Examples:
+  axolotl node --registry-url http://127.0.0.1:9090 --join-token-file join_token
+  axolotl node --node-id node1 --genesis-file genesis.json \\
+    --bootstrap-peers /dns4/node2/tcp/50051/p2p/12D3KooW…    # without a registry")]
+    Node(Box<NodeArgs>),
+    /// Run the JSON-RPC gateway (load balancing and failover).
+    #[command(after_help = "Examples:
+  axolotl gateway                           # nodes of the registry on this machine
+  axolotl gateway --nodes http://10.0.0.1:8545,http://10.0.0.2:8545    # without a registry")]
+    Gateway(Box<GatewayArgs>),
+    /// Run or administer the registry of a network.
+    #[command(subcommand)]
+    Registry(Box<axolotl_registry_cli::config::Command>),
+}
+
 impl Command {
     /// Returns the chain that the command is about, if that chain keeps settings.
     pub(crate) fn site(&self) -> Option<&SiteArgs> {
@@ -221,6 +228,15 @@ pub(crate) fn declared() -> clap::Command {
     Cli::command().arg(config_flag())
 }
 
+/// Returns as much of the command line as one that begins with this word needs. The code that declares the other commands
+/// would stay in a service's resident memory.
+pub(crate) fn declared_for(first: &str) -> clap::Command {
+    if !Service::has_subcommand(first) {
+        return declared();
+    }
+    Service::augment_subcommands(clap::Command::new("axolotl")).arg(config_flag())
+}
+
 /// Returns the command line, with the rules of all programs for variables.
 pub(crate) fn command() -> clap::Command {
     with_environment(declared())
@@ -233,5 +249,17 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn a_service_has_the_same_help_without_the_other_commands() {
+        for service in ["node", "gateway", "registry"] {
+            let help = |line: clap::Command| {
+                let read = line.try_get_matches_from(["axolotl", service, "--help"]);
+                read.unwrap_err().to_string()
+            };
+            assert!(declared_for(service).find_subcommand("send").is_none());
+            assert_eq!(help(declared_for(service)), help(declared()));
+        }
     }
 }

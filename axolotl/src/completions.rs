@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use axolotl_tools::output;
+use axolotl_client::output;
 use clap::Args;
 use clap_complete::Shell;
 

@@ -13,14 +13,15 @@ use std::{ffi::OsStr, path::Path, process::ExitCode};
 
 use anyhow::Context;
 use axolotl_allocator as _;
+use axolotl_client::output::{self, Closed, Usage};
 use axolotl_common::error_chain;
 use axolotl_node::config::Line;
-use axolotl_registry::config::{Cli as RegistryCli, Command as RegistryCommand};
+use axolotl_registry_cli::config::{Cli as RegistryCli, Command as RegistryCommand};
 use axolotl_settings::Role;
-use axolotl_tools::{Closed, Usage, config::Settings, output};
+use axolotl_tools::config::Settings;
 use clap::{CommandFactory, FromArgMatches};
 
-use crate::command::{Cli, Command};
+use crate::command::{Cli, Command, Service};
 
 /// Name of the link under which the program is the registry alone.
 const REGISTRY_LINK: &str = "axolotl-registry";
@@ -43,10 +44,11 @@ fn run() -> anyhow::Result<ExitCode> {
         let cli = RegistryCli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         return registry(cli.command, &settings);
     }
+    let first = settings::command_name();
     let read = |settings: &Settings| {
         Line::<Cli>::read(&settings::resolved(
-            command::declared(),
-            settings::role(),
+            command::declared_for(&first),
+            settings::role_of(&first),
             settings,
         ))
     };
@@ -58,11 +60,11 @@ fn run() -> anyhow::Result<ExitCode> {
         line = read(&settings);
     }
     Ok(match line.command.command {
-        Command::Node(args) => {
+        Command::Service(Service::Node(args)) => {
             settings::check_service(Role::Node, false, &settings)?;
             axolotl_node::process::run(*args, line.unknown_flags)
         }
-        Command::Gateway(args) => {
+        Command::Service(Service::Gateway(args)) => {
             settings::check_service(Role::Gateway, false, &settings)?;
             axolotl_gateway::run(*args)
         }
@@ -76,10 +78,10 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Supervise(args) => ask(axolotl_tools::up::supervise(args)),
         Command::Down(args) => ask(axolotl_tools::up::down(args, settings)),
         Command::Prune(args) => end(axolotl_tools::up::prune(&args)),
-        Command::Registry(command) => registry(command, &settings)?,
+        Command::Service(Service::Registry(command)) => registry(*command, &settings)?,
         Command::Status(args) => ask(axolotl_tools::status::run(args)),
         Command::Nodes(args) => ask(axolotl_tools::nodes::run(args)),
-        Command::Wallet(args) => end(axolotl_tools::wallet::run(args)),
+        Command::Wallet(args) => end(axolotl_client::wallet::run(args)),
         Command::Balance(args) => ask(axolotl_tools::balance::run(args)),
         Command::Send(args) => ask(axolotl_tools::send::run(args)),
         Command::Contract(args) => ask(axolotl_tools::contract::run(*args)),
@@ -87,10 +89,10 @@ fn run() -> anyhow::Result<ExitCode> {
         Command::Tx(args) => ask(axolotl_tools::tx::run(args)),
         Command::Doctor(args) => ask(axolotl_tools::doctor::run(args)),
         Command::Health(args) => ask(axolotl_tools::health::run(args)),
-        Command::Bench(args) => ask(axolotl_tools::bench::run(args)),
+        Command::Bench(args) => ask(axolotl_bench::run(args, axolotl_tools::up::gateway_at)),
         Command::LogLevel(args) => ask(axolotl_tools::log_level::run(args)),
         Command::Keys(args) => end(axolotl_tools::keys::run(args)),
-        Command::Genesis(args) => end(axolotl_tools::genesis::run(args)),
+        Command::Genesis(args) => end(axolotl_genesis::run(args)),
         Command::Backup(args) => ask(axolotl_tools::backup::run(*args, settings.sources)),
         Command::Snapshot(args) => end(axolotl_tools::snapshot::run(args)),
         Command::Authority(args) => ask(axolotl_tools::authority::run(args)),
@@ -105,7 +107,7 @@ fn registry(mut command: RegistryCommand, settings: &Settings) -> anyhow::Result
     if let RegistryCommand::Serve(args) = &mut command {
         settings::prepare_registry(args, settings)?;
     }
-    Ok(axolotl_registry::process::run(command))
+    Ok(axolotl_registry_cli::process::run(command))
 }
 
 /// Runs a command that queries a system: it waits for one answer at a time.

@@ -6,14 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use axolotl_client::output::Usage;
 use axolotl_gateway::GatewayArgs;
 use axolotl_node::config::NodeArgs;
-use axolotl_registry::config::{Config, ServeArgs, with_environment};
+use axolotl_registry_cli::config::{Config, ServeArgs, with_environment};
 use axolotl_settings::{
     Catalogue, Role, SettingsFile, Source, Sources, Values, catalogue::shown, plan, sources::apply,
 };
 use axolotl_tools::{
-    Usage,
     config::{Settings, report},
     up::UpArgs,
 };
@@ -27,6 +27,8 @@ const ENV_FILE: &str = "AXOLOTL_ENV_FILE";
 const IN_COMPOSE: &str = "AXOLOTL_IN_COMPOSE";
 /// Where such a service finds copies of the files that its settings name.
 const STAGED: &str = "/etc/axolotl";
+/// Place in the help just before `--help`, which clap puts at 999.
+const LAST_FLAG: usize = 998;
 
 /// Whether this process is a service of the Compose file.
 pub(crate) fn is_in_compose() -> bool {
@@ -42,6 +44,7 @@ pub(crate) fn config_flag() -> Arg {
     let help = "Settings file: TOML, or KEY=VALUE lines. Flags and variables outrank it";
     flag.value_parser(value_parser!(OsString))
         .global(true)
+        .display_order(LAST_FLAG)
         .help(help)
 }
 
@@ -59,12 +62,18 @@ fn arguments() -> (Option<PathBuf>, Vec<OsString>) {
     (file, others)
 }
 
-/// Returns the role whose table in the settings file applies to this command line.
-pub(crate) fn role() -> Role {
-    match arguments().1.first().and_then(|command| command.to_str()) {
-        Some("registry") => Role::Registry,
-        Some("gateway") => Role::Gateway,
-        Some("node" | "health" | "doctor" | "keys" | "snapshot" | "conflict") => Role::Node,
+/// Returns the first word of this command line.
+pub(crate) fn command_name() -> String {
+    let first = arguments().1.into_iter().next().unwrap_or_default();
+    first.to_string_lossy().into_owned()
+}
+
+/// Returns the role whose table in the settings file applies to a command.
+pub(crate) fn role_of(command: &str) -> Role {
+    match command {
+        "registry" => Role::Registry,
+        "gateway" => Role::Gateway,
+        "node" | "health" | "doctor" | "keys" | "snapshot" | "conflict" => Role::Node,
         _ => Role::Launcher,
     }
 }

@@ -117,7 +117,7 @@ fn write(
 ///
 /// # Errors
 /// When the file cannot be written.
-pub(crate) fn write_new(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
+pub fn write_new(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
     write(path, mode, content, |temporary, path| {
         match fs::hard_link(temporary, path) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -130,7 +130,7 @@ pub(crate) fn write_new(path: &Path, mode: u32, content: &[u8]) -> Result<(), Se
 ///
 /// # Errors
 /// When the file cannot be written.
-pub(crate) fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
+pub fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError> {
     write(path, mode, content, |temporary, path| {
         fs::rename(temporary, path)
     })

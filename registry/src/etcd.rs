@@ -71,7 +71,7 @@ impl EtcdError {
 }
 
 /// The id of a lease; 0 is none.
-pub(crate) type LeaseId = i64;
+pub type LeaseId = i64;
 
 /// An operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,7 +167,7 @@ pub(crate) struct TransactionResult {
 
 /// A handle of an etcd cluster and a prefix in it. It displays as its URL.
 #[derive(Clone, Debug)]
-pub(crate) struct Etcd {
+pub struct Etcd {
     address: Arc<EtcdAddress>,
     http: reqwest::Client,
     preferred: Arc<AtomicUsize>,
@@ -180,7 +180,8 @@ impl fmt::Display for Etcd {
 }
 
 impl Etcd {
-    pub(crate) fn new(settings: &EtcdSettings) -> reqwest::Result<Self> {
+    /// Returns a client; it connects with the first call.
+    pub fn new(settings: &EtcdSettings) -> reqwest::Result<Self> {
         let http = http_client::identified(settings.trust.clone(), settings.identity.clone())
             .connect_timeout(CALL_TIMEOUT)
             .redirect(redirect::Policy::none())

@@ -13,7 +13,7 @@ use crate::{
 
 /// Makes a shared secret the join token: that in `shared` (`JOIN_TOKEN_FILE`), or else that in the `own` file of a migrated
 /// store. Each secret is imported once, so a rotation revokes it even if its file is read-only.
-pub(crate) fn import(
+pub fn import(
     store: &mut Store,
     key: TokenKey,
     own: &Path,
@@ -45,7 +45,7 @@ pub(crate) fn import(
 }
 
 /// Writes the join token to the registry's `own` file, and to `shared` if that is missing or holds the previous join token.
-pub(crate) fn publish(token: &Token, own: &Path, shared: Option<&Path>) -> Result<(), SecretError> {
+pub fn publish(token: &Token, own: &Path, shared: Option<&Path>) -> Result<(), SecretError> {
     let id_in = |path| {
         let text = Zeroizing::new(fs::read_to_string(path).ok()?);
         Some(Token::from_file_content(&text).ok()?.id().clone())

@@ -22,30 +22,22 @@
 //! - A registration that was answered with 200 survives a kill.
 //! - The number of a label is never used twice, and the numbers of directives and events only grow.
 
-pub mod adopt;
 pub mod alerts;
-pub mod app;
 pub mod authority;
 pub mod backup;
 pub mod ca;
-mod cluster_backup;
-mod cluster_duties;
-pub mod config;
-pub mod docker_filter;
+pub mod duties;
 pub mod etcd;
 pub mod http;
-mod join_token;
+pub mod join_token;
 mod local_lease;
 pub mod margin;
 pub mod metrics;
 pub mod openapi;
-mod operator;
-pub mod process;
 pub mod reconciler;
-mod replica;
+pub mod replica;
 pub mod runtime;
 pub mod service;
 pub mod signing;
 pub mod store;
-mod store_commands;
 mod traces;

@@ -445,7 +445,7 @@ impl Metrics {
     }
 
     /// Adds the metrics of a replica.
-    pub(crate) fn add_replica(&self, replica: &ReplicaMetrics) {
+    pub fn add_replica(&self, replica: &ReplicaMetrics) {
         let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         replica.declare(&mut Catalog::new(&mut registry));
     }

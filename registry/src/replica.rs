@@ -1,49 +1,17 @@
-//! A registry that shares its store in etcd with others, and is either the active one or a standby.
-//!
-//! ```text
-//!  start ──> standby ── wins the leader key ──> term (a new start of the registry on the store)
-//!               ^                                 │
-//!               └── lease lost, or a write fails ─┘
-//! ```
-//! Safety rests on the guards of each write and on the witness ([`axolotl_registry_core::failover`]), never on time. See
-//! docs/decisions/0041-registry-replicas.md.
+//! What replicas that share a store in etcd know of it and of each other. See docs/decisions/0041-registry-replicas.md.
 
-mod alerts;
-pub(crate) mod election;
-mod files;
-pub(crate) mod metrics;
-mod standby;
-mod term;
-pub(crate) mod witness;
+pub mod alerts;
+pub mod election;
+pub mod metrics;
+pub mod witness;
 
-use std::{fs, sync::Arc, time::Duration};
-
-use anyhow::{Context, ensure};
-use axolotl_common::PublicKey;
-use axolotl_service::{bearer::BearerToken, watchdog::Watchdog};
 use reqwest::Url;
-use sha2::{Digest, Sha256};
-use tokio::{sync::watch, time::sleep};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use self::{election::Announcement, metrics::ReplicaMetrics, witness::WitnessFile};
-use crate::{
-    app::{authority_key, create_data_dir},
-    authority::read_bearer_token,
-    ca::Derived,
-    config::{Config, ReplicaConfig, RuntimeKind},
-    etcd::{Etcd, EtcdError},
-    store::{self, Store},
-};
-
-/// After losing a term, a replica leaves a vacancy to healthier ones for this long.
-const REJOIN_DELAY: Duration = Duration::from_secs(1);
-/// Identifies this machine until it reboots, also inside containers.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+use crate::etcd::EtcdError;
 
 /// What a replica knows about who is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Leadership {
+pub enum Leadership {
     /// This replica is.
     Own,
     /// Another one is, since this revision.
@@ -52,159 +20,4 @@ pub(crate) enum Leadership {
     Vacant,
     /// etcd cannot be used, for this reason.
     Unknown(EtcdError),
-}
-
-/// What a replica keeps from one role to the next.
-struct Replica {
-    config: Config,
-    etcd: Etcd,
-    witness: WitnessFile,
-    own: Announcement,
-    authority: PublicKey,
-    derived: Derived,
-    admin_token: BearerToken,
-    read_token: Option<BearerToken>,
-    leadership: watch::Sender<Leadership>,
-    metrics: ReplicaMetrics,
-}
-
-/// Runs a replica until `stop` is cancelled.
-///
-/// # Errors
-/// When its settings do not fit the store, the store was rolled back, or the registry fails for a reason other than etcd.
-pub(crate) async fn serve(
-    config: Config,
-    settings: ReplicaConfig,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
-    // A term that hangs is ended here, without a restart.
-    let _watchdog = Watchdog::start(|| async {});
-    let replica = Arc::new(Replica::open(config, &settings).await?);
-    let _alerts = replica.config.alerts.clone().map(|settings| {
-        let alerting = alerts::run(settings, replica.leadership.subscribe());
-        AbortOnDropHandle::new(tokio::spawn(alerting))
-    });
-    let mut handicap = Duration::ZERO;
-    while let Some((candidacy, since)) = standby::run(&replica, handicap, &stop).await? {
-        let outcome = term::run(&replica, &candidacy, since, &stop).await;
-        replica.publish(Leadership::Vacant);
-        let resigned = tokio::spawn(candidacy.resign());
-        if outcome.is_err() || stop.is_cancelled() {
-            // Another replica takes over at once, instead of when the lease expires.
-            tokio::select! {
-                _ = resigned => {}
-                () = sleep(election::LEASE_TTL) => {}
-            }
-            return outcome;
-        }
-        handicap = REJOIN_DELAY;
-    }
-    Ok(())
-}
-
-impl Replica {
-    async fn open(config: Config, settings: &ReplicaConfig) -> anyhow::Result<Self> {
-        create_data_dir(&config.data_dir)?;
-        let witness = WitnessFile::open(&config.data_dir)?;
-        let local = store::directory(&config.data_dir);
-        if local.is_dir() {
-            let local = Store::open_any(&local)?;
-            ensure!(
-                local.is_vacant()? || local.is_moved()?,
-                "STORE_URL is set, but DATA_DIR {} holds the store of a chain; move it with `axolotl registry store move --to etcd`",
-                config.data_dir.display()
-            );
-        }
-        let provisioned = |setting: &str, path: &std::path::Path| {
-            format!(
-                "{setting} {}: no such file; every replica needs a copy of the same one, which `axolotl registry store init` \
-                 creates for a new chain",
-                path.display()
-            )
-        };
-        let key_file = &config.authority_key_file;
-        ensure!(
-            config.signing.is_some() || key_file.exists(),
-            provisioned("AUTHORITY_KEY_FILE", key_file)
-        );
-        let authority = authority_key(&config, None)?;
-        let token = |setting, path| read_bearer_token(path)?.context(provisioned(setting, path));
-        let admin_token = token("ADMIN_TOKEN_FILE", &config.admin_token_file)?;
-        let read_token = config.read_token_file.as_deref();
-        let read_token = read_token.map(|path| token("READ_TOKEN_FILE", path));
-        let read_token = read_token.transpose()?;
-        let machine = fs::read_to_string(BOOT_ID).context(BOOT_ID)?;
-        let machine = machine.trim().to_owned();
-        let tokens = Sha256::new()
-            .chain_update(authority.public().0)
-            .chain_update(admin_token.reveal())
-            .chain_update(read_token.as_ref().map_or("", BearerToken::reveal));
-        let own = Announcement {
-            url: settings.url.to_string(),
-            runtime: describe_runtime(&config, &machine),
-            machine,
-            tokens: hex::encode(&tokens.finalize()[..8]),
-        };
-        Ok(Self {
-            etcd: Etcd::new(&settings.etcd)?,
-            witness,
-            own,
-            authority: authority.public(),
-            derived: authority.derive().await?,
-            admin_token,
-            read_token,
-            leadership: watch::Sender::new(Leadership::Vacant),
-            metrics: ReplicaMetrics::default(),
-            config,
-        })
-    }
-
-    /// Fails unless this replica's key and settings belong to the store.
-    fn check_store(&self, store: &Store) -> anyhow::Result<()> {
-        store.check_usable()?;
-        let (etcd, own) = (&self.etcd, self.authority);
-        if let Some(found) = store.authority()? {
-            ensure!(
-                found == own,
-                "the store {etcd} belongs to authority {found}, but this replica has the key of {own}; check the prefix in \
-                 STORE_URL, or copy the authority key from another replica"
-            );
-        }
-        Ok(())
-    }
-
-    /// Records who is active, for the standby's routes, metrics and alerts.
-    fn publish(&self, leadership: Leadership) {
-        self.metrics.set(&leadership);
-        self.leadership.send_if_modified(|known| {
-            match (&*known, &leadership) {
-                (known, now) if known == now => return false,
-                (Leadership::Unknown(_), Leadership::Unknown(_)) | (_, Leadership::Vacant) => {}
-                (_, Leadership::Own) => tracing::info!("this replica is the active registry"),
-                (_, Leadership::Other(url, _)) => tracing::info!("standing by for {url}"),
-                (_, Leadership::Unknown(cause)) => {
-                    tracing::error!("blocks continue, but healing is paused: {cause}");
-                }
-            }
-            *known = leadership;
-            true
-        });
-    }
-}
-
-/// Returns what replicas must agree on to manage the same nodes.
-fn describe_runtime(config: &Config, machine: &str) -> String {
-    let docker = &config.docker;
-    match config.runtime {
-        RuntimeKind::None => "none".to_owned(),
-        RuntimeKind::Kubernetes => "kubernetes".to_owned(),
-        RuntimeKind::Process => {
-            let directory = config.process.nodes_dir.display();
-            format!("process, with NODES_DIR {directory} on machine {machine}")
-        }
-        RuntimeKind::Docker if docker.engines.is_empty() && docker.host.starts_with("unix:") => {
-            format!("docker, with the engine of machine {machine}")
-        }
-        RuntimeKind::Docker => "docker, with remote engines".to_owned(),
-    }
 }

@@ -45,8 +45,8 @@ mod durability;
 mod embedded;
 mod error;
 mod migration;
-pub(crate) mod shared;
-pub(crate) mod transfer;
+pub mod shared;
+pub mod transfer;
 mod writes;
 
 use self::{
@@ -114,12 +114,12 @@ impl Store {
     }
 
     /// Opens an embedded store of any format.
-    pub(crate) fn open_any(dir: &Path) -> Result<Self, StoreError> {
+    pub fn open_any(dir: &Path) -> Result<Self, StoreError> {
         Ok(Self::on(Embedded::open(dir)?))
     }
 
     /// Returns the store in etcd, of any format.
-    pub(crate) fn shared(tables: SharedTables) -> Self {
+    pub fn shared(tables: SharedTables) -> Self {
         Self::on(tables)
     }
 
@@ -132,7 +132,7 @@ impl Store {
     }
 
     /// Creates or migrates the store, and returns it if it can be used.
-    pub(crate) fn prepare(mut self) -> Result<Self, StoreError> {
+    pub fn prepare(mut self) -> Result<Self, StoreError> {
         match self.format()? {
             None => self.put_meta("format", &FORMAT)?,
             Some(FIRST_FORMAT) => migration::migrate(&mut self)?,
@@ -146,7 +146,7 @@ impl Store {
     }
 
     /// Fails unless the store exists, is enabled and has the present format.
-    pub(crate) fn check_usable(&self) -> Result<(), StoreError> {
+    pub fn check_usable(&self) -> Result<(), StoreError> {
         check_format(self.format()?, self.backend.location())
     }
 
@@ -155,7 +155,7 @@ impl Store {
     }
 
     /// Whether no chain was formed or adopted with this store, or a restore into it did not finish.
-    pub(crate) fn is_vacant(&self) -> Result<bool, StoreError> {
+    pub fn is_vacant(&self) -> Result<bool, StoreError> {
         match self.format()? {
             None | Some(UNFINISHED) => Ok(true),
             Some(FORMAT) => Ok(self.genesis()?.is_none()),
@@ -169,7 +169,7 @@ impl Store {
     }
 
     /// Whether the store was disabled by a move.
-    pub(crate) fn is_moved(&self) -> Result<bool, StoreError> {
+    pub fn is_moved(&self) -> Result<bool, StoreError> {
         Ok(self.format()? == Some(MOVED))
     }
 
@@ -310,12 +310,12 @@ impl Store {
     }
 
     /// Returns the id of the token with which any node may connect.
-    pub(crate) fn join_token(&self) -> Result<Option<TokenId>, StoreError> {
+    pub fn join_token(&self) -> Result<Option<TokenId>, StoreError> {
         self.get_meta("join_token")
     }
 
     /// Returns the last join token that was imported, even if it was rotated since.
-    pub(crate) fn imported_join_token(&self) -> Result<Option<Token>, StoreError> {
+    pub fn imported_join_token(&self) -> Result<Option<Token>, StoreError> {
         let line: Option<String> = self.get_meta(IMPORTED_TOKEN)?;
         Ok(line.and_then(|line| line.parse().ok()))
     }
@@ -329,7 +329,7 @@ impl Store {
     }
 
     /// Returns the newer of an appointment from a file and the stored one, which it stores. Replicas without the file get it this way.
-    pub(crate) fn share_appointment(
+    pub fn share_appointment(
         &mut self,
         own: Option<Box<Appointment>>,
     ) -> Result<Option<Box<Appointment>>, StoreError> {
@@ -355,7 +355,7 @@ impl Store {
 
     /// Drops the lease and suspends an open recovery, if a witness cannot tell this store from a restored snapshot. It must be the
     /// first write of a term, since any write makes the witness trust what is left.
-    pub(crate) fn drop_unwitnessed(&mut self, witness: &Witness) -> Result<(), StoreError> {
+    pub fn drop_unwitnessed(&mut self, witness: &Witness) -> Result<(), StoreError> {
         if witness.trusts_lease() {
             return Ok(());
         }

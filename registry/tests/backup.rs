@@ -8,10 +8,10 @@ use std::{
 };
 
 use crate::support::{TestRegistry, wait_for};
-use axolotl_registry::{
+use axolotl_registry::store::{self, Store};
+use axolotl_registry_cli::{
     backup,
     config::{BackUpArgs, Cli, Command},
-    store::{self, Store},
 };
 use clap::Parser;
 use serde_json::json;

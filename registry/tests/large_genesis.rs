@@ -8,7 +8,8 @@ use axolotl_common::{
     genesis::{AxolotlGenesis, GenesisDocument, MAX_TEMPLATE_BYTES, dev_genesis},
     registry_api::RegisterResponse,
 };
-use axolotl_registry::{adopt::adopt, authority::write_key, http::MAX_EVENT_STREAMS};
+use axolotl_registry::{authority::write_key, http::MAX_EVENT_STREAMS};
+use axolotl_registry_cli::adopt::adopt;
 use axolotl_storage::genesis_file::GenesisSummary;
 
 #[tokio::test(flavor = "multi_thread")]

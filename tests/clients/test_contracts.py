@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import vyper
 
-CONTRACTS = Path(__file__).parents[2] / "tools/src/bench/contracts"
+CONTRACTS = Path(__file__).parents[2] / "tools/bench/src/contracts"
 
 
 @pytest.mark.parametrize("name", ["token", "pool", "router"])

@@ -8,7 +8,7 @@ import pytest
 
 from chain import NODES, URLS, new_account
 
-CONTRACTS = Path(__file__).parents[2] / "tools/src/bench/contracts"
+CONTRACTS = Path(__file__).parents[2] / "tools/bench/src/contracts"
 
 
 @pytest.fixture

@@ -8,10 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, VoteKind};
 use axolotl_consensus::{LogEntry, LogRecord, message::Vote};
 use axolotl_storage::ConsensusLog;
-use axolotl_tools::json_rpc::JsonRpc;
 
 use crate::{Acknowledged, soak, wait};
 

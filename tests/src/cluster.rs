@@ -12,14 +12,13 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
     registry_api::{DiscoverResponse, Event, Problem, StatusResponse},
 };
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
-
-use axolotl_tools::json_rpc::JsonRpc;
 
 use crate::{
     Timers, binaries, calls,

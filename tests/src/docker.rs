@@ -11,8 +11,8 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeStatus, StatusResponse};
-use axolotl_tools::json_rpc::JsonRpc;
 use tempfile::{NamedTempFile, TempDir};
 use tokio::{process::Command, sync::OnceCell};
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use alloy_primitives::{Address, B256, U128, U256};
 use anyhow::{Context, ensure};
-use axolotl_tools::accounts::{Account, Fees, TRANSFER_GAS};
+use axolotl_client::accounts::{Account, Fees, TRANSFER_GAS};
 use serde_json::{Value, json};
 
 use crate::{cluster::CALL, wait};

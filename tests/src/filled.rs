@@ -4,9 +4,9 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{Height, KeyPair, PublicKey, genesis::GenesisDocument};
 use axolotl_storage::DataDir;
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::Value;
 use tokio::process::Command;
 

@@ -12,13 +12,13 @@ use std::{
 use alloy_consensus::{TxEip1559, TxEip7702};
 use alloy_primitives::{TxKind, U256, keccak256};
 use anyhow::{Context, ensure};
+use axolotl_client::{
+    accounts::{Account, DEV_SECRETS, Signed},
+    json_rpc::{JsonRpc, RpcError},
+};
 use axolotl_common::{
     Member, PublicKey,
     genesis::{AxolotlGenesis, DEV_BALANCE_HEX, DEV_CHAIN_ID, dev_genesis},
-};
-use axolotl_tools::{
-    accounts::{Account, DEV_SECRETS, Signed},
-    json_rpc::{JsonRpc, RpcError},
 };
 use serde_json::{Map, Value, json};
 use tokio::{process::Command, sync::watch, task::JoinHandle};

@@ -9,8 +9,8 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{MembershipResponse, StatusResponse};
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::Value;
 use tokio::process::Command;
 

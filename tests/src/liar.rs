@@ -14,6 +14,10 @@ use std::{
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind, U256};
 use anyhow::{Context, ensure};
+use axolotl_client::{
+    accounts::{Account, TRANSFER_GAS},
+    json_rpc::JsonRpc,
+};
 use axolotl_common::{
     Hash, Height, KeyPair, PublicKey, Round, ValidatorSet, crypto::random_bytes,
     genesis::GenesisDocument,
@@ -28,10 +32,6 @@ use axolotl_ledger::{
     TxSource, Unlimited, block::successor_of, build_block,
 };
 use axolotl_network::{Network, NetworkConfig, NetworkEvents, PeerStatus};
-use axolotl_tools::{
-    accounts::{Account, TRANSFER_GAS},
-    json_rpc::JsonRpc,
-};
 use tokio::task::JoinSet;
 
 use crate::{load::FEES, wait};

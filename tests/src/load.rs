@@ -10,7 +10,7 @@ use std::{
 
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, bail, ensure};
-use axolotl_tools::{
+use axolotl_client::{
     accounts::{Account, DEV_SECRETS, Fees, Signed},
     json_rpc::{JsonRpc, RpcError},
 };

@@ -10,6 +10,13 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::{
+    options::{OutputArgs, RpcArgs, advise},
+    output,
+    password::PasswordArgs,
+    table::{self, plain},
+    wallet::store::write_new,
+};
 use axolotl_common::{
     Appointment, Approval, Authorities, ChainRef, Decision, Epoch, KeyPair, PublicKey,
     SignedRecord,
@@ -24,13 +31,6 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 pub use self::{records::RecordsArgs, sign::SignArgs};
-use super::{
-    options::{OutputArgs, RpcArgs, advise},
-    output,
-    password::PasswordArgs,
-    table::{self, plain},
-    wallet::store::write_new,
-};
 
 /// Arguments of `axolotl authority`.
 #[derive(Args, Clone, Debug)]

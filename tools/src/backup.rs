@@ -23,6 +23,11 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use axolotl_client::{
+    options::{self, OutputArgs},
+    output::{self, Usage},
+    table,
+};
 use axolotl_common::{NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
 use axolotl_service::{
     password::{self, Password},
@@ -41,12 +46,7 @@ use self::{
     archive::{Archive, Manifest},
     client::{AccessArgs, RegistryClient},
 };
-use crate::{
-    options::{self, OutputArgs},
-    output::{self, Usage},
-    table,
-    up::SiteArgs,
-};
+use crate::up::SiteArgs;
 
 /// A schedule repeats a failed backup after this time, unless its own interval is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);

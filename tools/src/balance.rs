@@ -3,16 +3,15 @@
 use std::process::ExitCode;
 
 use alloy_primitives::Address;
-use clap::Args;
-use serde_json::json;
-
-use super::{
-    amount::ether,
+use axolotl_client::{
     options::{OutputArgs, RpcArgs, WalletArgs, advise},
     output,
     table::{self, plain},
     wallet::Wallet,
 };
+use axolotl_ledger::amount::ether;
+use clap::Args;
+use serde_json::json;
 
 /// Arguments of `axolotl balance`.
 #[derive(Args, Clone, Debug)]
@@ -42,7 +41,7 @@ pub async fn run(args: BalanceArgs) -> anyhow::Result<ExitCode> {
     let mut rows = Vec::new();
     for who in &args.accounts {
         // An address needs no wallet.
-        let address = match super::wallet::read_address(who) {
+        let address = match axolotl_client::wallet::read_address(who) {
             Ok(address) => address,
             Err(fault) if who.starts_with("0x") => return Err(fault.into()),
             Err(_) => wallet

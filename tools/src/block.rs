@@ -4,17 +4,16 @@ use std::process::ExitCode;
 
 use alloy_primitives::B256;
 use anyhow::{Context, bail};
-use axolotl_common::PublicKey;
-use clap::Args;
-use serde_json::{Value, json};
-
-use super::{
-    amount::gwei,
+use axolotl_client::{
     json_rpc::{JsonRpc, quantity},
     options::{OutputArgs, RpcArgs, advise},
     output::{self, Usage},
     table,
 };
+use axolotl_common::PublicKey;
+use axolotl_ledger::amount::gwei;
+use clap::Args;
+use serde_json::{Value, json};
 
 /// Transactions whose hashes are shown as text; `--json` shows all.
 const SHOWN_TRANSACTIONS: usize = 20;
@@ -111,7 +110,7 @@ fn render(block: &Value) -> Option<String> {
         ("Block", number.to_string()),
         ("Hash", word("hash")?),
         ("Parent", word("parentHash")?),
-        ("Time", time_text(time)),
+        ("Time", output::time_text(time)),
         ("State root", word("stateRoot")?),
         (
             "Gas used",
@@ -147,13 +146,6 @@ fn render(block: &Value) -> Option<String> {
     Some(text)
 }
 
-/// Formats a time of the chain in UTC.
-pub(super) fn time_text(time: std::time::SystemTime) -> String {
-    // Years beyond 9999 have no RFC 3339 form.
-    let latest = std::time::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
-    humantime::format_rfc3339_seconds(time.min(latest)).to_string()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -181,7 +173,10 @@ mod tests {
     #[test]
     fn a_time_of_any_block_can_be_shown() {
         let far = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1 << 40);
-        assert_eq!(time_text(far), "9999-12-31T23:59:59Z");
-        assert_eq!(time_text(std::time::UNIX_EPOCH), "1970-01-01T00:00:00Z");
+        assert_eq!(output::time_text(far), "9999-12-31T23:59:59Z");
+        assert_eq!(
+            output::time_text(std::time::UNIX_EPOCH),
+            "1970-01-01T00:00:00Z"
+        );
     }
 }

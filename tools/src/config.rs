@@ -5,6 +5,11 @@ mod stage;
 use std::{collections::BTreeMap, path::Path, process::ExitCode};
 
 use anyhow::bail;
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, Usage},
+    table,
+};
 use axolotl_settings::{
     Catalogue, Finding, Launcher, Role, Source, Sources, Value, Values, catalogue::shown, plan,
 };
@@ -12,12 +17,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 pub use self::stage::StageArgs;
-use crate::{
-    options::OutputArgs,
-    output::{self, Usage},
-    table,
-    up::SiteArgs,
-};
+use crate::up::SiteArgs;
 
 /// The settings of this process, and what only the whole program knows about them.
 #[derive(Clone, Debug)]

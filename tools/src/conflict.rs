@@ -3,15 +3,12 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
+use axolotl_client::{options::OutputArgs, output};
 use axolotl_storage::{DataDir, data_dir::CONFLICT_RECORD};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{
-    keys::{KeyPasswordArgs, check_data_dir},
-    options::OutputArgs,
-    output,
-};
+use super::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Arguments of `axolotl conflict`.
 #[derive(Args, Clone, Debug)]

@@ -9,17 +9,17 @@ use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt, Specifier};
 use alloy_json_abi::{Function, JsonAbi, Param};
 use alloy_primitives::{Address, Bytes, TxKind, U256, hex};
 use anyhow::{Context, bail, ensure};
-use clap::{Args, Subcommand};
-use serde_json::{Value, json};
-
-use super::{
-    amount::Amount,
+use axolotl_client::{
     json_rpc::JsonRpc,
     options::{OutputArgs, RpcArgs, advise},
     output::{self, Usage},
-    transact::{Act, Sender, TransactArgs, transact},
     wallet::read_address,
 };
+use axolotl_ledger::amount::Amount;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::transact::{Act, Sender, TransactArgs, transact};
 
 /// Largest file with an ABI or code: compilers write some hundred kilobytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -175,7 +175,7 @@ impl PayArgs {
 /// Reads a file of a compiler: its ABI, and the creation code if it has one.
 fn read(path: &Path) -> anyhow::Result<(JsonAbi, Option<Bytes>)> {
     let name = || path.display().to_string();
-    let text = crate::read_file(path, MAX_FILE_BYTES)?;
+    let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
     let output = serde_json::from_str(&text).with_context(name)?;
     let mut artifact = only_contract(output).with_context(name)?;
     // `evm` is solc's standard JSON, `bin` its --combined-json.
@@ -256,7 +256,7 @@ fn creation(args: &DeployArgs) -> anyhow::Result<Bytes> {
     let code = match &args.code {
         None => code,
         Some(path) => {
-            let text = crate::read_file(path, MAX_FILE_BYTES)?;
+            let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
             Some(
                 hex::decode(text.trim())
                     .with_context(|| path.display().to_string())?

@@ -7,14 +7,14 @@ use std::{
     time::Duration,
 };
 
-use axolotl_service::http_client::Trust;
-use clap::Args;
-use serde_json::json;
-
-use super::{
+use axolotl_client::{
+    http,
     options::{self, OutputArgs, asked_at},
     output,
 };
+use axolotl_service::http_client::Trust;
+use clap::Args;
+use serde_json::json;
 
 /// Arguments of `axolotl health`.
 #[derive(Args, Clone, Debug)]
@@ -47,15 +47,15 @@ pub struct HealthArgs {
 pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
     let probe = if args.ready { "/readyz" } else { "/livez" };
     let at = SocketAddr::new(asked_at(args.bind_addr), args.http_port);
-    let http = super::client_of(Trust::Everybody, None, args.timeout)?;
-    let (url, answer) = super::ask_here(&http, at, probe).await;
+    let client = http::client_of(Trust::Everybody, None, args.timeout)?;
+    let (url, answer) = http::ask_here(&client, at, probe).await;
     let (healthy, status, detail) = match answer {
         Ok(response) => {
             let code = response.status();
             let body = response.text().await.unwrap_or_default();
             (code.is_success(), Some(code), body.trim().to_owned())
         }
-        Err(error) => (false, None, super::cause(&error)),
+        Err(error) => (false, None, http::cause(&error)),
     };
     if args.output.json {
         output::print_json(&json!({

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use axolotl_client::{options::OutputArgs, output, password::PasswordArgs, table};
 use axolotl_common::{NodeId, key_file};
 use axolotl_service::{password::of_keys, user_file};
 use axolotl_storage::{
@@ -17,8 +18,6 @@ use axolotl_storage::{
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zeroize::Zeroizing;
-
-use super::{options::OutputArgs, output, password::PasswordArgs, table};
 
 /// Arguments of `axolotl keys`.
 #[derive(Args, Clone, Debug)]

@@ -3,13 +3,12 @@
 use std::{io::ErrorKind, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context, bail};
+use axolotl_client::output;
 use axolotl_service::{
     control_socket::{self, LOG_LEVEL},
     http_client::builder,
 };
 use clap::Args;
-
-use super::output;
 
 /// Time for the answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -3,6 +3,13 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
+use axolotl_client::{
+    json_rpc::JsonRpc,
+    options::{CALL_TIMEOUT, OutputArgs, RegistryArgs, RpcArgs, advise, check_url},
+    output::{self, Colour, ColourArgs},
+    registry::{self, url_of},
+    table::{self, Cell, plain},
+};
 use axolotl_common::{
     Member, PublicKey,
     registry_api::{NodeSelfStatus, NodeStatus},
@@ -11,13 +18,7 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{
-    json_rpc::JsonRpc,
-    options::{CALL_TIMEOUT, OutputArgs, RegistryArgs, RpcArgs, advise, check_url},
-    output::{self, Colour, ColourArgs},
-    registry, status,
-    table::{self, Cell, plain},
-};
+use super::status;
 
 /// Arguments of `axolotl nodes`.
 #[derive(Args, Clone, Debug)]
@@ -191,9 +192,4 @@ fn registered_row(node: &NodeStatus) -> [Cell; 6] {
         plain(url_of(node)),
         plain(node.peer_id.clone()),
     ]
-}
-
-/// Returns the JSON-RPC address as this machine reaches it, if the registry knows it.
-pub(crate) fn url_of(node: &NodeStatus) -> &str {
-    node.public_rpc_url.as_deref().unwrap_or(&node.rpc_url)
 }

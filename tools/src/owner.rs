@@ -7,21 +7,22 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::{
+    options::{OutputArgs, RegistryArgs, RpcArgs},
+    output, registry, table,
+};
 use axolotl_common::{
     Approval, ChainRef, Decision, Epoch, Hash, KeyPair, Member, NodeId, PublicKey,
     owners::{Endorsement, Revocation, Share},
     registry_api::{ChangeReport, EndorsementRequest, Notice, SeatReport},
 };
+use axolotl_genesis::{read_node_key, read_validator};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::{
     authority::{self, NewKeyArgs, RecordsArgs, read_decision, read_key, write_decision},
-    genesis::{self, read_validator},
-    options::{OutputArgs, RegistryArgs, RpcArgs},
-    output, registry,
     snapshot::restart::read_json,
-    table,
 };
 
 /// Timeout of a call to the registry.
@@ -73,7 +74,10 @@ pub struct SignerArgs {
 
 impl SignerArgs {
     fn read(&self) -> anyhow::Result<(ChainRef, KeyPair)> {
-        Ok((genesis::read(&self.genesis)?.0.chain, read_key(&self.key)?))
+        Ok((
+            axolotl_genesis::read(&self.genesis)?.0.chain,
+            read_key(&self.key)?,
+        ))
     }
 }
 
@@ -105,7 +109,7 @@ pub struct EndorseArgs {
 #[derive(Args, Clone, Debug)]
 pub struct RevokeArgs {
     /// Public key or peer ID of the node; `axolotl nodes --json` shows the peer ID.
-    #[arg(value_name = "NODE_KEY", value_parser = genesis::read_node_key)]
+    #[arg(value_name = "NODE_KEY", value_parser = read_node_key)]
     node: PublicKey,
     #[command(flatten)]
     signer: SignerArgs,
@@ -219,7 +223,7 @@ async fn deliver(request: EndorsementRequest, to: &DeliveryArgs) -> anyhow::Resu
         return submit(request, &to.registry, &to.output).await;
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&request)?);
-    crate::wallet::store::write_new(file, text.as_bytes(), 0o644)?;
+    axolotl_client::wallet::store::write_new(file, text.as_bytes(), 0o644)?;
     match to.output.json {
         true => output::print_json(&json!({ "file": file })),
         false => output::print(&format!(

@@ -3,14 +3,11 @@
 use std::process::ExitCode;
 
 use alloy_primitives::{Bytes, TxKind};
+use axolotl_client::{output::Usage, wallet};
+use axolotl_ledger::amount::{Amount, UNITS};
 use clap::Args;
 
-use super::{
-    amount::{Amount, UNITS},
-    output::Usage,
-    transact::{Act, Sender, TransactArgs, transact},
-    wallet,
-};
+use super::transact::{Act, Sender, TransactArgs, transact};
 
 /// Arguments of `axolotl send`.
 #[derive(Args, Clone, Debug)]

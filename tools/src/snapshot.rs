@@ -19,6 +19,12 @@ use axolotl_chain::{
     Chain, ExportProgress, GenesisState, SnapshotContents, StateHistory, StorageOptions,
     verify_epochs,
 };
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, Usage},
+    table,
+    wallet::store::write_new,
+};
 use axolotl_common::SignedRecord;
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
 use axolotl_storage::{
@@ -31,14 +37,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 pub use self::restart::{ApplyArgs, RestartCommand, SignArgs};
-use super::{
-    keys::{KeyPasswordArgs, check_data_dir},
-    options::OutputArgs,
-    output,
-    output::Usage,
-    table,
-    wallet::store::write_new,
-};
+use super::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Arguments of `axolotl snapshot`.
 #[derive(Args, Clone, Debug)]
@@ -257,17 +256,18 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     let file = unfinished.create()?;
     let bar = output::long_bar(Progress::WHOLE);
     let mut with_blocks = false;
-    let outcome = chain.export_snapshot(&file, args.blocks, &mut |progress: ExportProgress| {
-        if progress.older_blocks > 0 && !with_blocks {
-            with_blocks = true;
-            bar.reset();
-            bar.set_length(progress.height.0);
-        }
-        match with_blocks {
-            true => bar.set_position(progress.older_blocks),
-            false => bar.set_position(progress.state.share),
-        }
-    });
+    let outcome =
+        chain.export_snapshot(&mut &file, args.blocks, &mut |progress: ExportProgress| {
+            if progress.older_blocks > 0 && !with_blocks {
+                with_blocks = true;
+                bar.reset();
+                bar.set_length(progress.height.0);
+            }
+            match with_blocks {
+                true => bar.set_position(progress.older_blocks),
+                false => bar.set_position(progress.state.share),
+            }
+        });
     bar.finish_and_clear();
     let contents = outcome.with_context(|| args.file.display().to_string())?;
     file.sync_all().at("sync", &unfinished.0)?;

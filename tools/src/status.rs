@@ -7,6 +7,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use axolotl_client::{
+    options::{self, OutputArgs, RegistryArgs},
+    output::{self, Colour, ColourArgs},
+    registry::{self, url_of},
+    table::{self, Cell, plain},
+};
 use axolotl_common::{
     NodeId, Zone,
     registry_api::{NodeState, NodeStatus, Resources, Role, SpareStatus, StatusResponse, ZoneLoss},
@@ -14,13 +20,6 @@ use axolotl_common::{
 use clap::Args;
 
 use self::gateway::GatewayStatus;
-use super::{
-    nodes::url_of,
-    options::{self, OutputArgs, RegistryArgs},
-    output::{self, Colour, ColourArgs},
-    registry,
-    table::{self, Cell, plain},
-};
 
 /// Arguments of `axolotl status`.
 #[derive(Args, Clone, Debug)]

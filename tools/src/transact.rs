@@ -15,21 +15,22 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_eth::TransactionRequest;
 use anyhow::{Context, bail};
-use axolotl_service::user_file;
-use clap::Args;
-use serde_json::{Value, json};
-
-use super::{
+use axolotl_client::{
     accounts::{Account, DEV_SECRETS, Fees},
-    amount::{ether, gwei},
     fees,
     json_rpc::{JsonRpc, RpcError},
     options::{self, OutputArgs, RpcArgs, WalletArgs, advise},
     output,
     password::PasswordArgs,
-    table, tx,
+    table,
     wallet::{self, Entry, Wallet},
 };
+use axolotl_ledger::amount::{ether, gwei};
+use axolotl_service::user_file;
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::tx;
 
 /// Interval at which the receipt is requested.
 const POLL: Duration = Duration::from_millis(50);

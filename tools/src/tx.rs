@@ -4,17 +4,16 @@ use std::process::ExitCode;
 
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, bail};
-use axolotl_common::text::printable;
-use clap::Args;
-use serde_json::{Value, json};
-
-use super::{
-    amount::{ether, gwei},
+use axolotl_client::{
     json_rpc::{JsonRpc, quantity},
     options::{OutputArgs, RpcArgs, advise},
     output::{self, Usage},
     table,
 };
+use axolotl_common::text::printable;
+use axolotl_ledger::amount::{ether, gwei};
+use clap::Args;
+use serde_json::{Value, json};
 
 /// Arguments of `axolotl tx`.
 #[derive(Args, Clone, Debug)]

@@ -4,8 +4,8 @@ use std::process::Stdio;
 
 use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, U256};
+use axolotl_client::accounts::Account;
 use axolotl_service::rpc_access::RpcAccess;
-use axolotl_tools::accounts::Account;
 use axolotl_txpool::TxPoolError;
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use alloy_primitives::Address;
-use axolotl_tools::accounts::Account;
+use axolotl_client::accounts::Account;
 
 use crate::tool::{Home, axolotl, ended};
 

@@ -4,7 +4,7 @@ use std::{fs, process::Stdio};
 
 use alloy_primitives::{B256, keccak256};
 use anyhow::{Context, ensure};
-use axolotl_tools::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpc;
 use rustix::process::Signal;
 use tokio::process::Command;
 

@@ -13,6 +13,7 @@ use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
 use anyhow::Context;
 use axolotl_chain::{Chain, StorageOptions};
+use axolotl_client::accounts::DEV_SECRETS;
 use axolotl_common::{
     ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, Height, KeyPair, Member,
     NodeId, OfflineKeys, PublicKey, Round, SignedRecord, VolumeId, VoteKind,
@@ -25,7 +26,6 @@ use axolotl_ledger::{
     next_base_fee, state::account_key,
 };
 use axolotl_storage::DataDir;
-use axolotl_tools::accounts::DEV_SECRETS;
 use axolotl_txpool::{Origin, SenderState, TxPool, TxPoolLimits};
 use serde_json::{Value, json};
 

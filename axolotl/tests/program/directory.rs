@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::ensure;
+use axolotl_client::json_rpc::RpcError;
 use axolotl_storage::data_dir::FORMAT_VERSION;
-use axolotl_tools::json_rpc::RpcError;
 use rustix::fs::{CWD, Mode, mkfifoat};
 use serde_json::{Value, json};
 

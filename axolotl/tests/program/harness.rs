@@ -10,8 +10,8 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::Problem;
-use axolotl_tools::json_rpc::JsonRpc;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 

@@ -8,8 +8,8 @@ use alloy_primitives::{Address, B256, Bytes, Signature, TxKind, U256, hex};
 use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::DEV_SECRETS;
 use axolotl_common::genesis::DEV_CHAIN_ID;
-use axolotl_tools::accounts::DEV_SECRETS;
 use serde_json::{Value, json};
 
 use crate::{

@@ -312,7 +312,7 @@ fn other_kind() -> SnapshotFileError {
 /// When the file is damaged, of another chain, or not proven by the validators of its chain.
 pub fn verify_snapshot(
     spec: &Arc<ChainSpec>,
-    file: impl Read,
+    file: &mut dyn Read,
 ) -> Result<SnapshotContents, SnapshotFileError> {
     Ok(verify_epochs(spec, file)?.0)
 }
@@ -323,7 +323,7 @@ pub fn verify_snapshot(
 /// As [`verify_snapshot`].
 pub fn verify_epochs(
     spec: &Arc<ChainSpec>,
-    file: impl Read,
+    file: &mut dyn Read,
 ) -> Result<(SnapshotContents, Vec<SignedRecord>), SnapshotFileError> {
     let (mut source, mut records) = (
         RecordReader::new(file, spec.genesis_hash_block())?,
@@ -342,7 +342,7 @@ impl Chain {
     /// When the chain cannot be read or the file cannot be written: it is of no use then.
     pub fn export_snapshot(
         &self,
-        file: impl Write,
+        file: &mut dyn Write,
         with_blocks: bool,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
@@ -358,7 +358,7 @@ impl Chain {
     /// As [`Self::export_snapshot`].
     pub fn stream_snapshot(
         &self,
-        stream: impl Write,
+        stream: &mut dyn Write,
         with_blocks: bool,
     ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut records = Vec::new();
@@ -368,7 +368,7 @@ impl Chain {
 
     fn record(
         &self,
-        file: impl Write,
+        file: &mut dyn Write,
         with_blocks: bool,
         check: EpochCheck<'_>,
         report: &mut dyn FnMut(ExportProgress),
@@ -384,7 +384,10 @@ impl Chain {
     ///
     /// # Errors
     /// When the file is not good ([`verify_snapshot`]), or the disk fails.
-    pub fn import_snapshot(&self, file: impl Read) -> Result<SnapshotContents, SnapshotFileError> {
+    pub fn import_snapshot(
+        &self,
+        file: &mut dyn Read,
+    ) -> Result<SnapshotContents, SnapshotFileError> {
         let mut source = RecordReader::new(file, self.spec().genesis_hash_block())?;
         copy(&mut source, EpochWalk::new(self.clone()), &mut |_| {})
     }

@@ -168,7 +168,7 @@ fn export(
         paused.map_err(SnapshotFileError::Write)?;
     }
     let cycle = DutyCycle::new(ticket.cpu_percent);
-    chain.stream_snapshot(Throttled { outlet, cycle }, ticket.blocks)
+    chain.stream_snapshot(&mut Throttled { outlet, cycle }, ticket.blocks)
 }
 
 /// The exporting thread's end of a response.

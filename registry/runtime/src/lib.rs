@@ -3,6 +3,7 @@
 //! A runtime knows nothing about chains or genesis: it starts an instance for a label and a generation, finds
 //! the instances that an earlier process started, and reports when one ended.
 
+pub mod disk;
 mod node;
 
 use std::{

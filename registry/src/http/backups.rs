@@ -2,7 +2,7 @@
 //!
 //! The registry only relays a snapshot. It neither stores nor verifies it.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
 
 use axolotl_common::{
     NodeId, error_chain,
@@ -38,7 +38,7 @@ use super::{
     error::{ApiError, RequestFault},
     operator::in_path,
 };
-use crate::{backup, config::BackupConfig};
+use crate::backup;
 
 /// Time within which a node must accept or refuse a ticket.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +53,15 @@ const BINARY: [(header::HeaderName, &str); 1] =
     [(header::CONTENT_TYPE, "application/octet-stream")];
 /// Header that says whether the registry's backup holds the authority key. A caller without the password cannot look.
 const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
+
+/// The files that a backup needs. Each backup reads them again, so they can be replaced without a restart.
+#[derive(Clone, Debug)]
+pub struct BackupConfig {
+    /// File with the password.
+    pub password_file: Option<PathBuf>,
+    /// File with the CAs of the nodes' certificates.
+    pub ca_file: Option<PathBuf>,
+}
 
 /// What the calls share.
 #[derive(Debug)]

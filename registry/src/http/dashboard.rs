@@ -15,11 +15,10 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::{
-    Api,
+    Api, GatewayAddress,
     admission::Place,
     error::{ApiError, RequestFault},
 };
-use crate::config::GatewayAddress;
 
 /// Path below which the files of the page are found.
 const BELOW: &str = "/dashboard/";

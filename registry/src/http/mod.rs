@@ -19,6 +19,7 @@ mod error;
 mod events;
 mod failures;
 mod forks;
+mod gateway;
 mod genesis;
 mod host;
 mod live;
@@ -30,12 +31,15 @@ mod params;
 mod probes;
 mod reader;
 mod router;
-pub(crate) mod standby;
+pub mod standby;
 mod status;
 mod targets;
 mod upgrades;
 
+pub use backups::BackupConfig;
 pub use error::{ApiError, RequestFault};
+pub use gateway::GatewayAddress;
+pub use host::OwnHosts;
 pub use router::{document, operators_router, router};
 
 use std::{sync::Arc, time::Duration};
@@ -45,13 +49,10 @@ use axolotl_service::http_server::{
     ConnectionLimits, Connections, HttpServer, share_of_open_files,
 };
 use axum::{Json, http::StatusCode};
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
-use crate::{
-    config::{BackupConfig, GatewayAddress, OwnHosts},
-    runtime::Runtime,
-    service::Registry,
-};
+use crate::{runtime::Runtime, service::Registry};
 use admission::Admission;
 use backups::BackupAccess;
 use live::Live;
@@ -130,5 +131,10 @@ impl Api {
             hosts,
             backups: Arc::new(BackupAccess::new(backups)),
         }
+    }
+
+    /// Returns the task that feeds `/live`.
+    pub fn publish_live(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.live.clone().publish(self.registry.clone()))
     }
 }

@@ -45,15 +45,21 @@ const FORWARD_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from_
 
 /// What the routes share.
 #[derive(Clone)]
-pub(crate) struct Forwarder {
-    pub(crate) http: reqwest::Client,
-    pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) metrics: ReplicaMetrics,
-    pub(crate) admin_token: BearerToken,
-    pub(crate) read_token: Option<BearerToken>,
+pub struct Forwarder {
+    /// Calls the active replica.
+    pub http: reqwest::Client,
+    /// Who is active.
+    pub leadership: watch::Receiver<Leadership>,
+    /// The standby's own metrics.
+    pub metrics: ReplicaMetrics,
+    /// Also lets a caller read the metrics.
+    pub admin_token: BearerToken,
+    /// What readers of the metrics must show, if anything.
+    pub read_token: Option<BearerToken>,
 }
 
-pub(crate) fn router(forwarder: Forwarder) -> Router {
+/// Returns the routes of a standby.
+pub fn router(forwarder: Forwarder) -> Router {
     Router::new()
         .route("/livez", get(probes::livez))
         .route("/healthz", get(probes::healthz))

@@ -20,7 +20,7 @@ use crate::{
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
-pub(super) async fn run(settings: AlertSettings, leadership: watch::Receiver<Leadership>) {
+pub async fn run(settings: AlertSettings, leadership: watch::Receiver<Leadership>) {
     let mut book = AlertBook::new(settings.least);
     let sender = match Sender::new(settings) {
         Ok(sender) => sender,

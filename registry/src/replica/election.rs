@@ -22,30 +22,33 @@ pub(crate) const LEADER: &str = "leader";
 const REPLICAS: &str = "replicas/";
 /// How long a silent replica stays active. etcd starts it again after electing a leader of its own, so losing both takes about
 /// twice as long.
-pub(crate) const LEASE_TTL: Duration = Duration::from_secs(4);
+pub const LEASE_TTL: Duration = Duration::from_secs(4);
 /// Interval at which a replica renews its lease and reads the leader key.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What a replica publishes about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Announcement {
+pub struct Announcement {
     /// Its `REPLICA_URL`.
-    pub(crate) url: String,
-    pub(crate) machine: String,
+    pub url: String,
+    /// Identifies the machine that it runs on.
+    pub machine: String,
     /// Its runtime, which must be that of the others.
-    pub(crate) runtime: String,
+    pub runtime: String,
     /// A digest of its admin and read token.
-    pub(crate) tokens: String,
+    pub tokens: String,
 }
 
 /// A replica whose lease is alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) lease: LeaseId,
+pub struct Member {
+    /// The lease that holds its key.
+    pub lease: LeaseId,
     /// When its key was created.
-    pub(crate) since: Revision,
-    pub(crate) announcement: Announcement,
+    pub since: Revision,
+    /// What it published.
+    pub announcement: Announcement,
 }
 
 impl From<&KeyValue> for Member {
@@ -60,15 +63,20 @@ impl From<&KeyValue> for Member {
 
 /// The store's head and the replicas, at one revision.
 #[derive(Debug)]
-pub(crate) struct Roster {
-    pub(crate) head: Head,
-    pub(crate) position: StorePosition,
-    pub(crate) leader: Option<Member>,
-    pub(crate) replicas: Vec<Member>,
+pub struct Roster {
+    /// The head of the store.
+    pub head: Head,
+    /// The position of the store.
+    pub position: StorePosition,
+    /// The active replica.
+    pub leader: Option<Member>,
+    /// All replicas.
+    pub replicas: Vec<Member>,
 }
 
 impl Roster {
-    pub(crate) async fn read(etcd: &Etcd) -> Result<Self, StoreError> {
+    /// Reads the roster with one transaction.
+    pub async fn read(etcd: &Etcd) -> Result<Self, StoreError> {
         let reads = [Op::get(HEAD), Op::get(LEADER), Op::list(REPLICAS)];
         let (cluster, [head, leader, replicas]) = etcd.read(reads).await?;
         let (head, last_write) = Head::read(&head)?;
@@ -83,7 +91,7 @@ impl Roster {
 
 /// One lease of a replica.
 #[derive(Clone, Debug)]
-pub(crate) struct Candidacy {
+pub struct Candidacy {
     etcd: Etcd,
     lease: LeaseId,
     announcement: Vec<u8>,
@@ -91,7 +99,7 @@ pub(crate) struct Candidacy {
 
 impl Candidacy {
     /// Gets a lease, and lists the replica under it.
-    pub(crate) async fn announce(etcd: &Etcd, own: &Announcement) -> Result<Self, EtcdError> {
+    pub async fn announce(etcd: &Etcd, own: &Announcement) -> Result<Self, EtcdError> {
         let candidacy = Self {
             etcd: etcd.clone(),
             lease: etcd.grant(LEASE_TTL).await?,
@@ -110,17 +118,18 @@ impl Candidacy {
         Op::Put { key, value, lease }
     }
 
-    pub(crate) fn lease(&self) -> LeaseId {
+    /// Returns its lease.
+    pub fn lease(&self) -> LeaseId {
         self.lease
     }
 
     /// Renews the lease. Returns `false` if it has expired.
-    pub(crate) async fn renew(&self) -> Result<bool, EtcdError> {
+    pub async fn renew(&self) -> Result<bool, EtcdError> {
         self.etcd.keep_alive(self.lease).await
     }
 
     /// Takes the leader key if it is free. Returns the revision at which the term began, if the key is this candidacy's.
-    pub(crate) async fn campaign(&self) -> Result<Option<Revision>, EtcdError> {
+    pub async fn campaign(&self) -> Result<Option<Revision>, EtcdError> {
         let transaction = Transaction {
             compare: vec![Compare::CreatedAt(LEADER, 0)],
             success: vec![self.put(LEADER.to_owned()), Op::get(LEADER)],
@@ -132,7 +141,7 @@ impl Candidacy {
     }
 
     /// Ends the lease, and with it any term.
-    pub(crate) async fn resign(self) {
+    pub async fn resign(self) {
         if let Err(error) = self.etcd.revoke(self.lease).await {
             tracing::debug!(%error, "the lease was not revoked; it expires by itself");
         }

@@ -9,7 +9,7 @@ use super::Leadership;
 
 /// Clones share the values.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReplicaMetrics {
+pub struct ReplicaMetrics {
     active: Gauge<u64, AtomicU64>,
     store_available: Gauge<u64, AtomicU64>,
 }
@@ -30,14 +30,15 @@ impl ReplicaMetrics {
         );
     }
 
-    pub(super) fn set(&self, leadership: &Leadership) {
+    /// Follows a change of the active replica.
+    pub fn set(&self, leadership: &Leadership) {
         self.active.set((*leadership == Leadership::Own).into());
         let is_available = !matches!(leadership, Leadership::Unknown(_));
         self.store_available.set(is_available.into());
     }
 
     /// Returns these metrics alone, in Prometheus' text format.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let (mut registry, mut out) = (Registry::default(), String::new());
         self.declare(&mut Catalog::new(&mut registry));
         text::encode(&mut out, &registry).expect("writing to a String does not fail");

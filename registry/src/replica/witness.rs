@@ -40,13 +40,13 @@ pub enum WitnessError {
 }
 
 /// Returns the file of the witness. It exists in the data directory of a registry whose store is in etcd.
-pub(crate) fn path(data_dir: &Path) -> PathBuf {
+pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("store_witness.json")
 }
 
 /// The witness, and the lock on the data directory. Clones share both.
 #[derive(Clone, Debug)]
-pub(crate) struct WitnessFile(Arc<Inner>);
+pub struct WitnessFile(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -57,7 +57,8 @@ struct Inner {
 }
 
 impl WitnessFile {
-    pub(crate) fn open(data_dir: &Path) -> Result<Self, WitnessError> {
+    /// Locks a data directory, and reads its witness.
+    pub fn open(data_dir: &Path) -> Result<Self, WitnessError> {
         let path = path(data_dir);
         let unreadable = |source| WitnessError::Unreadable {
             path: path.clone(),
@@ -86,11 +87,7 @@ impl WitnessFile {
     }
 
     /// Checks a position of the store that was requested at `asked_ms`, and records it durably.
-    pub(crate) fn observe(
-        &self,
-        position: StorePosition,
-        asked_ms: u64,
-    ) -> Result<(), WitnessError> {
+    pub fn observe(&self, position: StorePosition, asked_ms: u64) -> Result<(), WitnessError> {
         let mut state = self.lock();
         let (mut witness, written) = *state;
         witness.observe(position, asked_ms..wall_ms())?;
@@ -103,7 +100,8 @@ impl WitnessFile {
         Ok(())
     }
 
-    pub(crate) fn get(&self) -> Witness {
+    /// Returns what the replica has seen.
+    pub fn get(&self) -> Witness {
         self.lock().0
     }
 }

@@ -1,7 +1,5 @@
-//! Runtimes: what starts and stops nodes. The one for Kubernetes is a package of its own.
+//! Runtimes: what starts and stops nodes. Those for Docker and Kubernetes are packages of their own.
 
-mod disk;
-mod docker;
 mod fake;
 mod marker;
 mod none;
@@ -15,9 +13,7 @@ pub use axolotl_registry_core::instance::{
 pub use axolotl_registry_runtime::{
     Attempt, CHANGE_QUEUE, KEY_FILE, NodeFile, Runtime, RuntimeError, RuntimeFault, change_queue,
 };
-use axolotl_registry_runtime::{crash_of, node_settings, settings_digest};
-pub(crate) use docker::NETWORK_LABEL;
-pub use docker::{DockerEngines, DockerOptions, DockerRuntime};
+use axolotl_registry_runtime::{crash_of, disk, node_settings, settings_digest};
 pub use fake::FakeRuntime;
 pub use none::NoRuntime;
 pub use ports::PortBases;

@@ -19,17 +19,17 @@ impl Registry {
     }
 
     /// Commits a write that changes nothing.
-    pub(crate) async fn touch_store(&self) -> Result<(), ServiceError> {
+    pub async fn touch_store(&self) -> Result<(), ServiceError> {
         self.run(|owned, _| Ok(owned.store.touch()?)).await
     }
 
     /// Records the replicas that are alive.
-    pub(crate) async fn report_replicas(&self, replicas: Vec<ReplicaStatus>) {
+    pub async fn report_replicas(&self, replicas: Vec<ReplicaStatus>) {
         self.note(move |core| core.note_replicas(replicas)).await;
     }
 
     /// Returns the starts on this store. All but the last can no longer write to it.
-    pub(crate) async fn starts(&self) -> Result<Vec<RegistryStart>, ServiceError> {
+    pub async fn starts(&self) -> Result<Vec<RegistryStart>, ServiceError> {
         self.run(|owned, _| Ok(owned.core.recovery().memory().starts.clone()))
             .await
     }

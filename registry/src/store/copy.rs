@@ -44,7 +44,7 @@ impl StoreCopy {
     }
 
     /// Returns the copy without events, which are most of it and only history.
-    pub(crate) fn without_events(mut self) -> Self {
+    pub fn without_events(mut self) -> Self {
         self.trees.remove("events");
         self
     }
@@ -100,7 +100,7 @@ impl Store {
     ///
     /// # Errors
     /// When this program does not know the copy's layout, or the store fails.
-    pub(crate) fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
+    pub fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
         let mut content = Batch::default();
         let (mut has_chain, mut ledger) = (false, Ledger::default());

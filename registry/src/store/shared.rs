@@ -15,10 +15,11 @@ mod writer;
 use std::collections::BTreeMap;
 
 use axolotl_registry_core::failover::{Revision, StorePosition};
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use self::layout::{Changes, JOURNAL, TABLES, Tables};
-pub(crate) use self::writer::Writer;
+pub use self::writer::Writer;
 use super::{
     StoreError,
     backend::{Backend, Batch, Durability, Entries, Table},
@@ -34,14 +35,14 @@ pub(crate) const HEAD: &str = "head";
 
 /// What standbys need to know of the store, without loading it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub struct Head {
     created_ms: u64,
     format: Option<u32>,
     has_chain: bool,
     /// Whether the journal is committed.
     journal: bool,
     /// Number of batches that changed something.
-    pub(crate) changes: u64,
+    pub changes: u64,
     /// The writer's lease and the last write before this one, by which a writer recognises its write after a timeout.
     after: (LeaseId, Revision),
 }
@@ -56,7 +57,7 @@ impl Head {
     }
 
     /// Fails unless the store can be used.
-    pub(crate) fn check(&self, etcd: &Etcd) -> Result<(), StoreError> {
+    pub fn check(&self, etcd: &Etcd) -> Result<(), StoreError> {
         check_format(self.format, etcd.to_string())
     }
 
@@ -72,7 +73,7 @@ impl Head {
 
 /// The tables as of one revision, and since then of this process's writes.
 #[derive(Debug)]
-pub(crate) struct SharedTables {
+pub struct SharedTables {
     etcd: Etcd,
     head: Head,
     position: StorePosition,
@@ -89,7 +90,13 @@ pub(crate) struct SharedTables {
 
 impl SharedTables {
     /// Reads the store with one linearizable transaction. It is read-only until [`Self::written_by`].
-    pub(crate) async fn load(etcd: &Etcd) -> Result<Self, StoreError> {
+    ///
+    /// Boxed, so that it is compiled here and not in the caller.
+    pub fn load(etcd: &Etcd) -> BoxFuture<'_, Result<Self, StoreError>> {
+        Box::pin(Self::read(etcd))
+    }
+
+    async fn read(etcd: &Etcd) -> Result<Self, StoreError> {
         let reads = [Op::get(HEAD), Op::list(TABLES), Op::list(JOURNAL)];
         let (cluster, [head, tables, journal]) = etcd.read_large(reads).await?;
         let (head, last_write) = Head::read(&head)?;
@@ -111,13 +118,13 @@ impl SharedTables {
     }
 
     /// Returns the position at which the store was loaded.
-    pub(crate) fn position(&self) -> StorePosition {
+    pub fn position(&self) -> StorePosition {
         self.position
     }
 
     /// Makes the tables writable for a term.
     #[must_use]
-    pub(crate) fn written_by(self, writer: Writer) -> Self {
+    pub fn written_by(self, writer: Writer) -> Self {
         Self {
             writer: Some(writer),
             ..self
@@ -127,7 +134,7 @@ impl SharedTables {
     /// Makes each batch, once it is committed, start a new history that supersedes what replicas have witnessed. The first one must
     /// drop the lease.
     #[must_use]
-    pub(crate) fn superseding(self) -> Self {
+    pub fn superseding(self) -> Self {
         Self {
             supersedes: true,
             ..self

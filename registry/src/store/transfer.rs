@@ -17,7 +17,7 @@ use super::{FORMAT, MOVED, Store, StoreError, UNFINISHED, backend::Batch, migrat
 const MOVE_ID: &str = "move_id";
 
 /// Moves `source` to `target`, or completes such a move.
-pub(crate) fn transfer(source: &mut Store, target: &mut Store) -> Result<(), StoreError> {
+pub fn transfer(source: &mut Store, target: &mut Store) -> Result<(), StoreError> {
     if source.format()? == Some(migration::FIRST_FORMAT) {
         migration::migrate(source)?;
     }

@@ -17,7 +17,7 @@ use axolotl_common::{
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, Token},
 };
-use axolotl_registry::{
+use axolotl_registry_cli::{
     app::App,
     config::{Cli, Command, Config},
 };

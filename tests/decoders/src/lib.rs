@@ -13,6 +13,7 @@ use std::{fs, time::Duration};
 pub use mutate::mutated;
 
 use axolotl_chain::{SnapshotAnswer, SnapshotRequest};
+use axolotl_client::wallet::Keystore;
 use axolotl_common::{
     BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord, ValidatorSet,
     genesis::{DEV_CHAIN_ID, GenesisDocument},
@@ -23,6 +24,7 @@ use axolotl_common::{
 };
 use axolotl_consensus::{LogRecord, Message, SignedHeartbeat, SignedVote};
 use axolotl_engine::engine::record_gossip;
+use axolotl_genesis::import;
 use axolotl_ledger::{
     Account, Block, ChainSpec, Receipt, TemplateFile, Transaction, read_header, read_planned,
     state::Branch,
@@ -39,7 +41,6 @@ use axolotl_storage::{
     genesis_file::{GenesisSummary, read_genesis},
     schema::Checkpoint,
 };
-use axolotl_tools::{genesis::import, wallet::Keystore};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -334,7 +335,7 @@ pub const DECODERS: &[Decoder] = &[
             "common/src/genesis.rs",
             "node/ledger/src/template.rs",
             "registry/core/src/types/stored.rs",
-            "tools/src/genesis.rs",
+            "tools/genesis/src/lib.rs",
         ],
         samples: || vec![samples::genesis().to_string().into_bytes()],
         recode: |bytes| {
@@ -367,14 +368,14 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "foreign-genesis",
-        covers: &["tools/src/genesis/import/reader.rs"],
+        covers: &["tools/genesis/src/import/reader.rs"],
         samples: samples::foreign_geneses,
         recode: import::fuzzing::genesis,
         is_canonical: true,
     },
     Decoder {
         name: "state-dump",
-        covers: &["tools/src/genesis/import/reader.rs"],
+        covers: &["tools/genesis/src/import/reader.rs"],
         samples: samples::state_dumps,
         recode: import::fuzzing::dump,
         is_canonical: true,
@@ -491,7 +492,7 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "keystore",
-        covers: &["tools/src/wallet/keystore.rs"],
+        covers: &["tools/client/src/wallet/keystore.rs"],
         samples: || samples::named("keystore"),
         recode: |bytes| Some(Keystore::parse(text(bytes)?).ok()?.text().into_bytes()),
         is_canonical: false,
@@ -622,8 +623,8 @@ pub const DECODERS: &[Decoder] = &[
         name: "problem",
         covers: &[
             "node/src/registry_link/client.rs",
-            "registry/src/operator.rs",
-            "tools/src/json_rpc.rs",
+            "registry/cli/src/operator.rs",
+            "tools/client/src/json_rpc.rs",
         ],
         samples: || samples::named("problem"),
         recode: json::<api::Problem>,
@@ -631,7 +632,7 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "registry-status",
-        covers: &["tools/src/registry.rs", "tools/src/nodes.rs"],
+        covers: &["tools/client/src/registry.rs", "tools/src/nodes.rs"],
         samples: || samples::named("status"),
         recode: json::<api::StatusResponse>,
         is_canonical: false,

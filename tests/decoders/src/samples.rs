@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest};
+use axolotl_client::accounts::Account;
 use axolotl_common::{
     BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkActivation,
     ForkChange, Hash, Height, KeyPair, Member, NodeId, QuorumRule, Round, SignedRecord,
@@ -46,7 +47,6 @@ use axolotl_ledger::{
 use axolotl_network::{PeerStatus, SyncBlock, fuzzing as network};
 use axolotl_registry_core::stored::StoredGenesis;
 use axolotl_storage::{genesis_file::Funds, schema::Checkpoint};
-use axolotl_tools::accounts::Account;
 use borsh::BorshSerialize;
 use serde::Serialize;
 use serde_json::{Value, json};

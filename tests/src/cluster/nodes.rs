@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     PublicKey,
     registry_api::{MembershipResponse, NodeSelfStatus, NodeStatus, RuntimeInfo, StatusResponse},
 };
-use axolotl_tools::json_rpc::JsonRpc;
 
 use super::{CALL, Cluster, START};
 use crate::{

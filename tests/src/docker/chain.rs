@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{
     Event, EventKind, MembershipResponse, NodeSelfStatus, NodeStatus,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 
 use super::DockerCluster;
 use crate::{Load, checks, events, membership, wait};

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, ensure};
-use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
-use axolotl_tools::{
+use axolotl_client::{
     accounts::{Account, Signed},
     json_rpc::JsonRpc,
 };
+use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
 
 /// Deadline for accepted transactions to be mined, or known again, once the nodes are back.
 const AGAIN: Duration = Duration::from_secs(60);

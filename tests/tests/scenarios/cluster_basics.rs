@@ -9,6 +9,7 @@ use std::{
 
 use crate::open_files::raise_open_files;
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
 use axolotl_common::registry_api::{DiscoverResponse, EventKind, StatusResponse};
 use axolotl_tests::{
     Cluster, Options, binaries, checks,
@@ -16,7 +17,6 @@ use axolotl_tests::{
     limit, load,
     processes::{self, Process},
 };
-use axolotl_tools::accounts::Account;
 use reqwest::{Response, StatusCode};
 use tokio::{process::Command, task::JoinSet};
 

@@ -6,11 +6,11 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_tests::{
     Cluster, Dice, Load, Options, checks, cluster::START, limit, load, processes, rounds,
     times::median, wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 
 /// After the leader's death the next block comes within this, in the median.
 const NEXT_BLOCK: Duration = Duration::from_millis(1_500);

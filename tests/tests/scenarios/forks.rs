@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
     registry_api::PlanResponse,
@@ -13,7 +14,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::{Value, json};
 
 /// Timeout of each wait.

@@ -24,6 +24,7 @@ use alloy_provider::{
 use alloy_rpc_types_eth::TransactionRequest;
 use alloy_signer_local::PrivateKeySigner;
 use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{
     Cluster, Options, binaries, checks,
@@ -34,7 +35,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     python, wait,
 };
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 

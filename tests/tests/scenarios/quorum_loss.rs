@@ -7,6 +7,7 @@ use std::{
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
     Epoch, SignedRecord,
     registry_api::{Event, EventKind, MembershipResponse, RecoveryPhase, StatusResponse},
@@ -19,7 +20,6 @@ use axolotl_tests::{
     times::median,
     wait,
 };
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use serde_json::json;
 
 /// Blocks come back within this once a quorum of stopped validators is started again.

@@ -47,7 +47,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "what other replicas wrote to that database; an unreadable value counts as empty",
     ),
     (
-        "registry/src/replica/files.rs",
+        "registry/cli/src/replica/files.rs",
         "a summary from the active replica, which `genesis-summary` covers",
     ),
     (
@@ -59,19 +59,19 @@ const EXCEPT: &[(&str, &str)] = &[
         "a field of a JSON value that was parsed before",
     ),
     (
-        "tools/src/bench/subscribers.rs",
+        "tools/bench/src/subscribers.rs",
         "answers of the nodes that are measured",
     ),
     (
-        "registry/src/cluster_backup.rs",
+        "registry/cli/src/cluster_backup.rs",
         "the registry's own back-up, which a Secret of the cluster keeps",
     ),
     (
-        "registry/src/docker_filter.rs",
+        "registry/cli/src/docker_filter.rs",
         "calls of the registry beside it, bounded in size",
     ),
     (
-        "tools/src/bench/sockets.rs",
+        "tools/bench/src/sockets.rs",
         "answers of the nodes that are measured, bounded in size",
     ),
     (
@@ -87,7 +87,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "the parser through which others decode",
     ),
     (
-        "registry/src/runtime/docker/releases.rs",
+        "registry/docker/src/releases.rs",
         "a cache of the registry's own; a file that cannot be read counts as empty",
     ),
     (
@@ -143,11 +143,11 @@ const EXCEPT: &[(&str, &str)] = &[
         "a note of another start of the registry, which only the cluster's role lets write",
     ),
     (
-        "registry/src/adopt.rs",
+        "registry/cli/src/adopt.rs",
         "a file or an answer that the user of a command names",
     ),
     (
-        "registry/src/backup.rs",
+        "registry/cli/src/backup.rs",
         "a file or an answer that the user of a command names",
     ),
     (
@@ -155,11 +155,11 @@ const EXCEPT: &[(&str, &str)] = &[
         "a file or an answer that the user of a command names",
     ),
     (
-        "tools/src/bench/fill/mod.rs",
+        "tools/bench/src/fill/mod.rs",
         "a document made by the same function",
     ),
     (
-        "tools/src/bench/limit.rs",
+        "tools/bench/src/limit.rs",
         "transactions that the same program signed",
     ),
     (
@@ -168,7 +168,7 @@ const EXCEPT: &[(&str, &str)] = &[
     ),
     ("registry/kubernetes/src/template.rs", "an operator's file"),
     (
-        "tools/src/genesis.rs",
+        "tools/genesis/src/lib.rs",
         "a file or an answer that the user of a command names",
     ),
     (
@@ -176,7 +176,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "the status of the registry, which `registry-status` covers",
     ),
     (
-        "tools/src/genesis/alloc.rs",
+        "tools/genesis/src/alloc.rs",
         "a file or an answer that the user of a command names",
     ),
     (

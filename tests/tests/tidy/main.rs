@@ -29,7 +29,7 @@ use crate::source::{
 
 /// A crate (or module of std), and the only places that may use it.
 const ONLY_IN: [(&str, &[&str]); 13] = [
-    ("bollard", &["registry/src/runtime/docker"]),
+    ("bollard", &["registry/docker/src"]),
     ("k8s_openapi", &["registry/kubernetes/src"]),
     ("kube", &["registry/kubernetes/src"]),
     ("revm", &["node/ledger/src/execution"]),
@@ -122,7 +122,7 @@ const NODE_MODULES: [(&str, &[&str]); 17] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 31] = [
+const PACKAGES: [(&str, &[&str]); 36] = [
     ("common", &[]),
     ("common/jsonrpc", &["common", "service"]),
     ("common/metrics", &[]),
@@ -184,24 +184,48 @@ const PACKAGES: [(&str, &[&str]); 31] = [
         &["common", "registry-core", "registry-runtime"],
     ),
     (
+        "registry/docker",
+        &["common", "registry-core", "registry-runtime", "storage"],
+    ),
+    (
         "registry",
+        &[
+            "common",
+            "metrics",
+            "registry-core",
+            "registry-runtime",
+            "service",
+            "storage",
+        ],
+    ),
+    (
+        "registry/cli",
         // Its `adopt` reads genesis documents that are larger than memory.
         &[
             "common",
             "ledger",
-            "metrics",
+            "registry",
             "registry-core",
+            "registry-docker",
             "registry-kubernetes",
-            "registry-runtime",
             "service",
             "settings",
             "storage",
         ],
     ),
+    ("tools/client", &["common", "ledger", "service", "storage"]),
+    (
+        "tools/bench",
+        &["chain", "client", "common", "ledger", "service", "storage"],
+    ),
+    (
+        "tools/genesis",
+        &["client", "common", "ledger", "service", "storage"],
+    ),
     (
         "tools",
         &[
-            "chain", "common", "ledger", "service", "settings", "storage",
+            "chain", "client", "common", "genesis", "ledger", "service", "settings", "storage",
         ],
     ),
     ("axolotl", &[ALL]),
@@ -211,11 +235,14 @@ const PACKAGES: [(&str, &[&str]); 31] = [
 ];
 
 /// What the tests of a package may use beyond that: the simulator drives the registry's core with the
-/// validators, and the pool is tried with the transactions of the chain's tests.
-const TESTED_WITH: [(&str, &str); 3] = [
+/// validators, the pool is tried with the transactions of the chain's tests, and the registry as it is assembled.
+const TESTED_WITH: [(&str, &str); 6] = [
     ("node/consensus", "registry-core"),
     ("node/consensus/mutants", "registry-core"),
     ("node/txpool", "chain"),
+    ("registry", "registry-cli"),
+    ("registry", "registry-docker"),
+    ("registry", "registry-kubernetes"),
 ];
 
 /// Types that decide in the product. The simulator drives them and has none of its own.
@@ -287,7 +314,7 @@ fn only_the_configuration_reads_the_environment() {
             || source.path.ends_with("/tests.rs")
             || source.path.contains("/benches/")
             || belongs(&source.path, "node/src/config")
-            || belongs(&source.path, "registry/src/config")
+            || belongs(&source.path, "registry/cli/src/config")
             // The name under which it was started.
             || belongs(&source.path, "axolotl/src/main")
             || belongs(&source.path, "axolotl/src/settings")

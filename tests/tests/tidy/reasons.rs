@@ -22,7 +22,7 @@ const LOOKS: [Exception; 6] = [
         "the bytes of an answer, which is JSON",
     ),
     (
-        "tools/src/lib.rs",
+        "tools/client/src/http.rs",
         "text.contains(&inner_text)",
         "shortens what is printed, decides nothing",
     ),
@@ -37,12 +37,12 @@ const LOOKS: [Exception; 6] = [
         "sled keeps the kind of the error to itself",
     ),
     (
-        "registry/src/runtime/docker/engine.rs",
+        "registry/docker/src/engine.rs",
         "message.contains(words)",
         "the Docker engine gives no code for a port that is taken",
     ),
     (
-        "registry/src/runtime/docker/create.rs",
+        "registry/docker/src/create.rs",
         "message.contains(&format!",
         "the Docker engine names the port in its text only",
     ),

@@ -17,6 +17,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_chain::{SnapshotContents, verify_snapshot};
+use axolotl_client::output;
 use axolotl_common::{
     Appointment, Hash, Height, KeyPair, encrypted, registry_api::BackupSummary, registry_backup,
 };
@@ -26,10 +27,7 @@ use axolotl_storage::{files::At, genesis_file::read_genesis};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::{
-    output,
-    snapshot::restart::{check_authority, read_json},
-};
+use crate::snapshot::restart::{check_authority, read_json};
 
 pub(crate) const CHAIN: &str = "chain.snapshot";
 pub(crate) const GENESIS: &str = "genesis.json";
@@ -170,7 +168,7 @@ impl Archive {
         let file = bar.with_finish(CLEAR).wrap_read(file);
         detached(move || {
             let cycle = DutyCycle::new(cpu_percent);
-            verify_snapshot(&spec, Throttled { file, cycle }).context(CHAIN)
+            verify_snapshot(&spec, &mut Throttled { file, cycle }).context(CHAIN)
         })
         .await
     }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
+use axolotl_client::{http::cause, options::RegistryArgs, output::Usage};
 use axolotl_common::registry_api::{Problem, RegistryBackupRequest};
 use axolotl_service::{
     bearer::BearerToken,
@@ -20,12 +21,7 @@ use reqwest::{Client, RequestBuilder, Response, StatusCode};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::{
-    cause,
-    options::RegistryArgs,
-    output::Usage,
-    up::{AdminAccess, SiteArgs},
-};
+use crate::up::{AdminAccess, SiteArgs};
 
 /// Time for the head of a response: the registry gives up on a request earlier.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -124,7 +120,7 @@ impl RegistryClient {
             Way::Site => match args.site.admin_access(sources)? {
                 AdminAccess::Socket(socket) => Self::on_socket(socket),
                 AdminAccess::Token(url, token) => {
-                    Ok(Self::at(crate::http_client(TRANSFER_TIMEOUT)?, url.parse()?, token))
+                    Ok(Self::at(axolotl_client::http::http_client(TRANSFER_TIMEOUT)?, url.parse()?, token))
                 }
             },
         }

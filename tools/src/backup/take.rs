@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_chain::SnapshotContents;
+use axolotl_client::{http::cause, output};
 use axolotl_common::{
     Hash, Height, NodeId,
     encrypted::DecryptError,
@@ -27,7 +28,6 @@ use super::{
     client::RegistryClient,
     target::{Target, TargetError},
 };
-use crate::{cause, output};
 
 /// A transfer without a byte for this long has failed. A node may wait 30 s for its checkpoint, and then pause.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,13 +12,13 @@ use std::{
 };
 
 use anyhow::{anyhow, bail};
+use axolotl_client::output;
 use axolotl_common::Height;
 use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 use indicatif::DecimalBytes;
 use rustix::fs::{Advice, fadvise, statvfs};
 
 use super::archive::{Archive, FILES, MANIFEST, Manifest};
-use crate::output;
 
 /// What the name of a backup begins with.
 const PREFIX: &str = "axolotl-";

@@ -54,7 +54,7 @@ impl Site {
         place.export("exported").unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let http = crate::http_client(Duration::from_secs(60)).unwrap();
+        let http = axolotl_client::http::http_client(Duration::from_secs(60)).unwrap();
         let site = Self {
             registry: RegistryClient::at(
                 http,

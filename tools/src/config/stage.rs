@@ -8,6 +8,8 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::output;
+use axolotl_genesis::read_template;
 use axolotl_settings::{Launcher, Plan, Role, catalogue::is_input_file};
 use axolotl_storage::{
     files::{copy_text, write_atomic},
@@ -16,7 +18,7 @@ use axolotl_storage::{
 use clap::Args;
 
 use super::{Settings, report};
-use crate::{genesis::read_template, output, up::IMAGE_USER};
+use crate::up::IMAGE_USER;
 
 /// Arguments of `axolotl config stage`.
 #[derive(Args, Clone, Debug)]

@@ -8,14 +8,14 @@ pub mod observe;
 
 use std::{net::IpAddr, path::PathBuf, process::ExitCode, time::Duration};
 
+use axolotl_client::{
+    options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
+    output::{self, Colour, ColourArgs},
+};
 use clap::Args;
 use serde_json::json;
 
 pub use self::judge::{Finding, Verdict};
-use super::{
-    options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
-    output::{self, Colour, ColourArgs},
-};
 
 /// Arguments of `axolotl doctor`. Inside a node's container they come from its environment.
 #[derive(Args, Clone, Debug)]

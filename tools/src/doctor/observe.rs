@@ -8,25 +8,25 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use axolotl_client::{
+    http::{ask_here, client_of},
+    json_rpc::{JsonRpc, RpcError},
+    options::{RegistryArgs, asked_at},
+    registry,
+};
 use axolotl_common::{
     Hash,
     genesis::GenesisDocument,
     registry_api::{NodeSelfStatus, StatusResponse},
 };
+use axolotl_genesis::read_served;
 use axolotl_service::{http_client::Trust, registry_urls::split};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
 use futures::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 
 use super::DoctorArgs;
-use crate::{
-    ask_here, client_of,
-    genesis::read_served,
-    json_rpc::{JsonRpc, RpcError},
-    nodes::{self, Membership},
-    options::{RegistryArgs, asked_at},
-    registry,
-};
+use crate::nodes::{self, Membership};
 
 /// All facts that are judged.
 #[derive(Clone, Debug)]
@@ -207,7 +207,7 @@ async fn template(args: &DoctorArgs) -> Option<Result<Vec<String>, Unseen>> {
         if std::fs::metadata(file).is_ok_and(|found| found.len() == 0) {
             return Ok(Vec::new());
         }
-        let template = crate::genesis::read_template(file.as_ref())?;
+        let template = axolotl_genesis::read_template(file.as_ref())?;
         let get = async |path| registry::get(&args.registry, path, args.timeout).await;
         let summary = get("/genesis/summary").await;
         let chain = match summary.and_then(|summary| read_served(&summary.body)) {
@@ -310,11 +310,15 @@ async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Unseen> {
 }
 
 async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<Listener> {
-    let response = match crate::http_client(timeout)?.get(url).send().await {
+    let response = match axolotl_client::http::http_client(timeout)?
+        .get(url)
+        .send()
+        .await
+    {
         Ok(response) => response,
         Err(error) if error.is_connect() => return Ok(Listener::Nobody),
         Err(error) => {
-            let detail = crate::cause(&error);
+            let detail = axolotl_client::http::cause(&error);
             return Ok(Listener::Other { detail });
         }
     };

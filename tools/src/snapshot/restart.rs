@@ -6,6 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Activated, Chain, GenesisState};
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, Usage},
+    table,
+    wallet::store::write_new,
+};
 use axolotl_common::{
     Appointment, Epoch, Hash, Height, KeyPair, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
@@ -13,6 +19,7 @@ use axolotl_common::{
     recovery::{RestartFault, old_validator, restart_record},
     registry_api::EndorsementRequest,
 };
+use axolotl_genesis::read_validator;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::user_file;
 use axolotl_storage::DataDir;
@@ -22,13 +29,8 @@ use serde_json::json;
 use super::{open_chain, parameters_of};
 use crate::{
     authority::read_key,
-    genesis::read_validator,
     keys::{KeyPasswordArgs, check_data_dir},
-    options::OutputArgs,
-    output::{self, Usage},
     owner::read_signed,
-    table,
-    wallet::store::write_new,
 };
 
 /// Steps of a restart.

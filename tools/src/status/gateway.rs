@@ -6,12 +6,14 @@ use std::{
     time::Duration,
 };
 
+use axolotl_client::{
+    http::{ask_here, cause, client_of, http_client},
+    options::RegistryArgs,
+};
 use axolotl_common::registry_api::Notice;
 use axolotl_service::http_client::Trust;
 use reqwest::{Client, Response, Url};
 use serde::{Deserialize, Serialize};
-
-use crate::{ask_here, cause, client_of, http_client, options::RegistryArgs};
 
 const PROBE: &str = "/readyz";
 /// Longest reason that is shown: a proxy may answer with a whole page.

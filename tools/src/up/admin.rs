@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, bail};
+use axolotl_client::{http::http_client, options::RegistryArgs};
 use axolotl_common::registry_api::Problem;
 use axolotl_service::{bearer::BearerToken, control_socket, user_file};
 
@@ -10,7 +11,6 @@ use super::{
     home::Home,
     members::{self, Member, Role},
 };
-use crate::{http_client, options::RegistryArgs};
 
 /// Timeout of a call that changes something.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axolotl_client::output;
 use axolotl_common::{
     genesis::{DEV_ACCOUNTS, DEV_CHAIN_ID},
     registry_api::StatusResponse,
@@ -9,7 +10,7 @@ use axolotl_common::{
 use serde_json::{Value, json};
 
 use super::{UpArgs, ready::progress};
-use crate::{output, status::spares_ready};
+use crate::status::spares_ready;
 
 /// A chain that takes transactions.
 #[derive(Debug)]

@@ -9,6 +9,10 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::{
+    output::{self, Usage},
+    password::PasswordArgs,
+};
 use axolotl_common::{
     Appointment, Hash, KeyPair, Member, NodeId, SignedRecord, key_file,
     recovery::{RestartFault, check_restart},
@@ -31,8 +35,6 @@ use super::{
 use crate::{
     backup::archive::{self, Archive},
     keys::KeyPasswordArgs,
-    output::{self, Usage},
-    password::PasswordArgs,
     snapshot::{
         self, Verified,
         restart::{self, Restart, read_json},

@@ -19,7 +19,9 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::output::{self, Usage};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
+use axolotl_genesis::read_served;
 use axolotl_storage::{
     DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there, genesis_file::staged::SUMMARY_FILE,
 };
@@ -27,10 +29,6 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::site::REMEMBERED;
-use crate::{
-    genesis::read_served,
-    output::{self, Usage},
-};
 
 /// Longest text about the holder of the lock.
 const HOLDER_BYTES: u64 = 64;

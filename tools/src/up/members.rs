@@ -16,6 +16,7 @@ use std::{
 };
 
 use anyhow::Context;
+use axolotl_client::options::asked_at;
 use axolotl_service::proc_fs;
 use procfs::process::{Process, StatFlags, all_processes};
 use rustix::{
@@ -27,7 +28,6 @@ use super::{
     home::Home,
     launch::{Launch, installed_path},
 };
-use crate::options::asked_at;
 
 /// Variable with the home that a gateway or supervisor belongs to.
 pub(super) const HOME_VARIABLE: &str = "AXOLOTL_HOME";
@@ -224,7 +224,7 @@ pub(super) fn all() -> Vec<Member> {
 }
 
 /// Returns the process id of the gateway that is reached at this address, if it runs on this machine.
-pub(crate) fn gateway_at(address: SocketAddr) -> Option<u32> {
+pub fn gateway_at(address: SocketAddr) -> Option<u32> {
     let is_it = |member: &Member| member.role == Role::Gateway && member.address == address;
     all().into_iter().find(is_it).map(|member| member.pid)
 }

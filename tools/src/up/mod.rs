@@ -30,6 +30,10 @@ use std::{
     time::Duration,
 };
 
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, ColourArgs},
+};
 use axolotl_common::registry_api::MAX_SPARES;
 use axolotl_service::telemetry::{self, LogFormat};
 use axolotl_settings::{self as settings, Plan};
@@ -37,18 +41,15 @@ use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-pub(crate) use self::{admin::AdminAccess, members::gateway_at};
+pub(crate) use self::admin::AdminAccess;
+pub use self::members::gateway_at;
 pub use self::{
     docker::images::{BuildImagesArgs, run as build_images},
     launch::Environment,
     site::SiteArgs,
 };
 use self::{from_snapshot::FromSnapshotArgs, home::Home, members::Role, start::Started};
-use crate::{
-    config::{Settings, report},
-    options::OutputArgs,
-    output::{self, ColourArgs},
-};
+use crate::config::{Settings, report};
 
 /// User and group of the images.
 pub const IMAGE_USER: u32 = 65_532;
@@ -98,7 +99,7 @@ pub struct UpArgs {
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
     /// Startup timeout. A template above 2 MiB adds 4 s for each MiB.
-    #[arg(long, default_value = "60s", value_parser = crate::options::time, value_name = "TIME")]
+    #[arg(long, default_value = "60s", value_parser = axolotl_client::options::time, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
     liveness: LivenessArgs,
@@ -180,7 +181,7 @@ struct LivenessArgs {
 }
 
 fn liveness_timeout(text: &str) -> Result<Duration, &'static str> {
-    let time = Some(crate::options::time(text)?);
+    let time = Some(axolotl_client::options::time(text)?);
     time.filter(|time| (1..=86_400).contains(&time.as_secs()))
         .ok_or("expected a time from 1s to 24h")
 }

@@ -5,6 +5,11 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use axolotl_client::{
+    http::client_of,
+    json_rpc::{JsonRpc, RpcError},
+    options::check_url,
+};
 use axolotl_common::Hash;
 use axolotl_service::http_client::Trust;
 use axolotl_storage::DataDir;
@@ -12,11 +17,6 @@ use futures::future::try_join_all;
 use serde_json::json;
 
 use super::members::{self, Role};
-use crate::{
-    client_of,
-    json_rpc::{JsonRpc, RpcError},
-    options::check_url,
-};
 
 /// A node that stays silent for this long counts as gone.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

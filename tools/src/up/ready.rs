@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::bail;
+use axolotl_client::{output, registry};
 use axolotl_common::{
     NodeId,
     registry_api::{NodeState, RecoveryPhase, Role as NodeRole, StatusResponse},
@@ -18,10 +19,7 @@ use super::{
     members::{self, Member},
     services::{Services, exit_error, log_tail},
 };
-use crate::{
-    output, registry,
-    status::{gateway::GatewayStatus, has_target_nodes, too_few},
-};
+use crate::status::{gateway::GatewayStatus, has_target_nodes, too_few};
 
 /// Interval at which a starting chain is checked.
 const POLL: Duration = Duration::from_millis(25);

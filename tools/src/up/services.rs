@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
+use axolotl_client::options::asked_at;
 use axolotl_settings::{self as settings, Finding, Plan, catalogue::is_security, node_env};
 use tokio::{net::TcpStream, time::sleep};
 
@@ -20,7 +21,6 @@ use super::{
     members::{self, HOME_VARIABLE, Member, Role},
     stop, supervisor,
 };
-use crate::options::asked_at;
 
 /// Interval at which a starting service is checked.
 const POLL: Duration = Duration::from_millis(10);

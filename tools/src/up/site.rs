@@ -11,12 +11,13 @@ use std::{
 };
 
 use anyhow::Context;
+use axolotl_client::output;
 use axolotl_settings::{Launcher, Plan, SettingsFile, Sources};
 use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
 use super::{AdminAccess, admin, docker, home::Home};
-use crate::{config::Settings, output};
+use crate::config::Settings;
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
 pub(super) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];

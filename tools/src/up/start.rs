@@ -3,6 +3,7 @@
 use std::{fs, time::Instant};
 
 use anyhow::ensure;
+use axolotl_genesis::read_template;
 use axolotl_settings::Sources;
 
 use super::{
@@ -15,7 +16,7 @@ use super::{
     services::{self, Services},
     stop, template,
 };
-use crate::{config::report, genesis::read_template};
+use crate::config::report;
 
 /// Validators of a new chain, unless another number is asked for.
 const DEFAULT_NODES: usize = 4;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::ensure;
+use axolotl_client::output;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
@@ -16,7 +17,6 @@ use super::{
     home::{Home, Lock},
     members::{self, Member, Role},
 };
-use crate::output;
 
 /// A node takes 8 s at most to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);

@@ -6,6 +6,10 @@
 use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
+use axolotl_client::{
+    http::{ask_here, client_of},
+    output,
+};
 use axolotl_service::{http_client::Trust, log_files};
 use futures::future::join_all;
 use humantime::format_duration;
@@ -21,7 +25,6 @@ use super::{
     liveness::{Liveness, PROBES, Probe},
     members::{self, HOME_VARIABLE, Member, Role},
 };
-use crate::{ask_here, client_of, output};
 
 /// Interval at which a process is checked for its exit.
 const EXIT_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,18 +6,13 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use axolotl_client::{http::client_of, json_rpc::JsonRpc, options::RegistryArgs, output, registry};
 use axolotl_common::registry_api::Event;
 use axolotl_service::{bearer::BearerToken, http_client::Trust, user_file};
 use serde_json::json;
 
 use super::{admin, start::Started};
-use crate::{
-    client_of,
-    json_rpc::JsonRpc,
-    options::RegistryArgs,
-    output, registry,
-    status::{self, gateway::GatewayStatus},
-};
+use crate::status::{self, gateway::GatewayStatus};
 
 /// Interval at which the table is drawn.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -122,7 +117,7 @@ impl Table {
             .await;
         let counts = counts.into_iter().flatten().flatten();
         let count: u64 = counts
-            .filter_map(|count| crate::json_rpc::quantity(&count))
+            .filter_map(|count| axolotl_client::json_rpc::quantity(&count))
             .sum();
         count as f64 / now.duration_since(then).as_secs_f64().max(0.001)
     }

@@ -4,12 +4,12 @@ use std::{fs, path::Path, time::Duration};
 
 use anyhow::ensure;
 use axolotl_common::genesis::{Difference, GenesisDocument};
+use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
 use axolotl_ledger::{findings_in, standard_contracts};
 use axolotl_settings::Role;
 use axolotl_storage::genesis_file::is_large;
 
 use super::UpArgs;
-use crate::genesis::{read_template, warn_of, warn_of_deployer};
 
 /// Bytes of a large template that registry and validators read and store in a second, on two shared cores and with a margin.
 const BYTES_PER_SECOND: u64 = 256 << 10;

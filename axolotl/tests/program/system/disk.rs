@@ -3,7 +3,7 @@
 
 use alloy_primitives::keccak256;
 use anyhow::{Context, ensure};
-use axolotl_tools::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpc;
 
 use crate::{
     chain::{Call, Solo},
@@ -72,7 +72,7 @@ async fn a_full_disk_ends_the_process_and_room_brings_it_back() -> anyhow::Resul
         node.goes_on(3).await?;
         node.stop(&solo.data).await?;
         // One that was sent and not acknowledged may be in the chain.
-        let sender = axolotl_tools::accounts::Account::dev(1).address();
+        let sender = axolotl_client::accounts::Account::dev(1).address();
         let node = solo.start().spawn()?;
         acknowledged = until("the nonce", async || {
             Ok(node.rpc().await?.nonce(sender).await?)

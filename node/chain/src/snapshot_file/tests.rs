@@ -36,7 +36,7 @@ fn exported(chain: &Chain, with_blocks: bool) -> (Vec<u8>, SnapshotContents) {
 /// Opens a new chain of validators 1 to 4 and imports a file.
 fn imported(dir: &Path, file: &[u8]) -> (Chain, SnapshotContents) {
     let chain = open_four(dir, options());
-    let contents = chain.import_snapshot(file).unwrap();
+    let contents = chain.import_snapshot(&mut &file[..]).unwrap();
     (chain, contents)
 }
 
@@ -82,7 +82,7 @@ fn an_imported_chain_is_the_exported_one() {
     assert_eq!(contents.block, head.hash);
     assert_eq!(contents.state_root, head.header.state_root);
     assert_eq!((contents.epochs, contents.older_blocks), (2, 19));
-    let (verified, records) = verify_epochs(chain.spec(), &file[..]).unwrap();
+    let (verified, records) = verify_epochs(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(verified, contents);
     let numbers: Vec<u64> = records
         .iter()
@@ -206,7 +206,10 @@ fn new_validators_continue_a_lost_chain_from_its_file() {
     // The chain is exported, verified and joined like any other.
     let (file, contents) = exported(&chain, true);
     assert_eq!(contents.height, Height(15));
-    assert_eq!(verify_snapshot(chain.spec(), &file[..]).unwrap(), contents);
+    assert_eq!(
+        verify_snapshot(chain.spec(), &mut &file[..]).unwrap(),
+        contents
+    );
     assert_eq!(view(&imported(dirs[2].path(), &file).0), view(&chain));
 
     // The old validators are back, and their chain goes on: it neither follows nor stops.
@@ -219,7 +222,7 @@ fn new_validators_continue_a_lost_chain_from_its_file() {
 fn a_chain_without_blocks_is_not_exported() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open_four(dir.path(), options());
-    let outcome = chain.export_snapshot(Vec::<u8>::new(), false, &mut |_| {});
+    let outcome = chain.export_snapshot(&mut Vec::<u8>::new(), false, &mut |_| {});
     assert!(
         matches!(outcome, Err(SnapshotFileError::NoBlocks)),
         "{outcome:?}"
@@ -233,13 +236,13 @@ fn another_chain_and_another_version_are_refused() {
     grow_by(&chain, 1, &[1, 2, 3]);
     let (mut file, _) = exported(&chain, false);
     let (other, _) = spec_of(1_001, &[1, 2, 3, 4]);
-    let outcome = verify_snapshot(&other, &file[..]);
+    let outcome = verify_snapshot(&other, &mut &file[..]);
     assert!(
         matches!(outcome, Err(SnapshotFileError::OtherChain { .. })),
         "{outcome:?}"
     );
     file[8] += 1;
-    let outcome = verify_snapshot(chain.spec(), &file[..]);
+    let outcome = verify_snapshot(chain.spec(), &mut &file[..]);
     assert!(
         matches!(outcome, Err(SnapshotFileError::Version(2))),
         "{outcome:?}"
@@ -270,7 +273,7 @@ fn seal(file: &mut [u8], (start, end): (usize, usize)) {
 }
 
 fn assert_refused(chain: &Chain, file: &[u8], how: &str) {
-    let outcome = verify_snapshot(chain.spec(), file);
+    let outcome = verify_snapshot(chain.spec(), &mut &file[..]);
     assert!(outcome.is_err(), "{how}: {outcome:?}");
 }
 
@@ -352,7 +355,7 @@ fn changes_of_a_larger_file_are_found_and_not_imported() {
         if round % 20 == 0 {
             let copy_dir = tempfile::tempdir().unwrap();
             let copy = open_four(copy_dir.path(), options());
-            let outcome = copy.import_snapshot(&changed[..]);
+            let outcome = copy.import_snapshot(&mut &changed[..]);
             assert!(outcome.is_err(), "byte {at} changed: {outcome:?}");
         }
     }

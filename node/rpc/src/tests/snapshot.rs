@@ -88,14 +88,14 @@ async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
     }
 
     let file = ask(&server, Some(&valid)).await.bytes().await.unwrap();
-    let contents = verify_snapshot(chain.spec(), &file[..]).unwrap();
+    let contents = verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(contents.block, chain.head().hash);
     assert_eq!(contents.older_blocks, 2);
     assert_eq!(refusal(&server, Some(&valid)).await, "stale_ticket");
 
     let state_only = resigned(&|t| (t.issued_ms, t.blocks) = (t.issued_ms + 1, false));
     let file = ask(&server, Some(&state_only)).await.bytes().await.unwrap();
-    let state = verify_snapshot(chain.spec(), &file[..]).unwrap();
+    let state = verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(
         (state.state_root, state.older_blocks),
         (contents.state_root, 0)

@@ -19,16 +19,17 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The right to write, for as long as the leader key created at `since` exists.
 #[derive(Debug)]
-pub(crate) struct Writer {
-    pub(crate) since: Revision,
+pub struct Writer {
+    /// The start of the term.
+    pub since: Revision,
     /// The lease that holds the leader key.
-    pub(crate) lease: LeaseId,
+    pub lease: LeaseId,
     /// Cancelled when the term is over. Any failure of a write cancels it.
-    pub(crate) ended: CancellationToken,
+    pub ended: CancellationToken,
     /// Records each write before it is acknowledged; commands of the operator have none.
-    pub(crate) witness: Option<WitnessFile>,
+    pub witness: Option<WitnessFile>,
     /// Runs the calls, so that the synchronous store can be used from any thread but this runtime's workers.
-    pub(crate) runtime: Handle,
+    pub runtime: Handle,
 }
 
 impl Writer {

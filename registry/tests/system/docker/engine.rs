@@ -12,14 +12,9 @@ use std::{
 };
 
 use axolotl_common::{KeyPair, NodeId, tokens::TokenKey};
-use axolotl_registry::{
-    config::DockerFilterArgs,
-    docker_filter,
-    runtime::{
-        Change, DockerOptions, DockerRuntime, Exit, Found, Instance, Runtime, SpawnSpec,
-        change_queue,
-    },
-};
+use axolotl_registry::runtime::{Change, Exit, Found, Instance, Runtime, SpawnSpec, change_queue};
+use axolotl_registry_cli::{config::DockerFilterArgs, docker_filter};
+use axolotl_registry_docker::{DockerOptions, DockerRuntime};
 use tokio::{
     net::{UnixListener, UnixStream},
     sync::{Notify, mpsc},

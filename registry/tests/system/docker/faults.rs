@@ -6,10 +6,8 @@ use std::{
 };
 
 use axolotl_common::registry_api::RuntimeInfo;
-use axolotl_registry::runtime::{
-    Change, Crash, DockerEngines, DockerOptions, DockerRuntime, Exit, Machine, Runtime,
-    change_queue,
-};
+use axolotl_registry::runtime::{Change, Crash, Exit, Machine, Runtime, change_queue};
+use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
 use tokio::net::UnixListener;
 
 use super::engine::{Bench, IMAGE, docker, options, spec};

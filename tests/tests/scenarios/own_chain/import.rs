@@ -4,9 +4,9 @@ use std::fs;
 
 use alloy_primitives::{Address, B256, U256, keccak256};
 use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::genesis::MAX_TEMPLATE_BYTES;
 use axolotl_ledger::standard_contracts::{CREATE2_DEPLOYER, MULTICALL3};
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use serde_json::{Value, json};
 
 use super::Machine;

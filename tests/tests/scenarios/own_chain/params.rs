@@ -7,6 +7,7 @@ mod system {
     use alloy_consensus::TxEip1559;
     use alloy_primitives::{Address, Bytes, TxKind, U256};
     use anyhow::{Context, ensure};
+    use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
     use axolotl_common::{
         ChainParams, Height,
         genesis::{chain_config, dev_alloc},
@@ -19,7 +20,6 @@ mod system {
         load::FEES,
         wait,
     };
-    use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
     use serde_json::{Value, json};
 
     use super::super::{Machine, receipt};

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
 use axolotl_common::registry_api::{NodeState, StatusResponse};
 use axolotl_tests::{
     Timers, checks,
@@ -11,7 +12,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
-use axolotl_tools::accounts::Account;
 use serde_json::Value;
 
 use super::Machine;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{Role, StatusResponse};
 use axolotl_tests::{
     Cluster, Load, Options, Timers, binaries, checks,
@@ -18,7 +19,6 @@ use axolotl_tests::{
     settings::Secrets,
     wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use alloy_primitives::{Address, U64, U256};
 use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
     Cluster, Options, binaries, cluster::START, load::FEES, ports::free_port, python, wait,
 };
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use serde_json::json;
 
 /// Timeout for the tests: two of them wait for a new validator.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use alloy_primitives::{Address, B256};
 use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
     Height, NodeId,
     registry_api::{NodeState, StatusResponse},
@@ -13,7 +14,6 @@ use axolotl_tests::{
     monitoring::Monitoring,
     processes, wait,
 };
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use serde_json::{Value, json};
 
 use crate::own_chain::Machine;

@@ -4,13 +4,13 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
 use axolotl_common::membership::RecordKind;
 use axolotl_tests::{
     DockerCluster, Load, binaries,
     docker::{COMPOSE_NODES, loss::Loss},
     ethers::Ethers,
 };
-use axolotl_tools::accounts::Account;
 use serde_json::json;
 use tokio::process::Command;
 

@@ -10,6 +10,10 @@ use std::{
 
 use crate::open_files::raise_open_files;
 use anyhow::{Context, ensure};
+use axolotl_client::{
+    accounts::{Account, DEV_SECRETS},
+    json_rpc::JsonRpc,
+};
 use axolotl_tests::{
     Cluster, checks,
     cluster::START,
@@ -17,10 +21,6 @@ use axolotl_tests::{
     load,
     processes::{self, Signal},
     python, times, wait,
-};
-use axolotl_tools::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::JsonRpc,
 };
 use serde_json::{Value, json};
 use tokio::process::Command;

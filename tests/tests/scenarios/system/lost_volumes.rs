@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     Epoch, PublicKey, SignedRecord,
     membership::RecordKind,
@@ -20,7 +21,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 
 /// The record of the epoch in force.
 async fn newest(hands: &Hands) -> anyhow::Result<SignedRecord> {

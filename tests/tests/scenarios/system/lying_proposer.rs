@@ -9,6 +9,10 @@ use std::{
 
 use alloy_primitives::{B256, U256};
 use anyhow::ensure;
+use axolotl_client::{
+    accounts::{Account, DEV_SECRETS},
+    json_rpc::{JsonRpc, RpcError},
+};
 use axolotl_common::{
     KeyPair, Member, NodeId, PublicKey, VolumeId,
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
@@ -23,10 +27,6 @@ use axolotl_tests::{
     load::FEES,
     monitoring::Monitoring,
     processes, wait,
-};
-use axolotl_tools::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::{JsonRpc, RpcError},
 };
 use serde_json::{Map, Value, json};
 

@@ -8,7 +8,9 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::{Context, ensure};
+use axolotl_bench::{LoadArgs, Report, fill::BlockWriter, measure};
 use axolotl_chain::Chain;
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{BlockProof, Height, KeyPair, PublicKey};
 use axolotl_ledger::BlockAttributes;
 use axolotl_storage::DataDir;
@@ -16,10 +18,7 @@ use axolotl_tests::{
     Cluster, FilledChain, Options, binaries, cluster::START, filled::CONTRACT, hostile::Honest,
     load, processes, rounds, wait,
 };
-use axolotl_tools::{
-    bench::{LoadArgs, Report, fill::BlockWriter, measure},
-    json_rpc::JsonRpc,
-};
+use axolotl_tools::up::gateway_at;
 use clap::Parser;
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -54,7 +53,7 @@ async fn bench(cluster: &Cluster, arguments: &str) -> anyhow::Result<Report> {
     let url = cluster.registry_url();
     let fixed = ["bench", "--registry-url", &url];
     let arguments = fixed.iter().copied().chain(arguments.split_whitespace());
-    let report = measure(&Bench::try_parse_from(arguments)?.args).await?;
+    let report = measure(&Bench::try_parse_from(arguments)?.args, gateway_at).await?;
     println!("MEASURED\n{}", report.text());
     let unfinished = &report.unfinished;
     ensure!(report.is_clean(), "accepted and not final: {unfinished:?}");

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use alloy_primitives::Address;
 use anyhow::ensure;
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeStatus, ReadLoad, Role, StatusResponse};
 use axolotl_tests::{Cluster, Options, cluster::START, monitoring::Monitoring, wait};
-use axolotl_tools::json_rpc::JsonRpc;
 use tokio::{task::JoinSet, time::sleep};
 
 /// Most observers.

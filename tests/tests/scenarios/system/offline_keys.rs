@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
 use axolotl_common::{
     Epoch,
     registry_api::{ChangeReport, MembershipResponse, Notice, PlanResponse, StatusResponse},
@@ -19,7 +20,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     rounds, wait,
 };
-use axolotl_tools::accounts::Account;
 use serde_json::{Value, json};
 use tokio::process::Command;
 

@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     ChainId, ChainRef, Epoch, Height, PublicKey, SignedRecord,
     membership::RecordKind,
@@ -18,7 +19,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::{Value, json};
 
 /// A request that must be refused: its body, the status, and the code.

@@ -4,6 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
     Epoch,
     registry_api::{EventKind, NodeSelfStatus, PlanResponse, StatusResponse},
@@ -18,7 +19,6 @@ use axolotl_tests::{
     ports::free_port,
     processes, rounds, wait,
 };
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use rcgen::{CertificateParams, date_time_ymd};
 use serde_json::json;
 

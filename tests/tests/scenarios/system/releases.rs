@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     Height, NodeId,
     registry_api::{RuntimeInfo, StatusResponse},
@@ -23,7 +24,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};

@@ -25,6 +25,7 @@ use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
 use alloy_sol_types::{SolCall, SolEvent};
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::{Account, DEV_SECRETS, TRANSFER_GAS};
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
     Cluster,
@@ -32,7 +33,6 @@ use axolotl_tests::{
     load::FEES,
     wait,
 };
-use axolotl_tools::accounts::{Account, DEV_SECRETS, TRANSFER_GAS};
 use contract::{Stored, storeCall, storedCall};
 use futures::StreamExt;
 

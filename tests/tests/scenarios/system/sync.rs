@@ -11,14 +11,14 @@ use std::{
 
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, ensure};
+use axolotl_client::{
+    accounts::{Account, DEV_SECRETS},
+    json_rpc::JsonRpc,
+};
 use axolotl_storage::DataDir;
 use axolotl_tests::{
     Cluster, Dice, Hands, Load, checks, cluster::CALL, files::copy_tree, filled::client_of,
     processes, rounds, soak, wait,
-};
-use axolotl_tools::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::JsonRpc,
 };
 use serde_json::{Value, json};
 

@@ -9,6 +9,7 @@ use std::{
 use alloy_consensus::TxEip1559;
 use alloy_primitives::TxKind;
 use anyhow::{Context, bail, ensure};
+use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
     ChainRef, Epoch, Height, KeyPair, ProcessId, PublicKey, Versions, VolumeId,
     genesis::DEV_CHAIN_ID,
@@ -29,7 +30,6 @@ use axolotl_tests::{
     rogue::{Assault, Rogue},
     wait,
 };
-use axolotl_tools::{accounts::Account, json_rpc::JsonRpc};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpSocket,

@@ -1,3 +1,4 @@
+use axolotl_client::registry;
 use axolotl_common::{
     Hash, KeyPair, PublicKey,
     registry_api::{NodeSelfStatus, Notice},
@@ -5,10 +6,7 @@ use axolotl_common::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{
-    doctor::observe::{Members, Unseen},
-    registry,
-};
+use crate::doctor::observe::{Members, Unseen};
 
 fn key(seed: u8) -> PublicKey {
     KeyPair::from_seed(&[seed; 32]).public()
@@ -151,7 +149,7 @@ fn the_registry() {
     expect(&finding, Fail, "--without-registry");
     assert!(!finding.found.contains("second line"));
     let finding = after("registry", |facts| {
-        registry(facts).status = Err(Unseen::new(crate::registry::Refusal {
+        registry(facts).status = Err(Unseen::new(axolotl_client::registry::Refusal {
             url: "X".into(),
             code: reqwest::StatusCode::UNAUTHORIZED,
             detail: "no token".into(),

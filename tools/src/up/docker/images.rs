@@ -9,12 +9,12 @@ use std::{
 };
 
 use anyhow::Context;
+use axolotl_client::output;
 use axolotl_common::crypto::random_bytes;
 use clap::Args;
 use sha2::{Digest, Sha256};
 
 use super::client;
-use crate::output;
 
 const RECIPE: &str = include_str!("../../../../docker/Dockerfile.prebuilt");
 /// Label with the digest of program and recipe. Docker's own cache would first upload the whole program.

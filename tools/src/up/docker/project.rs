@@ -9,16 +9,13 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_client::output::{self, Usage};
 use axolotl_service::user_file;
 use axolotl_settings::{Role, Sources};
 use rustix::fs::{FlockOperation, flock};
 
 use super::client::{self, docker, list};
-use crate::{
-    config::Settings,
-    output::{self, Usage},
-    up::SiteArgs,
-};
+use crate::{config::Settings, up::SiteArgs};
 
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.registry.yml");
 /// Label with the network of a container or volume.
@@ -133,7 +130,11 @@ impl Project {
             .first()
             .context("the port is not published")?
             .parse()?;
-        Ok((crate::options::asked_at(address.ip()), address.port()).into())
+        Ok((
+            axolotl_client::options::asked_at(address.ip()),
+            address.port(),
+        )
+            .into())
     }
 
     /// Returns the variables of a service's container.

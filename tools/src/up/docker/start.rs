@@ -8,7 +8,12 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::{
+    http::client_of,
+    output::{self, Usage},
+};
 use axolotl_common::registry_api::StatusResponse;
+use axolotl_genesis::{read_served, read_template};
 use axolotl_service::http_client::Trust;
 use axolotl_settings::{
     Plan, Role, Source,
@@ -23,10 +28,7 @@ use super::{
     project::{Compose, NETWORK, Project, SERVICES},
 };
 use crate::{
-    client_of,
     config::{Settings, report},
-    genesis::{read_served, read_template},
-    output::{self, Usage},
     status::{gateway::GatewayStatus, has_target_nodes},
     up::{
         UpArgs,

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use axolotl_client::output;
 use axolotl_settings::Sources;
 use tokio::time::sleep;
 
@@ -10,10 +11,7 @@ use super::{
     client::{docker, each, list},
     project::{NETWORK, Project},
 };
-use crate::{
-    output,
-    up::{SiteArgs, site::REMEMBERED},
-};
+use crate::up::{SiteArgs, site::REMEMBERED};
 
 /// Time for all nodes to exit; each takes 8 s at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);

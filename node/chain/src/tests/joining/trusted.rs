@@ -210,7 +210,10 @@ fn a_file_with_older_blocks_proves_them_however_their_epochs_began() {
     let contents = contents.unwrap();
     let found = (contents.epochs, contents.older_blocks);
     assert_eq!(found, (EPOCHS.len() as u64, HEAD - 1));
-    assert_eq!(verify_snapshot(chain.spec(), &file[..]).unwrap(), contents);
+    assert_eq!(
+        verify_snapshot(chain.spec(), &mut &file[..]).unwrap(),
+        contents
+    );
 }
 
 #[test]

@@ -12,12 +12,12 @@ use std::{
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, U64, U256};
 use anyhow::{Context, ensure};
+use axolotl_client::accounts::{Account, Signed};
 use axolotl_common::{
     genesis::DEV_CHAIN_ID,
     head_mark::{HEAD_HEADER, HeadMark},
 };
 use axolotl_tests::{Cluster, Options, cluster::START, dice::Dice, ports::free_port, rounds};
-use axolotl_tools::accounts::{Account, Signed};
 use futures::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::{net::TcpStream, time::timeout};

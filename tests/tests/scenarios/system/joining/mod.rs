@@ -11,6 +11,7 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::{Context, bail, ensure};
+use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{Height, registry_api::NodeSelfStatus};
 use axolotl_tests::{
     Cluster, FilledChain, HandNode, Load, Options, checks,
@@ -20,7 +21,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     rounds, soak, wait,
 };
-use axolotl_tools::json_rpc::JsonRpc;
 use serde_json::{Value, json};
 
 /// Timeout for a node to join: to copy the state, and to execute the blocks since.

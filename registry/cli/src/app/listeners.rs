@@ -1,0 +1,83 @@
+//! The registry's ports: plain HTTP, and TLS for other machines.
+
+use std::{io::ErrorKind, net::SocketAddr};
+
+use anyhow::Context;
+use axolotl_registry::{authority::replace, ca::CertificateAuthority, http};
+use axolotl_service::{
+    http_server,
+    tls::{Expiry, ServerTls},
+};
+use axum::Router;
+use tokio::{net::TcpListener, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::config::Config;
+
+/// The open ports.
+pub(crate) struct Listeners {
+    plain: TcpListener,
+    secured: Option<(TcpListener, ServerTls)>,
+    addresses: (SocketAddr, Option<SocketAddr>),
+}
+
+impl Listeners {
+    pub(crate) fn bind(config: &Config, ca: &CertificateAuthority) -> anyhow::Result<Self> {
+        let plain =
+            http_server::bind(config.listen).map_err(|error| taken(config.listen, &error))?;
+        let secured = config.tls.map(|tls| listen_with_tls(tls, ca, config));
+        let secured = secured.transpose()?;
+        let tls_address = secured.as_ref().map(|(listener, _)| listener.local_addr());
+        Ok(Self {
+            addresses: (plain.local_addr()?, tls_address.transpose()?),
+            plain,
+            secured,
+        })
+    }
+
+    /// Returns the address for plain HTTP, and that for TLS.
+    pub(crate) fn addresses(&self) -> (SocketAddr, Option<SocketAddr>) {
+        self.addresses
+    }
+
+    pub(crate) fn expiry(&self) -> Option<&Expiry> {
+        self.secured.as_ref().map(|(_, tls)| tls.expiry())
+    }
+
+    /// Serves the routes on both ports, which share one limit on connections, until `ending` is cancelled.
+    pub(crate) fn serve(self, tasks: &mut JoinSet<()>, router: Router, ending: &CancellationToken) {
+        let server = http::server();
+        if let Some((listener, tls)) = self.secured {
+            let (server, router) = (server.clone(), router.clone());
+            tasks.spawn(server.serve_tls(listener, tls, router, ending.clone()));
+        }
+        tasks.spawn(server.serve(self.plain, router, ending.clone()));
+    }
+}
+
+/// Opens the listener for other machines, and writes the certificate of its CA for them.
+fn listen_with_tls(
+    address: SocketAddr,
+    ca: &CertificateAuthority,
+    config: &Config,
+) -> anyhow::Result<(TcpListener, ServerTls)> {
+    let listener = http_server::bind(address).map_err(|error| taken(address, &error));
+    let listener = listener.context("TLS_PORT")?;
+    let names = config.hosts.names();
+    let certificate = ca.issue(names).context("a certificate for TLS_PORT")?;
+    let tls = ServerTls::new(move || Ok(certificate.clone()))?;
+    replace(&config.data_dir.join("ca.pem"), 0o644, ca.pem().as_bytes())?;
+    Ok((listener, tls))
+}
+
+/// Returns the error for an address on which the registry cannot listen.
+fn taken(address: SocketAddr, error: &std::io::Error) -> anyhow::Error {
+    let advice = match error.kind() {
+        ErrorKind::AddrNotAvailable => {
+            "BIND_ADDR is not an address of this machine; 0.0.0.0 listens on all interfaces"
+        }
+        ErrorKind::PermissionDenied => "choose another PORT: this user may not listen on it",
+        _ => "is another registry running? Choose another PORT",
+    };
+    anyhow::anyhow!("listening on {address}: {error}; {advice}")
+}

@@ -1,0 +1,279 @@
+//! What a genesis formed by this registry is made from.
+
+use std::{
+    ffi::OsString,
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow, ensure};
+use axolotl_common::genesis::{
+    Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES, Timing,
+};
+use axolotl_ledger::{Finding, TemplateError, TemplateFile, findings_in, standard_contracts};
+use axolotl_registry::service::wall_ms;
+use axolotl_service::user_file;
+use axolotl_storage::genesis_file::{is_large, staged};
+use clap::Args;
+
+use super::Faults;
+
+/// Arguments about the genesis, as they were written.
+#[derive(Debug, Args)]
+pub struct GenesisArgs {
+    /// Genesis template of a custom chain: geth's JSON without validators, as `axolotl genesis template` writes it. If unset or
+    /// an empty file, a new chain is a development chain, with ten accounts whose keys are public.
+    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
+    pub genesis_template_file: Option<OsString>,
+    /// Interval between empty blocks of a new development chain; a template has its own.
+    #[arg(long, env = "EMPTY_BLOCK_INTERVAL", default_value = "5s")]
+    pub empty_block_interval: String,
+    /// Minimum interval between blocks of a new development chain; a template has its own. Fewer, larger blocks cost less
+    /// CPU and disk.
+    #[arg(long, env = "MIN_BLOCK_INTERVAL", default_value = "0s")]
+    pub min_block_interval: String,
+    /// Whether the genesis of a new chain gets a CREATE2 deployer and Multicall3 at their usual addresses: true or false.
+    #[arg(
+        long,
+        env = "STANDARD_CONTRACTS",
+        default_value = "false",
+        value_name = "BOOL"
+    )]
+    pub standard_contracts: String,
+}
+
+/// Settings of the genesis.
+#[derive(Clone, Debug)]
+pub struct GenesisConfig {
+    /// What a genesis formed here is made from.
+    source: Source,
+    /// Whether it gets the standard contracts.
+    standard_contracts: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Source {
+    Development(Timing),
+    /// A file and its content.
+    Template(PathBuf, Box<TemplateFile>),
+    /// A file that is read only for a new chain: reading takes long, and needs the data directory.
+    LargeTemplate(PathBuf),
+}
+
+/// Why a file holds no template.
+#[derive(Debug, thiserror::Error)]
+enum TemplateFault {
+    #[error(
+        "{0}; `axolotl genesis template` writes one, which the registry's user must be able to read"
+    )]
+    Unreadable(#[from] io::Error),
+    #[error(transparent)]
+    Content(#[from] TemplateError),
+}
+
+impl GenesisConfig {
+    /// Why a template with owners is refused where the registry starts nodes.
+    pub(crate) const OWNERS_NEED_NO_RUNTIME: &str = "GENESIS_TEMPLATE_FILE: the template names owners, who start their own \
+        validators; run `axolotl registry serve` with RUNTIME=none (docs/consortium.md)";
+
+    /// Returns whether the template names its validators' keys; `false` for a large one, which was not read yet.
+    pub(super) fn names_validators(&self) -> bool {
+        matches!(&self.source, Source::Template(_, file) if !file.template.validator_keys().is_empty())
+    }
+
+    /// Reads and checks the settings; `None` when one is wrong.
+    pub(super) fn read(
+        args: &GenesisArgs,
+        timer_divisor: u32,
+        faults: &mut Faults,
+    ) -> Option<Self> {
+        let timing = timing(args, timer_divisor, faults);
+        let choices = [("false", false), ("true", true)];
+        let standard_contracts =
+            faults.choice("STANDARD_CONTRACTS", &args.standard_contracts, &choices);
+        let file = args.genesis_template_file.as_ref();
+        let source = match file.filter(|name| !name.is_empty()).map(PathBuf::from) {
+            None => Source::Development(timing?),
+            Some(path) if is_large(&path) => Source::LargeTemplate(path),
+            Some(path) => match read_template(&path) {
+                Ok(None) => Source::Development(timing?),
+                Ok(Some(file)) => Source::Template(path, Box::new(file)),
+                Err(fault) => {
+                    faults.add(format!("{}: {fault}", setting(&path)));
+                    return None;
+                }
+            },
+        };
+        Some(Self {
+            source,
+            standard_contracts: standard_contracts?,
+        })
+    }
+
+    /// Checks the settings against the chain in the store, or for a new one, and logs the fields that have no effect.
+    /// Returns what a genesis is formed from; the accounts of a large template go to `data_dir`.
+    ///
+    /// # Errors
+    /// When the chain was made from another template, or no chain may be made from this one.
+    pub fn prepare(
+        &self,
+        chain: Option<&GenesisDocument>,
+        data_dir: &Path,
+    ) -> anyhow::Result<GenesisTemplate> {
+        let Some(chain) = chain else {
+            return self.for_new_chain(data_dir);
+        };
+        staged::complete(data_dir, chain)?;
+        let other = |path: &Path, differences: String| {
+            anyhow!(
+                "{}: the chain in DATA_DIR was created from a different genesis ({differences}); specify its original \
+                 template or none, or start a new chain in another directory",
+                setting(path)
+            )
+        };
+        let template = match &self.source {
+            Source::Development(timing) => GenesisTemplate::development(timing),
+            Source::Template(path, file) => {
+                let differences = file.differences(chain);
+                ensure!(
+                    differences.is_empty(),
+                    other(path, Difference::summary(&differences))
+                );
+                file.template.clone()
+            }
+            // Comparing the accounts would delay each restart and failover; `axolotl doctor` does it.
+            Source::LargeTemplate(path) => {
+                ensure!(
+                    !chain.has_alloc(),
+                    other(path, "it has fewer accounts".to_owned())
+                );
+                // No second genesis is ever formed.
+                GenesisTemplate::development(&Timing::default())
+            }
+        };
+        ensure!(
+            !self.standard_contracts || !standard_contracts::are_missing_in(chain.value()),
+            "STANDARD_CONTRACTS=true: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
+             another directory"
+        );
+        warn_of(&findings_in(chain.value()));
+        Ok(template)
+    }
+
+    fn for_new_chain(&self, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
+        let checked = |path: &Path, file: &TemplateFile| {
+            warn_of(&file.for_new_chain().with_context(|| setting(path))?);
+            anyhow::Ok(file.template.clone())
+        };
+        let mut template = match &self.source {
+            Source::Development(timing) => GenesisTemplate::development(timing),
+            Source::Template(path, file) => checked(path, file)?,
+            Source::LargeTemplate(path) => {
+                tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
+                let file = staged::stage(path, data_dir, wall_ms() / 1_000);
+                let file = file.context("GENESIS_TEMPLATE_FILE")?;
+                ensure!(
+                    !self.standard_contracts || file.can_have_standard_contracts,
+                    "STANDARD_CONTRACTS=true: they cannot be added to a template above 2 MiB; pass --standard-contracts to \
+                     the command that writes the template"
+                );
+                checked(path, &file)?
+            }
+        };
+        if let Some(alloc) = template.alloc_mut().filter(|_| self.standard_contracts) {
+            standard_contracts::add_to(alloc);
+        }
+        Ok(template)
+    }
+}
+
+fn setting(path: &Path) -> String {
+    format!("GENESIS_TEMPLATE_FILE={}", path.display())
+}
+
+fn warn_of(findings: &[Finding]) {
+    for finding in findings {
+        tracing::warn!("{finding}");
+    }
+}
+
+fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Option<Timing> {
+    let least = Duration::from_millis(10);
+    let before = faults.0.len();
+    let mut timing = Timing::default();
+    let (empty, next) = (&args.empty_block_interval, &args.min_block_interval);
+    if let Some(empty) = faults.duration("EMPTY_BLOCK_INTERVAL", empty, least) {
+        timing.empty_block_interval_ms = empty.as_millis() as u64;
+        if timing.empty_block_interval_ms > MAX_IDLE_INTERVAL_MS {
+            faults.add(format!(
+                "EMPTY_BLOCK_INTERVAL={}: at most {} s; a longer interval needs a genesis template",
+                args.empty_block_interval,
+                MAX_IDLE_INTERVAL_MS / 1_000
+            ));
+        }
+    }
+    if let Some(next) = faults.duration("MIN_BLOCK_INTERVAL", next, Duration::ZERO) {
+        timing.min_block_interval_ms = next.as_millis() as u64;
+        if timing.min_block_interval_ms > timing.empty_block_interval_ms {
+            faults.add(format!(
+                "MIN_BLOCK_INTERVAL={}: at most EMPTY_BLOCK_INTERVAL ({})",
+                args.min_block_interval, args.empty_block_interval
+            ));
+        }
+    }
+    for time in [
+        &mut timing.seal_veto_ms,
+        &mut timing.empty_block_interval_ms,
+        &mut timing.min_block_interval_ms,
+    ] {
+        *time /= u64::from(timer_divisor);
+    }
+    (faults.0.len() == before).then_some(timing)
+}
+
+/// Reads a template and checks that nodes accept what is formed from it; `None` for an empty file.
+fn read_template(path: &Path) -> Result<Option<TemplateFile>, TemplateFault> {
+    let text = user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64)?;
+    // The Compose file of release c010081 mounts /dev/null where no template is named.
+    if text.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(TemplateFile::read(&text, wall_ms() / 1_000)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn templates_are_checked_as_nodes_do() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("chain.json");
+        let fault = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            read_template(&path).err().map(|fault| fault.to_string())
+        };
+        assert_eq!(fault(""), None);
+        assert!(read_template(&path).unwrap().is_none());
+        assert_eq!(fault(r#"{"config": {"chainId": 5}, "alloc": {}}"#), None);
+        for (text, named) in [
+            ("{", "not JSON"),
+            (r#"{"config": {"chainId": 5}}"#, "alloc"),
+            (
+                r#"{"config": {"chainId": 5}, "alloc": {"0x12": {"balance": "1"}}}"#,
+                "alloc.0x12",
+            ),
+            (
+                r#"{"config": {"chainId": 5, "laterTime": 1}, "alloc": {}}"#,
+                "config.laterTime",
+            ),
+            (&" ".repeat(MAX_TEMPLATE_BYTES + 1), "larger than"),
+        ] {
+            let found = fault(text).unwrap_or_default();
+            assert!(found.contains(named), "no {named} in {found:?}");
+        }
+        let gone = read_template(&directory.path().join("gone")).unwrap_err();
+        assert!(gone.to_string().contains("No such file"), "{gone}");
+    }
+}

@@ -1,0 +1,91 @@
+//! Names at which browsers may open the registry.
+
+use axolotl_registry::http::OwnHosts;
+use clap::Args;
+use rustix::system::uname;
+
+use super::Faults;
+
+/// Arguments about the names of the registry.
+#[derive(Debug, Args)]
+pub struct HostArgs {
+    /// Additional host names under which browsers may access the registry, comma-separated, such as registry.example.
+    /// IP addresses, local names and this machine's name are always allowed; non-browser clients may use any name.
+    #[arg(long, env = "REGISTRY_HOSTS", value_delimiter = ',')]
+    pub registry_hosts: Vec<String>,
+}
+
+impl HostArgs {
+    /// Reads and checks the setting.
+    pub(super) fn read(&self, faults: &mut Faults) -> Option<OwnHosts> {
+        let named = self.registry_hosts.iter().map(|name| name.trim());
+        let named: Vec<&str> = named.filter(|name| !name.is_empty()).collect();
+        let wrong = named.iter().find(|name| !is_name(name));
+        if let Some(wrong) = wrong {
+            faults.add(format!(
+                "REGISTRY_HOSTS: {wrong:?} is not a valid host name; expected one without scheme and port, such as \
+                 registry.example"
+            ));
+            return None;
+        }
+        let own = uname().nodename().to_string_lossy().into_owned();
+        Some(OwnHosts::new(named.into_iter().chain([own.as_str()])))
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    text.bytes().all(allowed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(names: &[&str]) -> Result<OwnHosts, Vec<String>> {
+        let args = HostArgs {
+            registry_hosts: names.iter().map(|name| (*name).to_owned()).collect(),
+        };
+        let mut faults = Faults(Vec::new());
+        let hosts = args.read(&mut faults);
+        hosts.ok_or(faults.0)
+    }
+
+    #[test]
+    fn addresses_local_names_and_those_of_the_setting_are_the_registrys() {
+        let hosts = read(&["", " Registry.Example "]).unwrap();
+        for own in [
+            "127.0.0.1:9090",
+            "10.0.0.7",
+            "[::1]:9090",
+            "[::ffff:10.0.0.7]",
+            "localhost:9090",
+            "registry:9090",
+            "registry.axolotl.svc:9090",
+            "registry.axolotl.svc.cluster.local",
+            "host.docker.internal:9090",
+            "registry.example",
+            "REGISTRY.example.:443",
+        ] {
+            assert!(hosts.include(own), "{own}");
+        }
+        for foreign in [
+            "",
+            "evil.example:9090",
+            "registry.example.evil.example",
+            "127.0.0.1.evil.example",
+            "localhost.evil.example",
+            "notregistry.example",
+        ] {
+            assert!(!hosts.include(foreign), "{foreign}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_name_is_a_fault() {
+        for wrong in ["https://registry.example", "registry.example:9090", "*"] {
+            let faults = read(&[wrong]).unwrap_err();
+            assert!(faults[0].starts_with("REGISTRY_HOSTS: "), "{faults:?}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Gives a standby the files that the active registry keeps beside its store: the join token, and a genesis too large for it.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_common::Hash;
+use axolotl_registry::{
+    join_token,
+    replica::Leadership,
+    store::{Store, shared::SharedTables},
+};
+use axolotl_storage::{
+    files::write_atomic,
+    genesis_file::{
+        GenesisSummary, read_genesis,
+        staged::{GENESIS_FILE, SUMMARY_FILE},
+    },
+};
+use reqwest::{Response, Url};
+use tokio::{
+    fs,
+    io::AsyncWriteExt,
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+
+use super::Replica;
+
+/// Shortest pause between two refreshes: each loads the whole store.
+const REFRESH_PAUSE: Duration = Duration::from_secs(2);
+/// Pause after a failure: the active replica may not have the genesis either.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// A download that receives nothing for this long fails.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Refreshes the files after changes to the store, until it is dropped.
+pub(super) async fn follow(
+    replica: Arc<Replica>,
+    http: reqwest::Client,
+    mut changes: watch::Receiver<u64>,
+) {
+    let mut has_failed = false;
+    while changes.changed().await.is_ok() {
+        match refresh(&replica, &http).await {
+            Ok(()) => has_failed = false,
+            Err(error) => {
+                if !std::mem::replace(&mut has_failed, true) {
+                    tracing::warn!("cannot copy the active registry's files; retrying: {error:#}");
+                }
+                changes.mark_changed();
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+        sleep(REFRESH_PAUSE).await;
+    }
+}
+
+async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()> {
+    let store = Store::shared(SharedTables::load(&replica.etcd).await?);
+    replica.check_store(&store)?;
+    let data_dir = &replica.config.data_dir;
+    if let Some(id) = store.join_token()? {
+        let key = replica.derived.tokens.clone();
+        let token = key.with_imported(store.imported_join_token()?).token(id);
+        let shared = replica.config.deprecated.join_token_file();
+        join_token::publish(&token, &data_dir.join("join_token"), shared.as_deref())?;
+    }
+    let large = store.genesis()?.and_then(|genesis| genesis.hash);
+    let leadership = replica.leadership.borrow().clone();
+    match (large, leadership) {
+        (Some(hash), Leadership::Other(active, _)) if !data_dir.join(GENESIS_FILE).exists() => {
+            // Nodes can join with the summary alone, and a chain may have been adopted from it.
+            if !data_dir.join(SUMMARY_FILE).exists()
+                && let Ok(response) = get(replica, http, active.join("genesis/summary")?).await
+            {
+                let text = timeout(READ_TIMEOUT, response.bytes()).await??;
+                let found = serde_json::from_slice::<GenesisSummary>(&text)?
+                    .check()?
+                    .hash();
+                ensure!(found == hash, "its genesis has hash {found}, not {hash}");
+                write_atomic(&data_dir.join(SUMMARY_FILE), &text)?;
+            }
+            let part = download(replica, http, &active).await?;
+            let data_dir = data_dir.clone();
+            spawn_blocking(move || install(&part, &data_dir, hash)).await?
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn get(replica: &Replica, http: &reqwest::Client, url: Url) -> anyhow::Result<Response> {
+    let request = http.get(url).bearer_auth(replica.admin_token.reveal());
+    Ok(timeout(READ_TIMEOUT, request.send())
+        .await??
+        .error_for_status()?)
+}
+
+async fn download(
+    replica: &Replica,
+    http: &reqwest::Client,
+    from: &Url,
+) -> anyhow::Result<PathBuf> {
+    let mut response = get(replica, http, from.join("genesis")?).await?;
+    let part = replica.config.data_dir.join("genesis.part");
+    let file = fs::File::create(&part).await;
+    let mut file = file.with_context(|| part.display().to_string())?;
+    while let Some(chunk) = timeout(READ_TIMEOUT, response.chunk()).await?? {
+        file.write_all(&chunk).await?;
+    }
+    file.sync_all().await?;
+    Ok(part)
+}
+
+/// Gives a downloaded genesis its name, if it has the hash in the store.
+fn install(part: &Path, data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
+    let head = read_genesis(part, data_dir)?;
+    let found = head.document.hash();
+    ensure!(found == hash, "its genesis has hash {found}, not {hash}");
+    Ok(std::fs::rename(part, data_dir.join(GENESIS_FILE))?)
+}

@@ -1,0 +1,132 @@
+//! Volumes of nodes: kept when a container is removed, without the key in the end, and removed at last.
+
+use std::collections::BTreeSet;
+
+use axolotl_common::{NodeId, registry_api::RuntimeInfo};
+use axolotl_registry_core::instance::{Crash, Exit, Found, Instance, Origin};
+use axolotl_registry_runtime::{KEY_FILE, RuntimeFault};
+use bollard::{
+    models::{ContainerCreateBody, HostConfig, Volume},
+    query_parameters::CreateContainerOptions,
+};
+
+use super::{
+    Inner, Life,
+    container::{Labels, NETWORK, NODE, STORE},
+    create::data_mount,
+    engine::EngineError,
+    tokens::archive,
+};
+
+impl Inner {
+    /// Returns the names of the volumes that this registry made for a node.
+    pub(super) async fn own_volumes(&self, node: &NodeId) -> Result<Vec<String>, EngineError> {
+        let volumes = self.volumes(format!("{NODE}={node}")).await?;
+        let own = volumes.into_iter().filter(|volume| self.is_own(volume));
+        Ok(own.map(|volume| volume.name).collect())
+    }
+
+    /// Returns the volume on which a node starts. After `adopt` that is one of an earlier store, which is never removed.
+    pub(super) async fn volume_of(&self, node: &NodeId) -> Result<Option<String>, EngineError> {
+        let volumes = self.volumes(format!("{NODE}={node}")).await?.into_iter();
+        let best = volumes.max_by_key(|volume| (self.is_own(volume), volume.created_at.clone()));
+        Ok(best.map(|volume| volume.name))
+    }
+
+    fn is_own(&self, volume: &Volume) -> bool {
+        Labels::new(&volume.labels, &self.options.store_id).origin() == Origin::Registry
+    }
+
+    /// Returns the nodes for which any registry of this network made a volume.
+    pub(super) async fn nodes_with_volume(&self) -> Result<BTreeSet<NodeId>, EngineError> {
+        let volumes = self.volumes(NODE.to_owned()).await?;
+        let node = |volume: &Volume| Labels::new(&volume.labels, &self.options.store_id).node();
+        Ok(volumes.iter().filter_map(node).collect())
+    }
+
+    /// Returns the nodes that have a volume, as instances of which nothing else is left.
+    pub(super) async fn found_volumes(&self) -> Result<Vec<Found>, EngineError> {
+        let nodes = self.nodes_with_volume().await?.into_iter();
+        let found = nodes.map(|node| Found {
+            instance: Instance {
+                node,
+                generation: 0,
+                info: RuntimeInfo::Docker {
+                    container: String::new(),
+                },
+                token: String::new(),
+                public_rpc_url: None,
+                machine: self.options.machine.clone(),
+            },
+            origin: Origin::Registry,
+            ended: Some(Exit::Crash(Crash::Gone)),
+        });
+        Ok(found.collect())
+    }
+
+    /// Returns the volumes that any registry of this network made and that have this label.
+    async fn volumes(&self, label: String) -> Result<Vec<Volume>, EngineError> {
+        let network = format!("{NETWORK}={}", self.options.network);
+        self.engine
+            .volumes(vec![network, STORE.to_owned(), label])
+            .await
+    }
+
+    /// Kills the containers that this registry made for a node.
+    pub(super) async fn end_all(&self, node: &NodeId) -> Result<(), EngineError> {
+        let containers = self.containers(Some(node)).await?;
+        let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+        for container in ours.filter(|c| c.life == Life::Runs) {
+            self.crash(&container.id).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the containers that this registry made for a node; returns whether a volume is left.
+    pub(super) async fn retire(&self, node: &NodeId) -> Result<bool, RuntimeFault> {
+        let containers = self.containers(Some(node)).await?;
+        let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
+        for container in ours {
+            if container.life == Life::Runs {
+                let instance = format!("container {}", container.name);
+                return Err(RuntimeFault::Running { instance });
+            }
+            self.discard(&container.id).await?;
+        }
+        Ok(!self.own_volumes(node).await?.is_empty())
+    }
+
+    /// Puts an empty file in the place of the key. The engine writes into a volume only through a container, which is
+    /// made for that and never started. Killed in between, it is removed with the volume.
+    pub(super) async fn empty_key(&self, node: &NodeId) -> Result<(), RuntimeFault> {
+        for volume in self.own_volumes(node).await? {
+            let body = ContainerCreateBody {
+                image: Some(self.any_image().await?),
+                labels: Some(self.labels(node)),
+                host_config: Some(HostConfig {
+                    mounts: Some(vec![data_mount(&volume)]),
+                    ..HostConfig::default()
+                }),
+                ..ContainerCreateBody::default()
+            };
+            let any_name = None::<CreateContainerOptions>;
+            let made = self
+                .engine
+                .call(|docker| async move { docker.create_container(any_name, body).await })
+                .await?;
+            let written = self.upload(&made.id, archive(KEY_FILE, b"")?).await;
+            self.discard(&made.id).await?;
+            written?;
+        }
+        Ok(())
+    }
+
+    /// Removes the volumes of a node, and what an interrupted [`Self::empty_key`] left.
+    pub(super) async fn remove_volumes(&self, node: &NodeId) -> Result<(), RuntimeFault> {
+        self.retire(node).await?;
+        for volume in self.own_volumes(node).await? {
+            self.engine.remove_volume(&volume).await?;
+        }
+        Ok(())
+    }
+}

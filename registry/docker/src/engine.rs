@@ -1,0 +1,358 @@
+//! The connection to the Docker engine: one client, a timeout on every call, errors that say what to do.
+
+use std::{
+    collections::HashMap,
+    error::Error as _,
+    future::Future,
+    io,
+    os::unix::fs::MetadataExt,
+    path::PathBuf,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use axolotl_registry_runtime::RuntimeFault;
+use bollard::{
+    API_DEFAULT_VERSION, Docker,
+    errors::Error,
+    models::{ImageInspect, Volume},
+    query_parameters::{ListVolumesOptions, RemoveVolumeOptions},
+};
+use strum::IntoStaticStr;
+use tokio::time::timeout;
+
+/// Timeout of an ordinary call.
+pub(super) const CALL: Duration = Duration::from_secs(5);
+/// Timeout of the client itself: above every timeout that is set here.
+const CLIENT_TIMEOUT_S: u64 = 60;
+/// Prefix of the address of a local engine.
+const UNIX: &str = "unix://";
+/// Prefix of the address of an engine that is reached through the program `ssh`.
+const SSH: &str = "ssh://";
+
+/// Why a call to the engine failed.
+#[derive(Debug, thiserror::Error, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", prefix = "engine_")]
+pub(super) enum EngineError {
+    /// The engine's socket does not exist.
+    #[error(
+        "there is no {path}: start the Docker engine, and if this registry is a container, mount the engine's \
+         socket into it; DOCKER_HOST names another one"
+    )]
+    NoSocket {
+        /// Expected path of the socket.
+        path: String,
+    },
+    /// This process may not use the socket.
+    #[error("this process may not use {path}{}", remedy(.group))]
+    NotPermitted {
+        /// Path of the socket.
+        path: String,
+        /// The group that may use the socket, if known.
+        group: Option<u32>,
+    },
+    /// Nothing answers at the address.
+    #[error("no Docker engine is reachable at {host} ({cause}); start it, or set DOCKER_HOST")]
+    NoAnswer {
+        /// Address of the engine.
+        host: String,
+        /// The system's explanation, for people.
+        cause: String,
+    },
+    /// The engine ended the stream of events.
+    #[error("the Docker engine closed its event stream; reconnecting")]
+    EventsClosed,
+    /// The engine did not answer in time.
+    #[error("the Docker engine at {host} did not respond within {} s; is it overloaded?", limit.as_secs())]
+    Silent {
+        /// Address of the engine.
+        host: String,
+        /// The timeout that passed.
+        limit: Duration,
+    },
+    /// The engine refused the call.
+    #[error("{message}")]
+    Refused {
+        /// HTTP status.
+        status: u16,
+        /// The engine's message.
+        message: String,
+    },
+    /// The image of the nodes does not exist.
+    #[error(
+        "there is no image {image}; build it with `axolotl build-images` (in a checkout, \
+         ./scripts/build-images.sh), or set another in DOCKER_IMAGE"
+    )]
+    NoImage {
+        /// Name of the image.
+        image: String,
+    },
+    /// The image that an upgrade pinned was deleted.
+    #[error(
+        "the image {image}, which an upgrade selected, is gone; build or load it again, or run `axolotl registry \
+         upgrade start` with another"
+    )]
+    ReleaseGone {
+        /// Tag or id of the image.
+        image: String,
+    },
+    /// The image that an upgrade pinned was deleted, and its tag names an older one.
+    #[error(
+        "{tag} is now an older build than the one that an upgrade selected, which is gone; load that again, or \
+         downgrade with `axolotl registry upgrade start {tag}`"
+    )]
+    OlderImage {
+        /// The tag.
+        tag: String,
+    },
+    /// The volume for the next lease exists already.
+    #[error(
+        "volume {volume} was created by another client; run only one registry for each network"
+    )]
+    LeaseTaken {
+        /// Name of the volume.
+        volume: String,
+    },
+    /// Containers of others have both names that a node's container could have.
+    #[error(
+        "containers named {own} and {long} exist outside network {network}; remove or rename one of \
+         them"
+    )]
+    NamesTaken {
+        /// The short name.
+        own: String,
+        /// The long name.
+        long: String,
+        /// The registry's network.
+        network: String,
+    },
+    /// The answer of the engine could not be understood.
+    #[error("invalid response from the Docker engine: {0}")]
+    Strange(Error),
+}
+
+/// Returns how a process gets access to the engine's socket, which belongs to this group.
+fn remedy(group: &Option<u32>) -> String {
+    group.map_or_else(String::new, |gid| {
+        format!(
+            ", which belongs to group {gid}; join that group, or give the container `--group-add {gid}`"
+        )
+    })
+}
+
+impl EngineError {
+    /// Whether the connection is broken.
+    fn is_disconnected(&self) -> bool {
+        matches!(
+            self,
+            Self::NoSocket { .. } | Self::NotPermitted { .. } | Self::NoAnswer { .. }
+        )
+    }
+
+    /// Whether the container, image, network or volume does not exist.
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, .. })
+    }
+
+    /// Whether a name is taken, or something is in use.
+    pub(super) fn is_conflict(&self) -> bool {
+        matches!(self, Self::Refused { status: 409, .. })
+    }
+
+    /// Whether a port to be published is already in use.
+    pub(super) fn is_port_taken(&self) -> bool {
+        let taken = ["port is already allocated", "address already in use"];
+        matches!(self, Self::Refused { message, .. } if taken.iter().any(|words| message.contains(words)))
+    }
+
+    /// Whether the engine may be carrying out the call nevertheless.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self, Self::Silent { .. })
+    }
+}
+
+impl From<EngineError> for RuntimeFault {
+    fn from(error: EngineError) -> Self {
+        Self::Engine {
+            code: (&error).into(),
+            detail: error.to_string(),
+        }
+    }
+}
+
+/// The engine, connected when needed: it may stop and restart at any time.
+pub(super) struct Engine {
+    host: String,
+    /// Directory with the certificates for TLS.
+    certificates: Option<PathBuf>,
+    client: Mutex<Option<Docker>>,
+}
+
+impl Engine {
+    /// Returns the engine at an address as in `DOCKER_HOST`.
+    pub(super) fn new(host: String, certificates: Option<PathBuf>) -> Self {
+        Self {
+            host,
+            certificates,
+            client: Mutex::default(),
+        }
+    }
+
+    fn kept(&self) -> std::sync::MutexGuard<'_, Option<Docker>> {
+        self.client.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a client for the engine's version of the API.
+    pub(super) async fn client(&self) -> Result<Docker, EngineError> {
+        if let Some(client) = self.kept().clone() {
+            return Ok(client);
+        }
+        let client = self.connect().map_err(|e| self.explain(e))?;
+        let client = self.timed(CALL, client.negotiate_version()).await?;
+        *self.kept() = Some(client.clone());
+        Ok(client)
+    }
+
+    fn connect(&self) -> Result<Docker, Error> {
+        let (host, timeout, version) = (&self.host, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION);
+        if host.starts_with(UNIX) {
+            return Docker::connect_with_unix(host, timeout, version);
+        }
+        if host.starts_with(SSH) {
+            return Docker::connect_with_ssh(host, timeout, version, None);
+        }
+        let Some(directory) = &self.certificates else {
+            return Docker::connect_with_http(host, timeout, version);
+        };
+        // rustls chooses by itself only where one provider is linked. An error means that one is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let [key, own, authority] =
+            ["key.pem", "cert.pem", "ca.pem"].map(|name| directory.join(name));
+        Docker::connect_with_ssl(host, &key, &own, &authority, timeout, version)
+    }
+
+    /// Makes a call with the usual timeout.
+    pub(super) async fn call<T, F>(&self, ask: impl FnOnce(Docker) -> F) -> Result<T, EngineError>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        self.call_within(CALL, ask).await
+    }
+
+    /// Makes a call with a timeout of its own.
+    pub(super) async fn call_within<T, F>(
+        &self,
+        limit: Duration,
+        ask: impl FnOnce(Docker) -> F,
+    ) -> Result<T, EngineError>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let client = self.client().await?;
+        let answer = self.timed(limit, ask(client)).await;
+        if answer.as_ref().is_err_and(EngineError::is_disconnected) {
+            // The engine may come back with another version.
+            *self.kept() = None;
+        }
+        answer
+    }
+
+    /// Returns the image with this name or id, if there is one.
+    pub(super) async fn image(&self, name: &str) -> Result<Option<ImageInspect>, EngineError> {
+        match self
+            .call(|docker| async move { docker.inspect_image(name).await })
+            .await
+        {
+            Err(error) if error.is_missing() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Returns the volumes that have all of these labels, each given as `name` or `name=value`.
+    pub(super) async fn volumes(&self, labels: Vec<String>) -> Result<Vec<Volume>, EngineError> {
+        let options = ListVolumesOptions {
+            filters: Some(HashMap::from([("label".to_owned(), labels)])),
+        };
+        let listed = self.call(|docker| async move { docker.list_volumes(Some(options)).await });
+        Ok(listed.await?.volumes.unwrap_or_default())
+    }
+
+    /// Removes a volume, if it exists.
+    pub(super) async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+        let options = None::<RemoveVolumeOptions>;
+        match self
+            .call(|docker| async move { docker.remove_volume(name, options).await })
+            .await
+        {
+            Err(error) if error.is_missing() => Ok(()),
+            removed => removed,
+        }
+    }
+
+    async fn timed<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, EngineError> {
+        match timeout(limit, call).await {
+            Ok(answer) => answer.map_err(|e| self.explain(e)),
+            Err(_) => Err(EngineError::Silent {
+                host: self.host.clone(),
+                limit,
+            }),
+        }
+    }
+
+    /// Turns an error of the client into one that says what to do.
+    pub(super) fn explain(&self, error: Error) -> EngineError {
+        let host = &self.host;
+        let cause = match error {
+            Error::DockerResponseServerError {
+                status_code,
+                message,
+            } => {
+                return EngineError::Refused {
+                    status: status_code,
+                    message: message.trim().to_owned(),
+                };
+            }
+            Error::SocketNotFoundError(path) => {
+                return EngineError::NoSocket { path };
+            }
+            Error::RequestTimeoutError => {
+                return EngineError::Silent {
+                    host: host.clone(),
+                    limit: Duration::from_secs(CLIENT_TIMEOUT_S),
+                };
+            }
+            Error::HyperLegacyError { .. } | Error::HyperResponseError { .. } => io_cause(&error),
+            Error::IOError { err } => Some((err.kind(), err.to_string())),
+            other => return EngineError::Strange(other),
+        };
+        match cause {
+            Some((io::ErrorKind::PermissionDenied, _)) => {
+                let path = host.strip_prefix(UNIX).unwrap_or(host);
+                EngineError::NotPermitted {
+                    path: path.to_owned(),
+                    group: std::fs::metadata(path).ok().map(|socket| socket.gid()),
+                }
+            }
+            cause => EngineError::NoAnswer {
+                host: host.clone(),
+                cause: cause.map_or_else(|| "the connection broke".to_owned(), |(_, why)| why),
+            },
+        }
+    }
+}
+
+/// Returns the error of the operating system that caused an error of the client.
+fn io_cause(error: &Error) -> Option<(io::ErrorKind, String)> {
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        if let Some(error) = error.downcast_ref::<io::Error>() {
+            return Some((error.kind(), error.to_string()));
+        }
+        cause = error.source();
+    }
+    None
+}

@@ -1,0 +1,79 @@
+//! What an active registry does without being asked.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{FutureExt, future::BoxFuture};
+use reqwest::Url;
+use tokio::{sync::mpsc, task::JoinSet};
+
+use crate::{
+    alerts::{self, AlertSettings},
+    local_lease,
+    reconciler::Reconciler,
+    runtime::{Change, Runtime},
+    service::{Registry, ServiceError},
+    signing::SigningCommand,
+    traces,
+};
+
+/// What the background tasks need.
+pub struct Duties {
+    /// Starts and stops nodes.
+    pub runtime: Arc<dyn Runtime>,
+    /// What the runtime reports.
+    pub changes: mpsc::Receiver<Change>,
+    /// Interval of the reconciler.
+    pub scale_interval: Duration,
+    /// Whether the recovery lease is in the store, which replicas share.
+    pub has_stored_lease: bool,
+    /// Signs records, where the authority key is kept elsewhere.
+    pub signing: Option<SigningCommand>,
+    /// Where alerts go.
+    pub alerts: Option<AlertSettings>,
+    /// The last event from before this start.
+    pub started: u64,
+    /// The collector of traces.
+    pub traces: Option<Url>,
+}
+
+impl Duties {
+    /// Adds the tasks to a set. Boxed, so that they are compiled here and not in the caller.
+    ///
+    /// # Errors
+    /// When the lease cannot be read.
+    pub fn start<'a>(
+        self,
+        registry: &'a Registry,
+        tasks: &'a mut JoinSet<()>,
+    ) -> BoxFuture<'a, Result<(), ServiceError>> {
+        Box::pin(async move {
+            let runtime = self.runtime;
+            // Before the first step of a recovery, which must wait for the lease.
+            if self.has_stored_lease {
+                registry.renew_stored_lease().await?;
+                tasks.spawn(registry.clone().keep_stored_lease().boxed());
+                if runtime.keeps_lease() {
+                    tasks.spawn(local_lease::void(registry.clone(), Arc::clone(&runtime)).boxed());
+                }
+            } else if runtime.keeps_lease() {
+                registry.read_local_lease(None).await?;
+                tasks.spawn(local_lease::keep(registry.clone(), Arc::clone(&runtime)).boxed());
+            }
+            let reconciler =
+                Reconciler::new(registry.clone(), runtime, self.changes, self.scale_interval);
+            tasks.spawn(reconciler.run().boxed());
+            tasks.spawn(registry.clone().watch_deadlines().boxed());
+            tasks.spawn(registry.clone().run_recovery().boxed());
+            if let Some(command) = self.signing {
+                tasks.spawn(registry.clone().sign_records(command).boxed());
+            }
+            if let Some(settings) = self.alerts {
+                tasks.spawn(alerts::run(registry.clone(), settings, self.started).boxed());
+            }
+            if let Some(collector) = self.traces {
+                tasks.spawn(traces::run(registry.clone(), collector).boxed());
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,340 @@
+//! `axolotl bench fill`: makes the data directories of a chain with as many blocks, accounts and slots as wanted, so
+//! that one can measure how the cost of a start, a join or a block grows with them.
+//!
+//! The blocks are executed and written by the node's own packages ([`BlockWriter`]), and certified by the validators'
+//! keys, which lie in the directories. A node cannot tell them from blocks that were voted on. Accounts and slots are
+//! part of the genesis; each block has transactions that change some of them.
+
+mod genesis;
+mod writer;
+
+use std::{
+    fs::{self, File},
+    io::{BufWriter, Write},
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::{
+        Arc,
+        mpsc::{Receiver, sync_channel},
+    },
+    thread,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use alloy_primitives::U256;
+use anyhow::{Context, ensure};
+use axolotl_chain::StorageOptions;
+use axolotl_client::{
+    accounts::{Account, DEV_SECRETS, Fees},
+    options::{self, OutputArgs},
+    output, table,
+};
+use axolotl_common::{
+    KeyPair, Member, NodeId, PublicKey, Round,
+    genesis::{DEFAULT_LEADER_TERM_BLOCKS, DEV_CHAIN_ID},
+};
+use axolotl_ledger::{BlockAttributes, Transaction, TransactionError, Tx};
+use axolotl_storage::{
+    DataDir,
+    files::{create_private_dir, remove_if_there},
+    genesis_file::{GenesisHead, read_genesis},
+};
+use clap::Args;
+use serde_json::json;
+
+pub(super) use self::genesis::account;
+pub use self::writer::BlockWriter;
+use super::treasury::Action;
+
+/// Arguments of `axolotl bench fill`.
+#[derive(Args, Clone, Debug)]
+pub struct FillArgs {
+    /// Number of blocks after the genesis, one per second up to now.
+    #[arg(long, default_value_t = 10_000, value_name = "N")]
+    pub blocks: u64,
+    /// Number of accounts in addition to the ten development accounts.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub accounts: usize,
+    /// Storage slots, shared by ten contracts.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    pub slots: usize,
+    /// Transactions in each block: transfers to the accounts, and writes to the slots.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    pub transactions: usize,
+    /// Data directories of the validators, with their keys; a missing one is created with a new key.
+    #[arg(long, required = true, num_args = 1.., value_name = "DIR")]
+    pub keys: Vec<PathBuf>,
+    /// Public key of the registry that may change the validators.
+    #[arg(long, value_name = "KEY")]
+    pub authority_key: Option<PublicKey>,
+    /// Minimum interval between the blocks that nodes add later [default: none].
+    #[arg(long, value_parser = options::time, value_name = "TIME")]
+    pub min_block_interval: Option<Duration>,
+    /// For tests: size of the block log's segments, so that a short chain has some to prune.
+    #[arg(long, hide = true, default_value_t = StorageOptions::default().segment_bytes)]
+    segment_bytes: u64,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Blocks between two syncs. A node syncs each: it has promised something, and this program has not.
+const SYNC_INTERVAL: u64 = 1_000;
+/// Blocks whose transactions are signed ahead of their execution.
+const SIGNED_AHEAD: usize = 256;
+/// Gas of a write to a slot.
+const STORE_GAS: u64 = 50_000;
+/// Name of the genesis document while it is written.
+const DRAFT: &str = "genesis.draft";
+/// Fees that any block of a filled chain takes.
+const FEES: Fees = Fees {
+    max_fee: 1_000_000_000_000,
+    tip: 1,
+};
+
+/// Makes the chain and prints a summary.
+///
+/// # Errors
+/// When a directory holds a chain already, the genesis is larger than nodes take, or something cannot be written.
+pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
+    let started = Instant::now();
+    let mut validators = Vec::with_capacity(args.keys.len());
+    for (path, number) in args.keys.iter().zip(1..) {
+        validators.push(validator(path, number)?);
+    }
+    let (first, others) = validators
+        .split_first()
+        .context("--keys names no directory")?;
+    let genesis = give_genesis(args, &validators, &first.path().join(DRAFT))?;
+    let hash = genesis.document.hash();
+    // What appears in the directory from here on belongs to the chain, and is the same for every validator.
+    let own = names_in(first.path())?;
+    write_blocks(args, &validators, genesis)?;
+    let names = names_in(first.path())?;
+    let made: Vec<&PathBuf> = names.iter().filter(|name| !own.contains(name)).collect();
+    for other in others {
+        for name in &made {
+            copy(&first.path().join(name), &other.path().join(name))?;
+        }
+    }
+    let seconds = started.elapsed().as_secs_f64();
+    let mut bytes = size_of(&first.genesis_path())?;
+    for name in &made {
+        bytes += size_of(&first.path().join(name))?;
+    }
+    if args.output.json {
+        output::print_json(&json!({
+            "blocks": args.blocks,
+            "accounts": args.accounts,
+            "slots": args.slots,
+            "genesis_hash": hash,
+            "seconds": seconds,
+            "bytes_each": bytes,
+            "validators": validators.iter().map(|data| json!({
+                "data_dir": data.path(),
+                "node_id": data.label(),
+                "peer_id": data.key().public().peer_id(),
+            })).collect::<Vec<_>>(),
+        }))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let facts = table::facts(&[
+        ("Blocks", args.blocks.to_string()),
+        ("Genesis hash", hash.to_string()),
+        (
+            "Time",
+            format!(
+                "{seconds:.1} s, {:.0} blocks per second",
+                args.blocks as f64 / seconds
+            ),
+        ),
+        (
+            "Size",
+            format!("{:.1} MB in each directory", bytes as f64 / 1e6),
+        ),
+    ]);
+    let row = |data: &DataDir| {
+        let label = data.label().map_or_else(String::new, ToString::to_string);
+        [
+            table::plain(data.path().display().to_string()),
+            table::plain(label),
+            table::plain(data.key().public().peer_id()),
+        ]
+    };
+    let rows: Vec<_> = validators.iter().map(row).collect();
+    let rows = table::render(["DIRECTORY", "LABEL", "PEER ID"], &rows, false);
+    output::print(&format!("{facts}\n{rows}"))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Opens the data directory of a validator that has no chain yet.
+fn validator(path: &Path, number: u64) -> anyhow::Result<DataDir> {
+    let mut data = DataDir::open(path)?;
+    ensure!(
+        !data.genesis_path().exists(),
+        "{} already contains a chain: specify a new directory, or one from `axolotl keys init`",
+        path.display()
+    );
+    if data.label().is_none() {
+        data.set_label(NodeId::numbered(number))?;
+    }
+    Ok(data)
+}
+
+/// Makes the genesis document, and gives it to every validator. `draft` is where it is written first.
+fn give_genesis(
+    args: &FillArgs,
+    validators: &[DataDir],
+    draft: &Path,
+) -> anyhow::Result<GenesisHead> {
+    let member = |data: &DataDir| {
+        Some(Member {
+            node_id: data.label()?.clone(),
+            public_key: data.key().public(),
+            volume_id: data.volume_id(),
+        })
+    };
+    let members: Vec<Member> = validators.iter().filter_map(member).collect();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+    let timestamp = now.saturating_sub(args.blocks);
+    let file = File::create(draft).with_context(|| draft.display().to_string())?;
+    let mut text = BufWriter::new(file);
+    let interval = args.min_block_interval.unwrap_or_default();
+    let axolotl = serde_json::from_value(json!({
+        "validators": members,
+        "authorityKey": args.authority_key,
+        "timing": { "minBlockIntervalMs": u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) },
+    }))?;
+    genesis::write(&mut text, &axolotl, timestamp, args.accounts, args.slots)?;
+    text.flush()?;
+    let directory = draft
+        .parent()
+        .context("the draft has no parent directory")?;
+    let genesis = read_genesis(draft, directory)?;
+    for data in validators {
+        data.take_genesis(draft, &genesis)?;
+    }
+    remove_if_there(draft)?;
+    Ok(genesis)
+}
+
+/// Writes the blocks into the directory of the first validator.
+fn write_blocks(
+    args: &FillArgs,
+    validators: &[DataDir],
+    genesis: GenesisHead,
+) -> anyhow::Result<()> {
+    let keys: Vec<KeyPair> = validators.iter().map(|data| data.key().clone()).collect();
+    let options = StorageOptions {
+        segment_bytes: args.segment_bytes,
+        ..StorageOptions::default()
+    };
+    let writer = BlockWriter::open_data(&validators[0], genesis, options)?;
+    let (signed, blocks) = sync_channel(SIGNED_AHEAD);
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            let each = args.transactions as u64;
+            let senders: Vec<Account> = (0..DEV_SECRETS.len()).map(Account::dev).collect();
+            for block in 0..args.blocks {
+                let numbers = block * each..(block + 1) * each;
+                let transactions = numbers.map(|number| transaction(args, &senders, number));
+                // Nobody receives any more when a block could not be written.
+                if signed.send(transactions.collect()).is_err() {
+                    return;
+                }
+            }
+        });
+        append_all(args, &writer, &keys, blocks)
+    })?;
+    writer.close()
+}
+
+/// The transactions of one block.
+type Signed = Result<Vec<Tx>, TransactionError>;
+
+fn append_all(
+    args: &FillArgs,
+    writer: &BlockWriter,
+    keys: &[KeyPair],
+    blocks: Receiver<Signed>,
+) -> anyhow::Result<()> {
+    let tip = writer.chain().tip();
+    let signers = &keys[..tip.validators.quorum()];
+    let bar = output::bar(args.blocks);
+    for (height, transactions) in (1..).zip(blocks) {
+        let term = (height - 1) / DEFAULT_LEADER_TERM_BLOCKS;
+        let leader = &keys[(term % keys.len() as u64) as usize];
+        let attributes = BlockAttributes {
+            timestamp: tip.header.timestamp + height,
+            builder: leader.public(),
+            requests: Vec::new(),
+        };
+        writer
+            .append(attributes, transactions?, Round(0), signers)
+            .context("choose fewer --transactions")?;
+        if height % SYNC_INTERVAL == 0 {
+            writer.publish()?;
+            bar.set_position(height);
+            bar.set_message(format!("blocks, {} s left", bar.eta().as_secs()));
+        }
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+/// Returns transaction `number` of the chain: the senders take turns, and so do a transfer to one of the
+/// accounts and a write to one of the slots.
+fn transaction(args: &FillArgs, senders: &[Account], number: u64) -> Result<Tx, TransactionError> {
+    let place = number as usize;
+    let (sender, nonce) = (
+        &senders[place % senders.len()],
+        number / senders.len() as u64,
+    );
+    let action = if args.slots > 0 && !place.is_multiple_of(2) {
+        let slot = place / 2 % args.slots;
+        let (contract, slot) = (slot % genesis::CONTRACTS, slot / genesis::CONTRACTS);
+        let words = [U256::from(slot), U256::from(number + 2)];
+        let words = words.map(|word| word.to_be_bytes::<32>());
+        Action::call(
+            genesis::contract(contract),
+            words.concat().into(),
+            STORE_GAS,
+        )
+    } else {
+        let to = genesis::account(place / 2 % args.accounts.max(1));
+        Action::transfer(to, U256::ONE)
+    };
+    let signed = action.sign(sender, DEV_CHAIN_ID, nonce, FEES);
+    // Signed right here: the sender need not be recovered.
+    Transaction::from_stored(&signed.raw, sender.address()).map(Arc::new)
+}
+
+fn names_in(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(directory).with_context(|| directory.display().to_string())?;
+    let names = entries.map(|entry| Ok(entry?.file_name().into()));
+    names.collect()
+}
+
+/// Copies a file, or a directory with what is in it.
+fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    if !from.is_dir() {
+        fs::copy(from, to).with_context(|| format!("copying to {}", to.display()))?;
+        return Ok(());
+    }
+    create_private_dir(to)?;
+    for name in names_in(from)? {
+        copy(&from.join(&name), &to.join(&name))?;
+    }
+    Ok(())
+}
+
+/// Returns the bytes of a file, or of a directory with what is in it.
+fn size_of(path: &Path) -> anyhow::Result<u64> {
+    if !path.is_dir() {
+        return Ok(fs::metadata(path)?.len());
+    }
+    let mut bytes = 0;
+    for name in names_in(path)? {
+        bytes += size_of(&path.join(name))?;
+    }
+    Ok(bytes)
+}

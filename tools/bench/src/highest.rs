@@ -1,0 +1,261 @@
+//! `axolotl bench --find-max`: runs the steps of the search for the highest rate, and with `--overload` some beyond it.
+
+use std::{
+    fmt::Write as _,
+    time::{Duration, Instant},
+};
+
+use anyhow::ensure;
+use axolotl_client::{
+    output::{self, Usage},
+    table,
+};
+use serde::Serialize;
+
+use super::{
+    FindGateway, Interrupt, LoadArgs,
+    latency::Percentiles,
+    plot::{Chart, Line, Tick},
+    report::{Pace, Report},
+    run::System,
+    search::{Outcome, Search},
+};
+
+/// A rate is sustained when this share of all transactions is final within `--max-p99`.
+const IN_TIME: f64 = 0.99;
+/// Below this share in time, a rate is not tried once more.
+const OVERLOADED: f64 = 0.9;
+/// Part of the signature limit at which the search for the highest rate starts.
+const FIRST_RATE: f64 = 1.0 / 8.0;
+/// Least transactions of a step of the search: ten may be late, so that one stall of the machine decides nothing.
+const LEAST_OF_STEP: f64 = 1_000.0;
+
+/// Multiples of the highest rate that are offered with `--overload`.
+const OVERLOADS: [f64; 3] = [1.5, 2.0, 3.0];
+
+/// One run of the search for the highest rate.
+#[derive(Clone, Debug, Serialize)]
+pub struct Step {
+    /// Transactions per second.
+    pub rate: f64,
+    /// Share of them that was final within `--max-p99`.
+    pub in_time: f64,
+    /// Final per second.
+    pub finalised_per_s: f64,
+    /// Accepted transactions that were not final after the run, whatever became of them.
+    pub unfinished: usize,
+    /// Latencies until they were final, milliseconds.
+    pub final_ms: Option<Percentiles>,
+    /// Largest resident set of a node on this machine, MB (10^6 bytes).
+    pub node_rss_mb_max: Option<f64>,
+}
+
+/// The highest rate that a system sustains, and how it was found.
+#[derive(Clone, Debug, Serialize)]
+pub struct Highest {
+    /// Transactions per second; `None` when not even one was final in time.
+    pub rate: Option<f64>,
+    /// The time within which 99 % had to be final, milliseconds.
+    pub max_p99_ms: f64,
+    /// The rate over the signature limit.
+    pub of_signature_limit: Option<f64>,
+    /// All runs, in their order.
+    pub steps: Vec<Step>,
+    /// Goodput at three times the highest rate over the largest goodput of all runs, with `--overload`.
+    pub kept_under_overload: Option<f64>,
+    /// The report of the last run at the highest rate.
+    pub report: Option<Report>,
+}
+
+/// Finds the highest rate at which 99 of 100 transactions are final within `--max-p99`.
+///
+/// # Errors
+/// As [`run`].
+pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Result<Highest> {
+    args.pace()?;
+    ensure!(
+        args.rate != Some(0.0),
+        Usage("--find-max starts at --rate: it must be above 0".to_owned())
+    );
+    let mut system = System::prepare(args, gateway_at).await?;
+    let limit = system.limit.transactions_per_s;
+    let mut search = Search::new(args.rate.unwrap_or(limit * FIRST_RATE).round());
+    let max_p99_ms = args.max_p99.as_secs_f64() * 1e3;
+    let mut interrupt = Interrupt::new();
+    let (mut steps, mut best) = (Vec::new(), None);
+    let started = Instant::now();
+    while let Some(rate) = search.next_rate() {
+        let duration = Duration::from_secs_f64(LEAST_OF_STEP / rate).max(args.duration);
+        let report = system
+            .run(args, Pace::Rate(rate), duration, &mut interrupt)
+            .await?;
+        if report.interrupted {
+            break;
+        }
+        let step = Step::new(rate, &report, max_p99_ms);
+        let in_time = step.in_time;
+        search.record(match in_time {
+            share if share >= IN_TIME => Outcome::Sustained,
+            share if share >= OVERLOADED => Outcome::Missed,
+            _ => Outcome::Overloaded,
+        });
+        steps.push(step);
+        if search.highest() == Some(rate) {
+            best = Some(report);
+        }
+        let each = started.elapsed() / u32::try_from(steps.len()).unwrap_or(u32::MAX);
+        let left = each * u32::try_from(search.steps_left()).unwrap_or(u32::MAX);
+        output::note(&format!(
+            "step {}: {rate:.0} per second, {:.1} % final within {max_p99_ms:.0} ms; about {} s left",
+            steps.len(),
+            in_time * 100.0,
+            left.as_secs()
+        ));
+    }
+    let rate = search.highest();
+    let mut kept_under_overload = None;
+    // Not after a search that was ended early.
+    let sustained = rate.filter(|_| args.overload && search.next_rate().is_none());
+    for rate in sustained
+        .iter()
+        .flat_map(|rate| OVERLOADS.map(|times| (rate * times).round()))
+    {
+        let report = system
+            .run(args, Pace::Rate(rate), args.duration, &mut interrupt)
+            .await?;
+        if report.interrupted {
+            kept_under_overload = None;
+            break;
+        }
+        steps.push(Step::new(rate, &report, max_p99_ms));
+        let largest = steps.iter().map(|step| step.finalised_per_s);
+        let largest = largest.fold(f64::MIN_POSITIVE, f64::max);
+        kept_under_overload = Some(report.finalised_per_s / largest);
+        output::note(&format!(
+            "overload: {rate:.0} per second offered, {:.0} final",
+            report.finalised_per_s
+        ));
+    }
+    Ok(Highest {
+        rate,
+        max_p99_ms,
+        kept_under_overload,
+        of_signature_limit: rate.map(|rate| rate / limit),
+        steps,
+        report: best,
+    })
+}
+
+impl Step {
+    fn new(rate: f64, report: &Report, max_p99_ms: f64) -> Self {
+        let nodes = report.processes.iter().filter(|process| process.is_node());
+        Self {
+            rate,
+            in_time: report.in_time(max_p99_ms),
+            finalised_per_s: report.finalised_per_s,
+            unfinished: report.unfinished.count(),
+            final_ms: report.final_ms,
+            node_rss_mb_max: nodes.map(|node| node.rss_mb_max).reduce(f64::max),
+        }
+    }
+}
+
+impl Highest {
+    /// Returns the result as text for people.
+    pub fn text(&self) -> String {
+        let row = |step: &Step| {
+            let latency = |of: fn(&Percentiles) -> f64| {
+                let found = step.final_ms.as_ref().map(of);
+                table::plain(found.map_or("-".to_owned(), |ms| format!("{ms:.1}")))
+            };
+            [
+                table::plain(format!("{:.0}", step.rate)),
+                table::plain(format!("{:.1}", step.finalised_per_s)),
+                table::plain(format!("{:.1} %", step.in_time * 100.0)),
+                latency(|all| all.p50),
+                latency(|all| all.p99),
+                table::plain(step.unfinished.to_string()),
+            ]
+        };
+        let rows: Vec<_> = self.steps.iter().map(row).collect();
+        let headings = [
+            "OFFERED/S",
+            "FINAL/S",
+            "IN TIME",
+            "P50, MS",
+            "P99, MS",
+            "NOT FINAL",
+        ];
+        let mut steps = table::render(headings, &rows, false);
+        if let Some(kept) = self.kept_under_overload {
+            let _ = writeln!(
+                steps,
+                "\nOffered three times the highest rate, the chain keeps {:.0} % of its largest goodput",
+                kept * 100.0
+            );
+        }
+        let limit = self.max_p99_ms;
+        match (self.rate, self.of_signature_limit, &self.report) {
+            (Some(rate), Some(ratio), Some(report)) => format!(
+                "Highest rate with 99 % final within {limit:.0} ms: {rate:.0} per second, {ratio:.2} of the signature limit\n\n\
+                 {steps}\nAt that rate:\n{}",
+                report.text()
+            ),
+            _ => {
+                format!("No rate was found at which 99 % are final within {limit:.0} ms\n\n{steps}")
+            }
+        }
+    }
+
+    /// Returns goodput and latency over the rate, as charts.
+    pub(super) fn charts(&self) -> Vec<Chart> {
+        let mut steps: Vec<&Step> = self.steps.iter().collect();
+        steps.sort_by(|a, b| a.rate.total_cmp(&b.rate));
+        let line = |name: &str, of: fn(&Percentiles) -> f64| Line {
+            name: name.to_owned(),
+            points: steps
+                .iter()
+                .filter_map(|step| Some((step.rate, of(step.final_ms.as_ref()?))))
+                .collect(),
+        };
+        // Rates close to each other would have their labels on top of each other.
+        let apart = steps.last().map_or(1.0, |step| step.rate / 12.0);
+        let mut ticks: Vec<Tick> = vec![(0.0, "0".to_owned())];
+        for step in &steps {
+            if ticks
+                .last()
+                .is_none_or(|(last, _)| step.rate - last >= apart)
+            {
+                ticks.push((step.rate, format!("{:.0}", step.rate)));
+            }
+        }
+        let goodput = |name: &str, of: fn(&Step) -> f64| Line {
+            name: name.to_owned(),
+            points: steps.iter().map(|step| (step.rate, of(step))).collect(),
+        };
+        let chart = |title: &str, up: &str, lines| Chart {
+            title: title.to_owned(),
+            across: "transactions offered per second".to_owned(),
+            ticks: ticks.clone(),
+            up: up.to_owned(),
+            lines,
+        };
+        let rates = vec![
+            goodput("offered", |step| step.rate),
+            goodput("final", |step| step.finalised_per_s),
+        ];
+        let latencies = vec![
+            line("p50", |all| all.p50),
+            line("p99", |all| all.p99),
+            line("longest", |all| all.max),
+        ];
+        vec![
+            chart(
+                "Final transactions, by the rate offered",
+                "per second",
+                rates,
+            ),
+            chart("Latency until final, by the rate offered", "ms", latencies),
+        ]
+    }
+}

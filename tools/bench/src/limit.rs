@@ -1,0 +1,90 @@
+//! The signature limit: how many transactions a second the machine could check if it did nothing else. Every validator
+//! checks the signature of every transaction once, so that no chain whose validators share a machine is faster. A
+//! ratio to this limit can be compared between machines, a rate cannot.
+
+use std::time::{Duration, Instant};
+
+use alloy_consensus::{TxEnvelope, transaction::SignerRecoverable};
+use alloy_eips::eip2718::Decodable2718;
+use alloy_primitives::U256;
+use anyhow::Context;
+use axolotl_client::accounts::{Account, DEV_SECRETS, Fees};
+use serde::Serialize;
+
+/// Time of the measurement.
+const MEASURED: Duration = Duration::from_millis(500);
+
+/// The signature limit of this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub struct SignatureLimit {
+    /// Senders that all cores together recover per second.
+    pub recoveries_per_s: f64,
+    /// Nodes that share these cores; 1 when none is known to run here.
+    pub nodes: usize,
+    /// Transactions per second that so many nodes can check.
+    pub transactions_per_s: f64,
+}
+
+impl SignatureLimit {
+    /// Measures the limit of a machine with so many nodes; takes half a second of all cores.
+    ///
+    /// # Errors
+    /// When the measuring thread ends early.
+    pub(super) async fn measure(nodes: usize) -> anyhow::Result<Self> {
+        let measured = tokio::task::spawn_blocking(recoveries_per_s).await;
+        let recoveries_per_s = measured.context("the signature benchmark exited early")?;
+        let nodes = nodes.max(1);
+        Ok(Self {
+            recoveries_per_s,
+            nodes,
+            transactions_per_s: recoveries_per_s / nodes as f64,
+        })
+    }
+}
+
+fn recoveries_per_s() -> f64 {
+    let signed: Vec<TxEnvelope> = (0..DEV_SECRETS.len())
+        .filter_map(|index| {
+            let (account, fees) = (Account::dev(index), Fees { max_fee: 1, tip: 1 });
+            let signed = account.transfer(1, 0, account.address(), U256::ONE, fees);
+            TxEnvelope::decode_2718_exact(&signed.raw).ok()
+        })
+        .collect();
+    let started = Instant::now();
+    let recover = || {
+        let mut count = 0_usize;
+        while started.elapsed() < MEASURED {
+            count += signed
+                .iter()
+                .filter(|tx| tx.recover_signer().is_ok())
+                .count();
+        }
+        count
+    };
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let count: usize = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(recover)).collect();
+        threads
+            .into_iter()
+            .filter_map(|thread| thread.join().ok())
+            .sum()
+    });
+    count as f64 / started.elapsed().as_secs_f64()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn nodes_share_the_signatures_of_their_machine() {
+        let limit = SignatureLimit::measure(4).await.unwrap();
+        assert!(limit.recoveries_per_s > 100.0, "{limit:?}");
+        let shared = 4.0 * limit.transactions_per_s;
+        assert!(
+            (shared / limit.recoveries_per_s - 1.0).abs() < 1e-9,
+            "{limit:?}"
+        );
+        assert_eq!(SignatureLimit::measure(0).await.unwrap().nodes, 1);
+    }
+}

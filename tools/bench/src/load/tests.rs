@@ -1,0 +1,76 @@
+use alloy_primitives::{Address, B256};
+use serde_json::json;
+
+use super::*;
+use crate::plan::Planned;
+
+/// A load of `count` transactions from `senders` accounts to nodes that do not exist.
+fn load(count: usize, senders: u8, batch: usize) -> Load {
+    let planned = |index: usize| Planned {
+        hash: B256::with_last_byte(index as u8),
+        request: format!("{index}").into_bytes().into(),
+    };
+    let plan = Plan {
+        transactions: (0..count).map(planned).collect(),
+        by_hash: (0..count)
+            .map(|index| (planned(index).hash, index))
+            .collect(),
+        senders: (0..senders).map(Address::with_last_byte).collect(),
+    };
+    let target = |url: &str| {
+        let (url, token) = (url.to_owned(), None);
+        Target::new(&Endpoint { url, token }, Duration::from_secs(1)).unwrap()
+    };
+    Load::new(["http://a", "http://b"].map(target).into(), plan, batch)
+}
+
+#[test]
+fn answers_count_once_for_each_transaction() {
+    let load = load(4, 4, 4);
+    for sender in 0..4 {
+        load.book().take(sender, Instant::now());
+    }
+    let known =
+        json!({"code": -32000, "message": "already known", "data": {"reason": "already_known"}});
+    load.record(&[0], Ok(json!({"id": 0, "error": known})));
+    let refused = json!({"id": 2, "error": {"code": -32000, "message": "nonce too low"}});
+    let answers = json!([{"id": 1, "result": "0x"}, refused, {"id": 1, "result": "0x"}]);
+    load.record(&[1, 2, 3], Ok(answers));
+    assert_eq!(load.book().accepted, 2);
+    assert!(!load.book().is_settled(), "two are accepted, none is final");
+    load.include(&[0, 1]);
+    load.include(&[1]);
+    assert!(load.book().is_settled());
+    let refusals = load.book().refusals.by_reason();
+    assert_eq!(refusals.get("nonce too low (code -32000)"), Some(&1));
+    assert_eq!(refusals.values().sum::<usize>(), 2);
+}
+
+#[test]
+fn those_that_send_together_use_one_node_and_one_request() {
+    let load = load(12, 6, 2);
+    let groups: Vec<usize> = (0..12).map(|index| load.group_of(index)).collect();
+    assert_eq!(groups, [0, 0, 1, 1, 2, 2, 0, 0, 1, 1, 2, 2]);
+    let nodes = load.by_node((0..12).collect());
+    assert_eq!(nodes[&1], [2, 3, 8, 9]);
+    assert_eq!(load.body(&[7]), b"7");
+    assert_eq!(load.body(&[2, 3]), b"[2,3]");
+}
+
+#[test]
+fn requests_are_due_evenly_and_those_of_a_batch_at_once() {
+    let started = Instant::now();
+    let due = |batch, index| {
+        let schedule = Schedule {
+            started,
+            rate: 1_000.0,
+            batch,
+        };
+        (schedule.due(index) - started).as_millis()
+    };
+    assert_eq!([0, 1, 2_500].map(|index| due(1, index)), [0, 1, 2_500]);
+    assert_eq!(
+        [0, 9, 10, 19, 20].map(|index| due(10, index)),
+        [0, 0, 10, 10, 20]
+    );
+}

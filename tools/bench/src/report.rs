@@ -1,0 +1,307 @@
+//! The report of a run.
+
+use std::{collections::BTreeMap, fmt::Write as _};
+
+use axolotl_client::table;
+use serde::Serialize;
+
+use super::{
+    latency::{Latencies, Percentiles},
+    limit::SignatureLimit,
+    plot::{Chart, Line},
+    processes::ProcessUse,
+    reads::ReadReport,
+    subscribers::SubscriberReport,
+    watch::Unfinished,
+    workload::Workload,
+};
+
+/// How transactions were handed in.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Pace {
+    /// An open loop: so many transactions and reads a second, however slow the answers are.
+    Rate(f64),
+    /// A closed loop: so many transactions in flight, the next when one is final.
+    InFlight(usize),
+}
+
+impl std::fmt::Display for Pace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Rate(rate) => write!(f, "{rate:.0} per second"),
+            Self::InFlight(count) => write!(f, "{count} in flight"),
+        }
+    }
+}
+
+/// The report of a run.
+#[derive(Clone, Debug, Serialize)]
+pub struct Report {
+    /// Version of this program.
+    pub version: &'static str,
+    /// Chain measured.
+    pub chain_id: u64,
+    /// Nodes that transactions were handed to.
+    pub rpc_urls: Vec<String>,
+    /// What the transactions did.
+    pub workload: Workload,
+    /// How they were handed in.
+    pub pace: Pace,
+    /// How long they were handed in, seconds.
+    pub duration_s: f64,
+    /// Whether the run was ended early.
+    pub interrupted: bool,
+    /// Accounts that sent.
+    pub senders: usize,
+    /// Requests to accept a transaction; a refused transaction is offered again.
+    pub offered: usize,
+    /// Transactions accepted by a node.
+    pub accepted: usize,
+    /// Of them, final.
+    pub finalised: usize,
+    /// What became of the others.
+    pub unfinished: Unfinished,
+    /// Offered per second.
+    pub offered_per_s: f64,
+    /// Goodput: final while transactions were handed in, per second.
+    pub finalised_per_s: f64,
+    /// The same in millions of gas per second.
+    pub mgas_per_s: f64,
+    /// What this machine could check.
+    pub signature_limit: SignatureLimit,
+    /// Goodput over the signature limit.
+    pub of_signature_limit: f64,
+    /// From the moment a transaction was due until a node had accepted it, milliseconds.
+    pub accepted_ms: Option<Percentiles>,
+    /// From the moment a transaction was due until its block was seen, milliseconds.
+    pub final_ms: Option<Percentiles>,
+    /// Reads that were mixed in.
+    pub reads: Option<ReadReport>,
+    /// WebSocket clients that were connected meanwhile.
+    pub subscribers: Option<SubscriberReport>,
+    /// Blocks made meanwhile.
+    pub blocks: usize,
+    /// Most transactions of the run in one block.
+    pub transactions_in_block_max: usize,
+    /// By how much the bench itself was late at worst; large values mean that the machine, or the
+    /// bench, was the limit.
+    pub late_ms_max: f64,
+    /// Receipts fetched and checked.
+    pub receipts_checked: usize,
+    /// Of them, missing or of a failed transaction.
+    pub receipts_bad: usize,
+    /// Requests that were refused, by reason.
+    pub refusals: BTreeMap<String, usize>,
+    /// CPU and memory of registry, nodes and the gateway in use, if they run on this machine, and of the bench.
+    pub processes: Vec<ProcessUse>,
+    /// For the plot, and for the share that was final in time.
+    #[serde(skip)]
+    pub(super) latencies: [Latencies; 2],
+}
+
+/// A row of percentiles.
+fn percentiles(name: &str, found: Option<Percentiles>) -> Option<[table::Cell; 6]> {
+    let Percentiles {
+        p50,
+        p90,
+        p99,
+        p999,
+        max,
+    } = found?;
+    let cell = |ms: f64| table::plain(format!("{ms:.1}"));
+    let name = table::plain(name);
+    Some([name, cell(p50), cell(p90), cell(p99), cell(p999), cell(max)])
+}
+
+impl Report {
+    /// Whether everything accepted is final, every checked receipt is good, and no subscriber missed anything. After a run that was ended early,
+    /// transactions may still be pending.
+    pub fn is_clean(&self) -> bool {
+        let pending = if self.interrupted {
+            self.unfinished.pending
+        } else {
+            0
+        };
+        let subscribers = self.subscribers.as_ref();
+        self.unfinished.count() == pending
+            && self.receipts_bad == 0
+            && subscribers.is_none_or(SubscriberReport::is_clean)
+    }
+
+    /// Returns the share of all offered transactions that were final within so many milliseconds after they were due,
+    /// 0 to 1.
+    pub(super) fn in_time(&self, limit_ms: f64) -> f64 {
+        let [_, until_final] = &self.latencies;
+        until_final.count_within(limit_ms) as f64 / self.offered.max(1) as f64
+    }
+
+    /// Returns the latency over the percentile, as a chart.
+    pub(super) fn chart(&self) -> Chart {
+        let names = ["accepted", "final"];
+        let lines = names.iter().zip(&self.latencies);
+        let ticks = ["0", "90", "99", "99.9", "99.99", "99.999"];
+        let end = self.latencies[1]
+            .curve()
+            .last()
+            .map_or(1.0, |(x, _)| x.ceil());
+        Chart {
+            title: format!(
+                "Latency at {:.0} transactions per second ({})",
+                self.finalised_per_s, self.workload
+            ),
+            across: "percentile".to_owned(),
+            ticks: (0..=end as usize)
+                .zip(ticks)
+                .map(|(place, label)| (place as f64, label.to_owned()))
+                .collect(),
+            up: "ms".to_owned(),
+            lines: lines
+                .map(|(name, latencies)| Line {
+                    name: (*name).to_owned(),
+                    points: latencies.curve(),
+                })
+                .collect(),
+        }
+    }
+
+    /// Returns the report as text for people.
+    pub fn text(&self) -> String {
+        let mut facts = vec![
+            (
+                "Load",
+                format!(
+                    "{}, {} for {:.1} s, {} senders, {} nodes of chain {}",
+                    self.workload,
+                    self.pace,
+                    self.duration_s,
+                    self.senders,
+                    self.rpc_urls.len(),
+                    self.chain_id
+                ),
+            ),
+            (
+                "Offered",
+                format!("{} ({:.1} per second)", self.offered, self.offered_per_s),
+            ),
+            ("Accepted", self.accepted.to_string()),
+            (
+                "Final",
+                format!(
+                    "{} ({:.1} finalised per second while they were offered, {:.1} Mgas/s)",
+                    self.finalised, self.finalised_per_s, self.mgas_per_s
+                ),
+            ),
+            ("Signature limit", self.limit_text()),
+            (
+                "Blocks",
+                format!(
+                    "{} (at most {} transactions in one)",
+                    self.blocks, self.transactions_in_block_max
+                ),
+            ),
+            (
+                "Receipts",
+                format!(
+                    "{} checked, {} missing or failed",
+                    self.receipts_checked, self.receipts_bad
+                ),
+            ),
+        ];
+        if let Some(reads) = &self.reads {
+            let failed: usize = reads.failed.values().sum();
+            let rate = reads.asked as f64 / self.duration_s.max(f64::MIN_POSITIVE);
+            let text = format!("{} ({rate:.1} per second), {failed} failed", reads.asked);
+            facts.push(("Reads", text));
+        }
+        if let Some(subscribers) = &self.subscribers {
+            facts.push(("Subscribers", subscribers.text()));
+        }
+        if self.late_ms_max >= 100.0 {
+            let late = self.late_ms_max;
+            facts.push((
+                "Note",
+                format!(
+                    "the bench itself was up to {late:.0} ms late; this machine is at its limit"
+                ),
+            ));
+        }
+        if self.interrupted {
+            facts.push(("Note", "the run was interrupted".to_owned()));
+        }
+        let mut text = table::facts(&facts);
+        self.write_tables(&mut text);
+        self.write_failures(&mut text);
+        text
+    }
+
+    fn limit_text(&self) -> String {
+        let SignatureLimit {
+            recoveries_per_s,
+            nodes,
+            transactions_per_s,
+        } = self.signature_limit;
+        let ratio = self.of_signature_limit;
+        format!(
+            "{transactions_per_s:.0} transactions per second ({recoveries_per_s:.0} checks, {nodes} on this machine); reached {ratio:.2} of it"
+        )
+    }
+
+    fn write_tables(&self, text: &mut String) {
+        let mut rows = Vec::new();
+        rows.extend(percentiles("accepted", self.accepted_ms));
+        rows.extend(percentiles("final", self.final_ms));
+        for (method, latencies) in self.reads.iter().flat_map(|reads| &reads.latency_ms) {
+            rows.extend(percentiles(method, Some(*latencies)));
+        }
+        let delay = self.subscribers.as_ref().and_then(|all| all.delay_ms);
+        rows.extend(percentiles("block to frame", delay));
+        if !rows.is_empty() {
+            let headings = ["LATENCY, MS", "P50", "P90", "P99", "P99.9", "MAX"];
+            let _ = write!(text, "\n{}", table::render(headings, &rows, false));
+        }
+        let process = |process: &ProcessUse| {
+            let each = process.cpu_us_per_transaction;
+            [
+                table::plain(&process.name),
+                table::plain(format!("{:.1} %", process.cpu_percent)),
+                table::plain(each.map_or("-".to_owned(), |us| format!("{us:.0} us"))),
+                table::plain(format!("{:.1} MB", process.rss_mb_max)),
+                table::plain(process.pid.to_string()),
+            ]
+        };
+        let rows: Vec<_> = self.processes.iter().map(process).collect();
+        let headings = ["PROCESS", "CPU", "PER TRANSACTION", "MEMORY", "PID"];
+        let _ = write!(text, "\n{}", table::render(headings, &rows, false));
+    }
+
+    fn write_failures(&self, text: &mut String) {
+        let reads = self.reads.iter().flat_map(|reads| &reads.failed);
+        let cut = self.subscribers.iter().flat_map(|all| &all.cut);
+        let refusals = self.refusals.iter().map(|failure| ("refused", failure));
+        let reads = reads.map(|failure| ("failed read", failure));
+        let cut = cut.map(|failure| ("CUT SUBSCRIBER", failure));
+        for (what, (why, count)) in refusals.chain(reads).chain(cut) {
+            let _ = writeln!(text, "{what}: {count} x {why}");
+        }
+        let Unfinished {
+            pending,
+            dropped,
+            unknown,
+        } = &self.unfinished;
+        for (why, count) in dropped {
+            let _ = writeln!(text, "NOT FINAL: {count} accepted and dropped: {why}");
+        }
+        for (count, what) in [
+            (pending, "in the pools"),
+            (unknown, "of nodes that do not respond"),
+        ] {
+            if *count > 0 {
+                let _ = writeln!(
+                    text,
+                    "NOT FINAL: {count} accepted, {what}; see `axolotl status`"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The accounts that pay for a run: they fund its senders, and create and prepare its contracts.
+
+use std::{path::Path, time::Duration};
+
+use alloy_consensus::TxEip1559;
+use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
+use anyhow::{Context, anyhow, bail, ensure};
+use axolotl_client::{
+    accounts::{Account, DEV_SECRETS, Fees, Signed, TRANSFER_GAS},
+    json_rpc::{JsonRpc, ReceiptSummary, RpcError},
+};
+use axolotl_service::user_file;
+use serde_json::json;
+
+/// Most transactions of one payer in the pool at a time. With all development accounts, 160 of the largest (16 KiB of
+/// JSON) stay below the 5 MiB that a node reads in one request.
+const WINDOW: usize = 16;
+/// Timeout for the receipts of one window.
+const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval at which receipts are asked for.
+const RECEIPT_POLL: Duration = Duration::from_millis(10);
+/// Factor by which the base fee may rise during a run.
+const BASE_FEE_HEADROOM: u128 = 20;
+/// Most of the fee that goes to the builder, wei per gas.
+const MAX_TIP: u128 = 1_000_000_000;
+
+/// A transaction without sender, nonce and fees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Action {
+    /// The account that is paid or called, or the creation of a contract.
+    pub(super) to: TxKind,
+    /// Wei.
+    pub(super) value: U256,
+    /// Call data, or creation code.
+    pub(super) input: Bytes,
+    /// Gas limit.
+    pub(super) gas: u64,
+}
+
+impl Action {
+    /// Returns a transfer of so many wei.
+    pub(super) fn transfer(to: Address, value: U256) -> Self {
+        Self {
+            to: TxKind::Call(to),
+            value,
+            input: Bytes::new(),
+            gas: TRANSFER_GAS,
+        }
+    }
+
+    /// Returns the call of a contract.
+    pub(super) fn call(contract: Address, input: Bytes, gas: u64) -> Self {
+        Self {
+            to: TxKind::Call(contract),
+            value: U256::ZERO,
+            input,
+            gas,
+        }
+    }
+
+    /// Returns the creation of a contract.
+    pub(super) fn create(code: Bytes, gas: u64) -> Self {
+        Self {
+            to: TxKind::Create,
+            value: U256::ZERO,
+            input: code,
+            gas,
+        }
+    }
+
+    /// Returns the most that it can cost, wei.
+    pub(super) fn max_cost(&self, fees: Fees) -> U256 {
+        U256::from(self.gas) * U256::from(fees.max_fee) + self.value
+    }
+
+    /// Returns the transaction of this account.
+    pub(super) fn sign(self, account: &Account, chain_id: u64, nonce: u64, fees: Fees) -> Signed {
+        account.sign(TxEip1559 {
+            chain_id,
+            nonce,
+            gas_limit: self.gas,
+            max_fee_per_gas: fees.max_fee,
+            max_priority_fee_per_gas: fees.tip,
+            to: self.to,
+            value: self.value,
+            input: self.input,
+            ..TxEip1559::default()
+        })
+    }
+}
+
+struct Payer {
+    account: Account,
+    nonce: u64,
+    balance: U256,
+}
+
+/// The payers of a run, and what they have left.
+pub(super) struct Treasury {
+    node: JsonRpc,
+    pub(super) chain_id: u64,
+    pub(super) fees: Fees,
+    payers: Vec<Payer>,
+}
+
+/// Returns the development accounts, or the one whose key is in a file.
+fn accounts(key_file: Option<&Path>) -> anyhow::Result<Vec<Account>> {
+    let Some(path) = key_file else {
+        return Ok((0..DEV_SECRETS.len()).map(Account::dev).collect());
+    };
+    let text = user_file::read(path)
+        .with_context(|| format!("cannot read --funder-key-file {}", path.display()))?;
+    let secret: Option<B256> = text.trim().parse().ok();
+    let account = secret.and_then(|secret| Account::from_secret(&secret.0));
+    let account = account.ok_or_else(|| {
+        anyhow!(
+            "--funder-key-file {}: expected a secret key of 64 hexadecimal digits",
+            path.display()
+        )
+    })?;
+    Ok(vec![account])
+}
+
+impl Treasury {
+    /// Reads what the development accounts have, or the account whose key is in `key_file`.
+    ///
+    /// # Errors
+    /// When the file holds no key, or the node does not answer.
+    pub(super) async fn open(
+        node: &JsonRpc,
+        chain_id: u64,
+        key_file: Option<&Path>,
+    ) -> anyhow::Result<Self> {
+        let base_fee = node.latest_block().await?.base_fee;
+        let mut payers = Vec::new();
+        for account in accounts(key_file)? {
+            payers.push(Payer {
+                nonce: node.pending_nonce(account.address()).await?,
+                balance: node.balance(account.address()).await?,
+                account,
+            });
+        }
+        payers.sort_by_key(|payer| std::cmp::Reverse(payer.balance));
+        Ok(Self {
+            node: node.clone(),
+            chain_id,
+            fees: Fees {
+                max_fee: base_fee * BASE_FEE_HEADROOM,
+                tip: base_fee.min(MAX_TIP),
+            },
+            payers,
+        })
+    }
+
+    /// Sends all of these, a window at a time from each payer, and waits until they are final. Returns for each the
+    /// address of the contract that it makes, if it makes one.
+    ///
+    /// # Errors
+    /// When nobody can pay for one, or one is refused, fails or is not final in time.
+    pub(super) async fn send(&mut self, actions: Vec<Action>) -> anyhow::Result<Vec<Address>> {
+        let mut created = Vec::with_capacity(actions.len());
+        let mut waiting = actions.into_iter().peekable();
+        while let Some(next) = waiting.peek() {
+            let cost = next.max_cost(self.fees);
+            let mut window = Vec::new();
+            for payer in &mut self.payers {
+                for _ in 0..WINDOW {
+                    let affordable = |action: &Action| action.max_cost(self.fees) <= payer.balance;
+                    let Some(action) = waiting.next_if(affordable) else {
+                        break;
+                    };
+                    let from = payer.account.address();
+                    payer.balance -= action.max_cost(self.fees);
+                    created.push(from.create(payer.nonce));
+                    let signed = action.sign(&payer.account, self.chain_id, payer.nonce, self.fees);
+                    window.push((from, signed));
+                    payer.nonce += 1;
+                }
+            }
+            ensure!(
+                !window.is_empty(),
+                "no account has the {cost} wei that one sender or contract of this run needs: use a chain with the \
+                 development genesis, specify a funded account with --funder-key-file, or make the run shorter"
+            );
+            send_and_wait(&self.node, &window)
+                .await
+                .context("preparing the senders and contracts")?;
+        }
+        Ok(created)
+    }
+}
+
+async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::Result<()> {
+    let raw: Vec<_> = window
+        .iter()
+        .map(|(_, signed)| json!([signed.raw]))
+        .collect();
+    let answers = node.batch("eth_sendRawTransaction", &raw).await?;
+    for ((from, _), answer) in window.iter().zip(answers) {
+        if let Err(error @ RpcError::Refused { .. }) = answer {
+            bail!("{from}: {error}. Does another program send from this account? Then run again.");
+        }
+        answer?;
+    }
+    let mut hashes: Vec<B256> = window.iter().map(|(_, signed)| signed.hash).collect();
+    let deadline = tokio::time::Instant::now() + WINDOW_TIMEOUT;
+    loop {
+        let receipts = node.receipts(&hashes).await?;
+        let failed =
+            |receipt: &Option<ReceiptSummary>| receipt.as_ref().is_some_and(|r| !r.success);
+        if let Some(place) = receipts.iter().position(failed) {
+            bail!("transaction {} failed in its block", hashes[place]);
+        }
+        // A receipt may have hundreds of logs: each is fetched once.
+        let mut receipts = receipts.iter();
+        hashes.retain(|_| receipts.next().is_none_or(Option::is_none));
+        if hashes.is_empty() {
+            return Ok(());
+        }
+        ensure!(
+            tokio::time::Instant::now() < deadline,
+            "{} of {} transactions have no receipt after {} s; is the chain producing blocks? See `axolotl status`",
+            hashes.len(),
+            window.len(),
+            WINDOW_TIMEOUT.as_secs()
+        );
+        tokio::time::sleep(RECEIPT_POLL).await;
+    }
+}

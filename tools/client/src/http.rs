@@ -1,0 +1,64 @@
+//! HTTP clients of the commands.
+
+use std::{net::SocketAddr, time::Duration};
+
+use axolotl_service::{
+    bearer::BearerToken,
+    http_client::{ServerFault, Trust, trusting},
+};
+use reqwest::{
+    Client, Response, StatusCode,
+    header::{AUTHORIZATION, HeaderMap},
+};
+
+/// Returns an HTTP client for addresses of this system, which ignores the proxy of the environment.
+pub fn http_client(timeout: Duration) -> reqwest::Result<Client> {
+    client_of(Trust::System, None, timeout)
+}
+
+/// As [`http_client`], with trust in these servers, which are shown the token.
+pub fn client_of(
+    trust: Trust,
+    token: Option<&BearerToken>,
+    timeout: Duration,
+) -> reqwest::Result<Client> {
+    let mut headers = HeaderMap::new();
+    headers.extend(token.map(|token| (AUTHORIZATION, token.header())));
+    let client = trusting(trust).no_proxy().default_headers(headers);
+    client.timeout(timeout).build()
+}
+
+/// Asks a server of this machine, by https if it has a certificate. Returns the address that was used, too.
+pub async fn ask_here(
+    http: &Client,
+    at: SocketAddr,
+    path: &str,
+) -> (String, reqwest::Result<Response>) {
+    let url = format!("http://{at}{path}");
+    let plain = http.get(&url).send().await;
+    // What a port that speaks TLS answers to plain HTTP.
+    let refuses = |answer: &Response| answer.status() == StatusCode::BAD_REQUEST;
+    if !plain.as_ref().is_ok_and(refuses) {
+        return (url, plain);
+    }
+    let url = format!("https://{at}{path}");
+    let answer = http.get(&url).send().await;
+    (url, answer)
+}
+
+/// Formats a failed call in one line: reqwest's own text names only the outermost cause.
+pub fn cause(error: &reqwest::Error) -> String {
+    if let Some(fault) = ServerFault::behind(error) {
+        return fault.to_string();
+    }
+    let mut text = error.to_string();
+    let mut source = std::error::Error::source(error);
+    while let Some(inner) = source {
+        let inner_text = inner.to_string();
+        if !text.contains(&inner_text) {
+            text = format!("{text}: {inner_text}");
+        }
+        source = inner.source();
+    }
+    text
+}

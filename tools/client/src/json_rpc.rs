@@ -1,0 +1,511 @@
+//! The JSON-RPC client of the commands and the cluster tests: alloy's, with errors that say what a person can do about
+//! them.
+//!
+//! Every call goes through the same two types, `Value` to `Value`: alloy's provider, generic in each, takes longer to
+//! compile than all commands together.
+
+use std::time::Duration;
+
+use alloy_eips::BlockNumberOrTag;
+use alloy_primitives::{Address, B256, Bytes, U64, U128, U256};
+use alloy_rpc_client::{BatchRequest, RpcClient};
+use alloy_rpc_types_eth::{Block, TransactionReceipt, TransactionRequest};
+use alloy_transport::{RpcError as Fault, TransportError, TransportErrorKind};
+use anyhow::Context;
+use axolotl_common::{
+    PublicKey,
+    head_mark::{HEAD_HEADER, HeadMark},
+    text::printable,
+};
+use axolotl_service::{
+    bearer::BearerToken,
+    http_client::{ServerFault, Trust},
+};
+use reqwest::header::HeaderValue;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json, value::RawValue};
+
+/// Where a node or a gateway answers.
+#[derive(Clone, Debug)]
+pub struct Endpoint {
+    /// Address.
+    pub url: String,
+    /// Token that callers must show, if they must.
+    pub token: Option<BearerToken>,
+}
+
+impl Endpoint {
+    /// Returns an HTTP client for this place alone: it shows the token with each request.
+    pub fn http_client(&self, timeout: Duration) -> reqwest::Result<reqwest::Client> {
+        crate::http::client_of(Trust::System, self.token.as_ref(), timeout)
+    }
+}
+
+/// A client of one node. Cloning shares its connections.
+#[derive(Clone, Debug)]
+pub struct JsonRpc {
+    node: RpcClient,
+    url: String,
+}
+
+/// Why a call gave no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RpcError {
+    /// No answer: connection refused, timeout, not HTTP 200.
+    #[error("{url} is unreachable: {why}")]
+    Unreachable {
+        /// Address of the node.
+        url: String,
+        /// The HTTP client's explanation.
+        why: String,
+        /// Whether nothing listens at the address, or nothing answers.
+        is_silent: bool,
+    },
+    /// The node refused, with this message.
+    #[error("{message} (code {code})")]
+    Refused {
+        /// JSON-RPC error code.
+        code: i64,
+        /// Message of the node.
+        message: String,
+        /// Stable code of the reason for refusing a transaction.
+        reason: Option<String>,
+    },
+    /// The answer does not have the form that the method requires.
+    #[error("{method} returned an unexpected response: {answer}")]
+    Unexpected {
+        /// Name of the method.
+        method: String,
+        /// The beginning of the answer.
+        answer: String,
+    },
+}
+
+/// The parts of a block that the commands and tests use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockSummary {
+    /// Height of the block.
+    pub number: u64,
+    /// Hash of the block.
+    pub hash: B256,
+    /// Hash of the parent block.
+    pub parent: B256,
+    /// Seconds since 1970.
+    pub timestamp: u64,
+    /// Base fee, wei per gas.
+    pub base_fee: u128,
+    /// Gas that its transactions used.
+    pub gas_used: u64,
+    /// Validator that built the block; `None` for the genesis.
+    pub builder: Option<PublicKey>,
+    /// State root after the block.
+    pub state_root: B256,
+    /// Hashes of the block's transactions.
+    pub transactions: Vec<B256>,
+}
+
+/// The parts of a receipt that the commands and tests use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceiptSummary {
+    /// Whether execution succeeded.
+    pub success: bool,
+    /// Height of the block.
+    pub block_number: u64,
+    /// Hash of the block.
+    pub block_hash: B256,
+}
+
+/// Longest part of an unexpected answer that is shown.
+const SHOWN_ANSWER_CHARS: usize = 200;
+
+impl JsonRpc {
+    /// Returns a client of the node at `url`; no call takes longer than `timeout`.
+    ///
+    /// # Errors
+    /// When the URL is invalid, or the HTTP client cannot be set up.
+    pub fn new(url: &str, timeout: Duration) -> anyhow::Result<Self> {
+        Self::over(crate::http::http_client(timeout)?, url)
+    }
+
+    /// As [`Self::new`], for one that may ask for a token.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn at(endpoint: &Endpoint, timeout: Duration) -> anyhow::Result<Self> {
+        Self::over(endpoint.http_client(timeout)?, &endpoint.url)
+    }
+
+    /// Returns a client of the node at `url` that uses these connections.
+    pub fn over(http: reqwest::Client, url: &str) -> anyhow::Result<Self> {
+        let parsed = url
+            .parse()
+            .with_context(|| format!("{url}: not a URL; expected http://host:port"))?;
+        Ok(Self {
+            node: RpcClient::new_http_with_client(http, parsed),
+            url: url.trim_end_matches('/').to_owned(),
+        })
+    }
+
+    /// Returns the address of the node.
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+
+    fn error(&self, method: &str, fault: TransportError) -> RpcError {
+        let (why, is_silent) = match fault {
+            Fault::ErrorResp(refusal) => {
+                return refused(refusal.code, &refusal.message, refusal.data.as_deref());
+            }
+            Fault::DeserError { text, .. } => return unexpected(method, &text),
+            Fault::Transport(TransportErrorKind::Custom(cause)) => {
+                match cause.downcast_ref::<reqwest::Error>() {
+                    Some(http) if ServerFault::behind(http) == Some(ServerFault::OtherCa) => {
+                        let why = "its certificate comes from a CA that is not trusted here; for a private CA, set SSL_CERT_FILE";
+                        (why.to_owned(), false)
+                    }
+                    Some(http) => (
+                        crate::http::cause(http),
+                        http.is_connect() || http.is_timeout(),
+                    ),
+                    None => (cause.to_string(), false),
+                }
+            }
+            Fault::Transport(other) => (other.to_string(), false),
+            other => return unexpected(method, &other.to_string()),
+        };
+        RpcError::Unreachable {
+            url: self.url.clone(),
+            why,
+            is_silent,
+        }
+    }
+
+    /// Calls a method; returns the node's result, unchanged.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn call(&self, method: &'static str, params: Value) -> Result<Value, RpcError> {
+        let answer = self.node.request(method, params).await;
+        answer.map_err(|fault| self.error(method, fault))
+    }
+
+    /// Calls a method, and parses its result.
+    pub async fn get<T: DeserializeOwned>(
+        &self,
+        method: &'static str,
+        params: Value,
+    ) -> Result<T, RpcError> {
+        let answer = self.call(method, params).await?;
+        decoded(method, &answer)
+    }
+
+    /// Calls one method with each of several parameters in one request; returns the results in their order.
+    ///
+    /// # Errors
+    /// When the batch as a whole failed.
+    pub async fn batch(
+        &self,
+        method: &'static str,
+        params: &[Value],
+    ) -> Result<Vec<Result<Value, RpcError>>, RpcError> {
+        let error = |fault| self.error(method, fault);
+        let mut batch = BatchRequest::new(&self.node);
+        let mut answers = Vec::with_capacity(params.len());
+        for params in params {
+            answers.push(batch.add_call(method, params).map_err(error)?);
+        }
+        batch.send().await.map_err(error)?;
+        let mut results = Vec::with_capacity(answers.len());
+        for answer in answers {
+            results.push(answer.await.map_err(error));
+        }
+        Ok(results)
+    }
+
+    /// Returns the chain's EIP-155 id.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn chain_id(&self) -> Result<u64, RpcError> {
+        self.get::<U64>("eth_chainId", json!([]))
+            .await
+            .map(|id| id.to())
+    }
+
+    /// Returns the height of the head.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn block_number(&self) -> Result<u64, RpcError> {
+        let height = self.get::<U64>("eth_blockNumber", json!([])).await;
+        height.map(|height| height.to())
+    }
+
+    /// Returns the height of the lowest block that the node has.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn oldest_block(&self) -> Result<u64, RpcError> {
+        let method = "eth_capabilities";
+        let answer = self.call(method, json!([])).await?;
+        let oldest = U64::deserialize(&answer["blocks"]["oldestBlock"]);
+        let oldest = oldest.map_err(|_| unexpected(method, &answer.to_string()))?;
+        Ok(oldest.to())
+    }
+
+    /// Returns how many transactions an account has sent, including those in the pool.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn pending_nonce(&self, address: Address) -> Result<u64, RpcError> {
+        self.nonce_at(address, BlockNumberOrTag::Pending).await
+    }
+
+    /// Returns how many transactions of an account are final.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn nonce(&self, address: Address) -> Result<u64, RpcError> {
+        self.nonce_at(address, BlockNumberOrTag::Latest).await
+    }
+
+    async fn nonce_at(&self, address: Address, block: BlockNumberOrTag) -> Result<u64, RpcError> {
+        let method = "eth_getTransactionCount";
+        let nonce = self.get::<U64>(method, json!([address, block])).await;
+        nonce.map(|nonce| nonce.to())
+    }
+
+    /// Returns the balance of an account, wei.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn balance(&self, address: Address) -> Result<U256, RpcError> {
+        let block = BlockNumberOrTag::Latest;
+        self.get("eth_getBalance", json!([address, block])).await
+    }
+
+    /// Returns the suggested payment to the builder, wei per gas.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn priority_fee(&self) -> Result<u128, RpcError> {
+        let fee = self
+            .get::<U128>("eth_maxPriorityFeePerGas", json!([]))
+            .await;
+        fee.map(|fee| fee.to())
+    }
+
+    /// Returns the gas that a transaction needs.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn estimate_gas(&self, transaction: TransactionRequest) -> Result<u64, RpcError> {
+        let gas = self
+            .get::<U64>("eth_estimateGas", json!([transaction]))
+            .await;
+        gas.map(|gas| gas.to())
+    }
+
+    /// Returns the node's result of `method` for a hash, unchanged; `None` when there is none.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn by_hash(
+        &self,
+        method: &'static str,
+        hash: B256,
+    ) -> Result<Option<Value>, RpcError> {
+        let answer = self.call(method, json!([hash])).await?;
+        Ok((!answer.is_null()).then_some(answer))
+    }
+
+    /// Sends a signed transaction.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn send_raw(&self, raw: &Bytes) -> Result<(), RpcError> {
+        let sent = self.call("eth_sendRawTransaction", json!([raw])).await;
+        sent.map(drop)
+    }
+
+    /// Returns the block at a height, if there is one.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn block(&self, number: u64) -> Result<Option<BlockSummary>, RpcError> {
+        self.block_at(number.into()).await
+    }
+
+    /// Returns the blocks from a height on, at most `count`, as far as the chain goes.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn blocks(&self, first: u64, count: u64) -> Result<Vec<BlockSummary>, RpcError> {
+        let method = "eth_getBlockByNumber";
+        let heights = (first..first + count).map(BlockNumberOrTag::from);
+        let params: Vec<Value> = heights.map(|height| json!([height, false])).collect();
+        let mut blocks = Vec::new();
+        for answer in self.batch(method, &params).await? {
+            match decoded::<Option<Block>>(method, &answer?)? {
+                Some(block) => blocks.push(block.into()),
+                None => break,
+            }
+        }
+        Ok(blocks)
+    }
+
+    /// Returns the block at the height of a head that is to come. A node of this chain answers when it has that head,
+    /// and refuses after half a second; another one answers at once.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn next_block(&self, head: HeadMark) -> Result<Option<BlockSummary>, RpcError> {
+        let method = "eth_getBlockByNumber";
+        let mark = HeaderValue::from_str(&head.to_string()).expect("a mark has digits and dots");
+        let params = json!([U64::from(head.height()), false]);
+        let call = self.node.request(method, params).map_meta(|mut meta| {
+            meta.headers_mut().insert(HEAD_HEADER, mark);
+            meta
+        });
+        let answer: Value = call.await.map_err(|fault| self.error(method, fault))?;
+        let block: Option<Block> = decoded(method, &answer)?;
+        Ok(block.map(Into::into))
+    }
+
+    /// Returns the newest block.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn latest_block(&self) -> Result<BlockSummary, RpcError> {
+        let block = self.block_at(BlockNumberOrTag::Latest).await?;
+        block.ok_or_else(|| unexpected("eth_getBlockByNumber", "null"))
+    }
+
+    async fn block_at(&self, tag: BlockNumberOrTag) -> Result<Option<BlockSummary>, RpcError> {
+        let method = "eth_getBlockByNumber";
+        let block = self
+            .get::<Option<Block>>(method, json!([tag, false]))
+            .await?;
+        Ok(block.map(Into::into))
+    }
+
+    /// Returns the receipt of a transaction, once it is final.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn receipt(&self, hash: B256) -> Result<Option<ReceiptSummary>, RpcError> {
+        let method = "eth_getTransactionReceipt";
+        let receipt = self
+            .get::<Option<TransactionReceipt>>(method, json!([hash]))
+            .await?;
+        Ok(receipt.map(Into::into))
+    }
+
+    /// Returns the receipts of several transactions in one request.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn receipts(&self, hashes: &[B256]) -> Result<Vec<Option<ReceiptSummary>>, RpcError> {
+        let method = "eth_getTransactionReceipt";
+        let params: Vec<Value> = hashes.iter().map(|hash| json!([hash])).collect();
+        let mut receipts = Vec::with_capacity(hashes.len());
+        for answer in self.batch(method, &params).await? {
+            let receipt: Option<TransactionReceipt> = decoded(method, &answer?)?;
+            receipts.push(receipt.map(Into::into));
+        }
+        Ok(receipts)
+    }
+}
+
+/// Returns the error in a JSON-RPC answer.
+pub fn refused(code: i64, message: &str, data: Option<&RawValue>) -> RpcError {
+    #[derive(Deserialize)]
+    struct Data {
+        reason: String,
+    }
+    let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
+    RpcError::Refused {
+        code,
+        message: printable(message).into_owned(),
+        reason: data.map(|data| data.reason),
+    }
+}
+
+/// Reads the answer of a method.
+fn decoded<T: DeserializeOwned>(method: &str, answer: &Value) -> Result<T, RpcError> {
+    T::deserialize(answer).map_err(|_| unexpected(method, &answer.to_string()))
+}
+
+/// Returns the error about an answer that `method` does not give.
+pub fn unexpected(method: &str, answer: &str) -> RpcError {
+    RpcError::Unexpected {
+        method: method.to_owned(),
+        answer: answer.chars().take(SHOWN_ANSWER_CHARS).collect(),
+    }
+}
+
+/// Parses a number in Ethereum's JSON.
+pub fn quantity(value: &Value) -> Option<u64> {
+    u64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok()
+}
+
+impl From<Block> for BlockSummary {
+    fn from(block: Block) -> Self {
+        let header = &block.header;
+        let builder = <[u8; 32]>::try_from(header.extra_data.as_ref()).ok();
+        Self {
+            number: header.number,
+            hash: header.hash,
+            parent: header.parent_hash,
+            timestamp: header.timestamp,
+            base_fee: header.base_fee_per_gas.unwrap_or_default().into(),
+            gas_used: header.gas_used,
+            builder: builder.filter(|_| header.number > 0).map(PublicKey),
+            state_root: header.state_root,
+            transactions: block.transactions.hashes().collect(),
+        }
+    }
+}
+
+impl From<TransactionReceipt> for ReceiptSummary {
+    fn from(receipt: TransactionReceipt) -> Self {
+        Self {
+            success: receipt.status(),
+            // Only a receipt of a block that is not made yet would lack them, and no node shows one.
+            block_number: receipt.block_number.unwrap_or_default(),
+            block_hash: receipt.block_hash.unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_carry_the_nodes_message_and_reason() {
+        let data = serde_json::value::to_raw_value(&json!({"reason": "nonce_too_low"})).unwrap();
+        let error = refused(-32000, "nonce too low", Some(&data));
+        assert_eq!(error.to_string(), "nonce too low (code -32000)");
+        assert!(
+            matches!(error, RpcError::Refused { reason: Some(code), .. } if code == "nonce_too_low")
+        );
+        // Data of another form, such as the output of a reverted call.
+        let data = serde_json::value::to_raw_value("0x").unwrap();
+        let error = refused(3, "execution reverted", Some(&data));
+        assert!(
+            matches!(error, RpcError::Refused { reason: None, .. }),
+            "{error:?}"
+        );
+    }
+
+    #[test]
+    fn only_blocks_after_the_genesis_name_a_builder() {
+        let mut block: Block = Block::default();
+        block.header.inner.extra_data = Bytes::from([0xab; 32]);
+        assert_eq!(BlockSummary::from(block.clone()).builder, None);
+        block.header.inner.number = 16;
+        let summary = BlockSummary::from(block);
+        assert_eq!(summary.builder, Some(PublicKey([0xab; 32])));
+    }
+}

@@ -1,0 +1,147 @@
+//! Output of the commands, and their exit.
+//!
+//! Every result goes through [`print`], which treats a closed standard output as the end of the command
+//! (`axolotl block | head -1`), not as a fault.
+
+use std::{
+    io::{self, IsTerminal, Write},
+    time::Duration,
+};
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde::Serialize;
+
+/// Standard output was closed by its reader: the command ends quietly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("standard output is closed")]
+pub struct Closed;
+
+/// A command line that cannot be carried out as it stands; exit code 2.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Usage(pub String);
+
+/// Refresh interval of progress displays.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Writes to standard output.
+///
+/// # Errors
+/// [`Closed`], or that standard output cannot be written to (a full disk).
+pub fn print(text: &str) -> anyhow::Result<()> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Closed.into()),
+        Err(error) => Err(anyhow::Error::new(error).context("cannot write to standard output")),
+    }
+}
+
+/// Writes one JSON document to standard output.
+///
+/// # Errors
+/// As [`print`].
+pub fn print_json(document: &impl Serialize) -> anyhow::Result<()> {
+    print(&format!("{}\n", serde_json::to_string_pretty(document)?))
+}
+
+/// Writes a line to standard error; errors are ignored.
+pub fn note(text: &str) {
+    let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
+/// Formats a time of the chain in UTC.
+pub fn time_text(time: std::time::SystemTime) -> String {
+    // Years beyond 9999 have no RFC 3339 form.
+    let latest = std::time::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
+    humantime::format_rfc3339_seconds(time.min(latest)).to_string()
+}
+
+/// Options of the look of a text.
+#[derive(clap::Args, Clone, Debug)]
+pub struct ColourArgs {
+    /// Disable colour, which is otherwise used on terminals only.
+    #[arg(long, env = "NO_COLOR", value_parser = clap::builder::FalseyValueParser::new())]
+    pub no_color: bool,
+}
+
+impl ColourArgs {
+    /// Whether standard output accepts colours.
+    pub fn on(&self) -> bool {
+        !self.no_color && io::stdout().is_terminal()
+    }
+}
+
+/// ANSI colours.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Colour {
+    /// No colour.
+    Plain,
+    /// For what is in order.
+    Green,
+    /// For warnings.
+    Yellow,
+    /// For faults.
+    Red,
+    /// For less important text.
+    Faint,
+}
+
+impl Colour {
+    /// Returns `text` in this colour, if colours are on.
+    pub fn paint(self, text: &str, on: bool) -> String {
+        let code = match self {
+            Self::Plain => return text.to_owned(),
+            Self::Green => "32",
+            Self::Yellow => "33",
+            Self::Red => "31",
+            Self::Faint => "2",
+        };
+        if on {
+            format!("\x1b[{code}m{text}\x1b[0m")
+        } else {
+            text.to_owned()
+        }
+    }
+}
+
+/// Returns a spinner on standard error for work that takes long; invisible outside of a terminal.
+pub fn spinner(message: &str) -> ProgressBar {
+    let bar = ProgressBar::with_draw_target(None, target());
+    bar.set_style(style("{spinner} {msg} ({elapsed})"));
+    bar.set_message(message.to_owned());
+    if !bar.is_hidden() {
+        bar.enable_steady_tick(TICK);
+    }
+    bar
+}
+
+/// Returns a progress bar on standard error with this length; invisible outside of a terminal.
+pub fn bar(length: u64) -> ProgressBar {
+    let bar = ProgressBar::with_draw_target(Some(length), target());
+    bar.set_style(style("{bar:30} {pos}/{len} {msg}"));
+    bar
+}
+
+/// Returns a progress bar on standard error for work of seconds to hours, with an estimate of the time left; invisible
+/// outside of a terminal.
+pub fn long_bar(length: u64) -> ProgressBar {
+    let bar = ProgressBar::with_draw_target(Some(length), target());
+    bar.set_style(style("{bar:30} {percent} % {msg} ({eta} left)"));
+    if !bar.is_hidden() {
+        bar.enable_steady_tick(TICK);
+    }
+    bar
+}
+
+fn target() -> ProgressDrawTarget {
+    if io::stderr().is_terminal() {
+        ProgressDrawTarget::stderr()
+    } else {
+        ProgressDrawTarget::hidden()
+    }
+}
+
+fn style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template).expect("the templates of this module are templates")
+}

@@ -1,0 +1,419 @@
+//! `axolotl genesis import`: a template from the genesis of another client, and from a dump of its state.
+//!
+//! ```text
+//! genesis ──reader──▶ fields ──translate──▶ settings and report ──▶ template ──▶ checked as `up` does
+//! its `alloc`, or a dump ──reader──▶ accounts, sorted on disk ──roots checked──▶ ┘
+//! ```
+//!
+//! This is the only place that gives foreign fields an effect. The template has only `axolotl.*` fields for them, so no
+//! node ever interprets one.
+
+mod accounts;
+mod allow_lists;
+mod fields;
+mod reader;
+mod report;
+#[cfg(test)]
+mod tests;
+mod translate;
+
+use std::{
+    fs::{self, File},
+    io::{BufWriter, ErrorKind, Read, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow, ensure};
+use axolotl_client::{
+    options::{self, OutputArgs, WalletArgs},
+    output::{self, Usage},
+};
+use axolotl_ledger::{TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS};
+use axolotl_service::user_file;
+use clap::Args;
+use indicatif::{ProgressBar, ProgressFinish};
+use serde_json::{Value, json};
+
+use self::{
+    accounts::{Accounts, TemplateWriter},
+    fields::{Fields, SettingFault},
+    report::{Reason, Report},
+    translate::{Client, Translation},
+};
+use super::{
+    OfflineArgs, ParameterArgs, PermissionArgs, now, parameters::Assignment, permissions::Members,
+    read_template_in, warn_of, warn_of_deployer,
+};
+
+/// Arguments of `axolotl genesis import`.
+#[derive(Args, Clone, Debug)]
+pub struct ImportArgs {
+    /// Genesis file of the old chain. A state of anvil needs none, but --chain-id.
+    #[arg(required_unless_present_all = ["state", "chain_id"])]
+    file: Option<PathBuf>,
+    /// State dump to use instead of the accounts in the genesis: the output of `geth dump`, in either form, or of
+    /// `anvil --dump-state`. It is checked against its state root, if it has one.
+    #[arg(long, value_name = "DUMP")]
+    state: Option<PathBuf>,
+    /// New file for the template. Its directory needs room for five times the size of the template.
+    #[arg(long, value_name = "TEMPLATE")]
+    out: PathBuf,
+    /// Chain ID (EIP-155) instead of the old one, which prevents replays while both chains run.
+    #[arg(long, value_name = "ID", value_parser = user_file::value::number)]
+    chain_id: Option<u64>,
+    /// Block gas limit instead of the old one.
+    #[arg(long, value_name = "GAS", value_parser = user_file::value::number)]
+    gas_limit: Option<u64>,
+    /// Minimum gas price instead of the one that follows from the genesis; 0 makes gas free.
+    #[arg(long, value_name = "AMOUNT")]
+    base_fee_floor: Option<Amount>,
+    /// Time between blocks instead of the old one, up to 1m.
+    #[arg(long, value_name = "TIME", value_parser = options::time)]
+    block_period: Option<Duration>,
+    /// Last block of the old chain: transitions after it are left out. By default all of them apply.
+    #[arg(long, value_name = "NUMBER", value_parser = user_file::value::number)]
+    at_block: Option<u64>,
+    /// Unix timestamp at which Osaka activates; 0 from the start. By default as in the old genesis, or never.
+    #[arg(long, value_name = "SECONDS", value_parser = user_file::value::number)]
+    osaka_time: Option<u64>,
+    /// Accept transactions without a chain ID (pre-EIP-155). Anyone can replay such a transaction from another chain.
+    #[arg(long)]
+    unprotected_transactions: bool,
+    /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless the old chain has code there.
+    #[arg(long)]
+    standard_contracts: bool,
+    #[command(flatten)]
+    parameters: ParameterArgs,
+    #[command(flatten)]
+    offline: OfflineArgs,
+    #[command(flatten)]
+    permissions: PermissionArgs,
+    #[command(flatten)]
+    wallet: WalletArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// What the flags ask for.
+#[derive(Default)]
+struct Options {
+    /// Values that outrank those of the genesis.
+    assignments: Vec<Assignment>,
+    /// Roles beside those of the allow lists.
+    members: Members,
+    standard_contracts: bool,
+    at_block: Option<u64>,
+}
+
+impl ImportArgs {
+    fn options(&self) -> anyhow::Result<Options> {
+        let floor = self.base_fee_floor.map(|floor| u64::try_from(floor.0));
+        let floor = floor
+            .transpose()
+            .map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
+        let mut offline = json!({});
+        self.offline.add_to(&mut offline);
+        let period = self
+            .block_period
+            .map(|period| u64::try_from(period.as_millis()).unwrap_or(u64::MAX));
+        let mut assignments = Assignment::given([
+            (
+                "--block-period",
+                "axolotl.timing.minBlockIntervalMs",
+                period.map(Value::from),
+            ),
+            (
+                "--block-period",
+                "axolotl.timing.emptyBlockIntervalMs",
+                period.filter(|ms| *ms > 0).map(Value::from),
+            ),
+            (
+                "--chain-id",
+                "config.chainId",
+                self.chain_id.map(Value::from),
+            ),
+            (
+                "--gas-limit",
+                "gasLimit",
+                self.gas_limit.map(|gas| json!(gas.to_string())),
+            ),
+            (
+                "--base-fee-floor",
+                "axolotl.baseFeeFloor",
+                floor.map(Value::from),
+            ),
+            (
+                "--osaka-time",
+                "config.osakaTime",
+                self.osaka_time.map(Value::from),
+            ),
+            (
+                "--unprotected-transactions",
+                "axolotl.unprotectedTransactions",
+                self.unprotected_transactions.then_some(json!(true)),
+            ),
+            (
+                "--offline-key",
+                "axolotl.offlineKeys",
+                offline.get("offlineKeys").cloned(),
+            ),
+            (
+                "--change-delay",
+                "axolotl.changeDelayMs",
+                offline.get("changeDelayMs").cloned(),
+            ),
+            ("--owner", "axolotl.owners", offline.get("owners").cloned()),
+        ]);
+        assignments.extend(self.parameters.assignments(&self.wallet)?);
+        Ok(Options {
+            assignments,
+            members: self.permissions.members(&self.wallet)?,
+            standard_contracts: self.standard_contracts,
+            at_block: self.at_block,
+        })
+    }
+}
+
+/// A file that is read once.
+struct Input<'a> {
+    name: String,
+    /// Its size, or 0 for a pipe.
+    bytes: u64,
+    content: Box<dyn Read + 'a>,
+}
+
+impl<'a> Input<'a> {
+    fn open(path: &Path) -> anyhow::Result<Self> {
+        let name = path.display().to_string();
+        ensure!(path.exists(), "{name} does not exist");
+        let file = File::open(path).with_context(|| name.clone())?;
+        Ok(Self {
+            name,
+            bytes: file.metadata()?.len(),
+            content: Box::new(file),
+        })
+    }
+
+    fn of_bytes(bytes: &'a [u8]) -> Self {
+        Self {
+            name: "input".to_owned(),
+            bytes: bytes.len() as u64,
+            content: Box::new(bytes),
+        }
+    }
+
+    /// Returns its text, and shows how much was read.
+    fn text(&mut self, progress: &ProgressBar) -> impl Read {
+        begin(progress, "reading", self.bytes);
+        user_file::decoded(progress.wrap_read(&mut self.content))
+    }
+}
+
+/// Shows the next step.
+fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
+    progress.reset();
+    progress.set_length(length);
+    progress.set_message(step);
+}
+
+/// Writes a template, and prints the report. After an error no file is left.
+///
+/// # Errors
+/// When an input is wrong or incomplete, the chain would be less protected than the old one, or nodes would refuse it.
+pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
+    let out = &args.out;
+    let check_new = || {
+        ensure!(
+            out.symlink_metadata().is_err(),
+            "cannot write {}: it must not exist yet; specify another file",
+            out.display()
+        );
+        Ok(())
+    };
+    check_new()?;
+    let options = args.options()?;
+    let genesis = args.file.as_deref().map(Input::open).transpose()?;
+    let dump = args.state.as_deref().map(Input::open).transpose()?;
+    let partial = out.with_added_extension("partial");
+    let scratch = out.with_file_name(".");
+    let cannot_write = || format!("cannot write {}", out.display());
+    let mut file = BufWriter::new(File::create_new(&partial).map_err(
+        |error| match error.kind() {
+            ErrorKind::AlreadyExists => anyhow!(
+                "{} exists: another import is running, or was interrupted; remove it",
+                partial.display()
+            ),
+            _ => anyhow::Error::new(error).context(cannot_write()),
+        },
+    )?);
+    let write = || {
+        let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
+        let report = convert(genesis, dump, &options, &scratch, &mut file, &progress)?;
+        drop(progress);
+        file.flush()
+            .and_then(|()| file.get_ref().sync_all())
+            .with_context(cannot_write)?;
+        let warnings = read_template_in(&partial, &scratch)?.for_new_chain()?;
+        check_new()?;
+        fs::rename(&partial, out).with_context(cannot_write)?;
+        anyhow::Ok((report, warnings))
+    };
+    let (report, warnings) = write().inspect_err(|_| drop(fs::remove_file(&partial)))?;
+    if args.standard_contracts {
+        warn_of_deployer();
+    }
+    if args.output.json {
+        let mut document = serde_json::to_value(&report)?;
+        document["template"] = json!(out.to_string_lossy());
+        document["warnings"] = warnings.iter().map(ToString::to_string).collect();
+        return output::print_json(&document);
+    }
+    output::print(&report.to_string())?;
+    warn_of(&warnings);
+    output::note(&format!(
+        "\n{}",
+        args.offline.next_step(out, report.chain_id)
+    ));
+    Ok(())
+}
+
+/// Writes the template for a genesis, a dump, or both. Files for sorting go to the directory `scratch`.
+fn convert(
+    mut genesis: Option<Input<'_>>,
+    mut dump: Option<Input<'_>>,
+    options: &Options,
+    scratch: &Path,
+    out: &mut dyn Write,
+    progress: &ProgressBar,
+) -> anyhow::Result<Report> {
+    let mut accounts = Accounts::new(scratch);
+    let mut name = genesis.as_ref().map(|genesis| genesis.name.clone());
+    let mut settings = || {
+        let own_accounts = dump.is_none().then_some(&mut accounts);
+        let fields = match &mut genesis {
+            Some(genesis) => Some(Fields::of(reader::genesis(
+                genesis.text(progress),
+                own_accounts,
+            )?)?),
+            None => None,
+        };
+        let translation = Translation::of(fields, options, dump.is_some())?;
+        if let (Some(Client::Besu), Some(account)) =
+            (translation.report.client, accounts.decimal_nonce)
+        {
+            return Err(SettingFault::Nonce(account).into());
+        }
+        // Before the dump is read, which may take minutes.
+        let mut probe = translation.settings.clone();
+        probe["alloc"] = json!({});
+        TemplateFile::read(&probe.to_string(), now())?;
+        anyhow::Ok(translation)
+    };
+    let Translation {
+        mut settings,
+        mut allow_lists,
+        mut report,
+    } = settings().map_err(|error| in_file(error, name.as_deref()))?;
+
+    let mut root = None;
+    if let Some(dump) = &mut dump {
+        name = Some(dump.name.clone());
+        let read = reader::dump(dump.text(progress), &mut accounts);
+        root = read.map_err(|error| in_file(error, name.as_deref()))?;
+    }
+    let mut writer = TemplateWriter::begin(out)?;
+    let keeps_lists_in_state =
+        matches!(report.client, Some(Client::PolygonEdge | Client::SubnetEvm));
+    let lists = (keeps_lists_in_state && dump.is_some()).then_some(&mut allow_lists);
+    let written = accounts.write(
+        &mut writer,
+        root,
+        lists,
+        options.standard_contracts,
+        &mut report,
+        progress,
+    );
+    let missing = written.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
+    for contract in missing {
+        writer.account(&contract.address, &contract.account())?;
+    }
+
+    if report.client == Some(Client::SubnetEvm) && report.state.root_checked {
+        allow_lists.keep_those_in_state(&mut report);
+    }
+    let mut members = allow_lists.members(&mut report);
+    members.extend(options.members.clone());
+    if members != Members::default() {
+        ensure!(
+            !members.administrators.is_empty(),
+            Usage(
+                "no account administers all allow lists, so nobody could change the roles; name one with --administrator"
+                    .to_owned()
+            )
+        );
+        writer.account(&PERMISSIONS_ADDRESS, &members.contract())?;
+        settings["axolotl"]["permissions"] = true.into();
+        report.roles(&members);
+    }
+    if dump.is_none() {
+        report.differs("alloc", Reason::GenesisState);
+    }
+    writer.finish(&settings)?;
+    Ok(report)
+}
+
+fn in_file(error: anyhow::Error, name: Option<&str>) -> anyhow::Error {
+    match name {
+        Some(name) => error.context(name.to_owned()),
+        None => error,
+    }
+}
+
+/// Entry points for fuzzers.
+pub mod fuzzing {
+    use std::env;
+
+    use axolotl_common::json::repeated_key;
+
+    use super::{Assignment, Input, Options, ProgressBar, convert};
+
+    fn accepts(genesis: Option<&[u8]>, dump: Option<&[u8]>) -> bool {
+        let options = Options {
+            assignments: Assignment::given([("--chain-id", "config.chainId", Some(1.into()))]),
+            ..Options::default()
+        };
+        let (genesis, dump) = (genesis.map(Input::of_bytes), dump.map(Input::of_bytes));
+        let mut template = Vec::new();
+        let Ok(report) = convert(
+            genesis,
+            dump,
+            &options,
+            &env::temp_dir(),
+            &mut template,
+            &ProgressBar::hidden(),
+        ) else {
+            return false;
+        };
+        let repeated = repeated_key(&String::from_utf8_lossy(&template));
+        assert!(
+            matches!(repeated, Ok(None)),
+            "the template is malformed: {repeated:?}"
+        );
+        assert!(
+            !report.to_string().contains('\x1b'),
+            "the report has escape codes"
+        );
+        true
+    }
+
+    /// Imports a genesis, and returns it unless it is refused.
+    pub fn genesis(bytes: &[u8]) -> Option<Vec<u8>> {
+        accepts(Some(bytes), None).then(|| bytes.to_vec())
+    }
+
+    /// Imports a state dump, and returns it unless it is refused.
+    pub fn dump(bytes: &[u8]) -> Option<Vec<u8>> {
+        accepts(None, Some(bytes)).then(|| bytes.to_vec())
+    }
+}

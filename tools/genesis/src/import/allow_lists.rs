@@ -1,0 +1,184 @@
+//! The allow lists of Subnet-EVM and Polygon Edge, and the roles that they become.
+//!
+//! Both clients keep a list for senders and one for deployers, each with its own administrators. Axolotl has one role for
+//! each account. No account gets a right that the old chain denied it.
+
+use std::collections::BTreeSet;
+
+use alloy_primitives::{Address, B256, U256, address};
+
+use super::{
+    fields::{Field, Fields, SettingFault},
+    report::{Reason, Report},
+};
+use crate::permissions::Members;
+
+/// Most members of a list in a dump. They are held in memory: some 40 MB as roles.
+pub(super) const MAX_MEMBERS: usize = 100_000;
+
+/// Accounts in whose storage both clients keep the lists, with a slot for each member.
+const DEPLOYERS: Address = address!("0200000000000000000000000000000000000000");
+const SENDERS: Address = address!("0200000000000000000000000000000000000002");
+/// Values of such a slot.
+const ENABLED: u8 = 1;
+const ADMIN: u8 = 2;
+const MANAGER: u8 = 3;
+
+/// One list.
+#[derive(Default)]
+pub(super) struct AllowList {
+    /// Everybody on it.
+    members: BTreeSet<Address>,
+    admins: BTreeSet<Address>,
+    has_managers: bool,
+    is_from_state: bool,
+}
+
+impl AllowList {
+    fn add(&mut self, account: Address, role: u8) {
+        // Here the zero address stands for everybody.
+        if account.is_zero() || ![ENABLED, ADMIN, MANAGER].contains(&role) {
+            return;
+        }
+        self.members.insert(account);
+        self.has_managers |= role == MANAGER;
+        if role == ADMIN {
+            self.admins.insert(account);
+        }
+    }
+
+    /// Adds a slot of the list's account. Returns `false` when the list is too long.
+    pub(super) fn add_slot(&mut self, slot: B256, value: U256) -> bool {
+        let account = Address::from_word(slot);
+        if account.into_word() == slot {
+            self.add(account, value.saturating_to());
+        }
+        self.members.len() <= MAX_MEMBERS
+    }
+
+    /// Takes a list out of a genesis, where it has one of these keys.
+    fn take(
+        fields: &mut Fields,
+        keys: &[&str],
+        report: &mut Report,
+    ) -> Result<Option<Self>, SettingFault> {
+        let mut found: Option<Self> = None;
+        for field in keys.iter().flat_map(|key| fields.take_below(key)) {
+            let list = found.get_or_insert_default();
+            let roles = [
+                ("adminaddresses", ADMIN),
+                ("manageraddresses", MANAGER),
+                ("enabledaddresses", ENABLED),
+                ("deployment", ENABLED),
+            ];
+            if let Some((_, role)) = roles.into_iter().find(|(name, _)| field.is(name)) {
+                for account in field.addresses()? {
+                    list.add(account, role);
+                }
+                report.translated(&field.path, None, "axolotl.permissions", true.into(), None);
+            } else if field.is("blocktimestamp") {
+                let why = (field.number()? > 0).then_some(Reason::FromBlockZero);
+                report.translated(
+                    &field.path,
+                    Some(field.value),
+                    "axolotl.permissions",
+                    true.into(),
+                    why,
+                );
+            } else if !field.value.is_object() {
+                return Err(SettingFault::restriction(&field));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The lists that a chain has.
+#[derive(Default)]
+pub(super) struct AllowLists {
+    senders: Option<AllowList>,
+    deployers: Option<AllowList>,
+}
+
+impl AllowLists {
+    /// Takes the lists out of a genesis.
+    pub(super) fn take(fields: &mut Fields, report: &mut Report) -> Result<Self, SettingFault> {
+        let senders = [".config.txallowlistconfig", ".params.transactionsallowlist"];
+        let deployers = [
+            ".config.contractdeployerallowlistconfig",
+            ".params.contractdeployerallowlist",
+            ".params.whitelists.deployment",
+        ];
+        // The list of older releases of Polygon Edge is off while it is empty.
+        let is_off = |field: &Field| {
+            field.is("whitelists.deployment") && field.value.as_array().is_some_and(Vec::is_empty)
+        };
+        for field in fields.take_all(is_off) {
+            report.unsupported(&field.path, Reason::Unset);
+        }
+        Ok(Self {
+            senders: AllowList::take(fields, &senders, report)?,
+            deployers: AllowList::take(fields, &deployers, report)?,
+        })
+    }
+
+    /// Returns an empty list if this account of a dump holds one. It replaces that of the genesis, whose members may have
+    /// been removed since.
+    pub(super) fn in_state(&mut self, account: &Address) -> Option<&mut AllowList> {
+        let list = match *account {
+            SENDERS => &mut self.senders,
+            DEPLOYERS => &mut self.deployers,
+            _ => return None,
+        };
+        Some(list.insert(AllowList {
+            is_from_state: true,
+            ..AllowList::default()
+        }))
+    }
+
+    /// Forgets the lists that a complete state does not hold: Subnet-EVM deletes the account of a list that it switches off.
+    pub(super) fn keep_those_in_state(&mut self, report: &mut Report) {
+        for list in [&mut self.senders, &mut self.deployers] {
+            if list.take_if(|list| !list.is_from_state).is_some() {
+                report.differs("allow lists", Reason::ListOff);
+            }
+        }
+        if self.senders.is_none() && self.deployers.is_none() {
+            report.supersede("axolotl.permissions");
+        }
+    }
+
+    /// Returns who gets which role.
+    pub(super) fn members(self, report: &mut Report) -> Members {
+        let lists = || self.senders.iter().chain(&self.deployers);
+        let admins = lists().flat_map(|list| &list.admins).copied();
+        let (administrators, demoted): (BTreeSet<_>, BTreeSet<_>) =
+            admins.partition(|admin| lists().all(|list| list.admins.contains(admin)));
+        for (applies, reason) in [
+            (
+                lists().any(|list| list.is_from_state),
+                Reason::ListsFromState,
+            ),
+            (
+                lists().any(|list| list.has_managers) || !demoted.is_empty(),
+                Reason::Administrators,
+            ),
+            (lists().next().is_some(), Reason::PermissionsContract),
+        ] {
+            if applies {
+                report.differs("allow lists", reason);
+            }
+        }
+        let senders = self.senders.map(|list| list.members);
+        // A deployer had to be on both lists.
+        let deployers = self.deployers.map(|list| match &senders {
+            Some(senders) => &list.members & senders,
+            None => list.members,
+        });
+        Members {
+            administrators,
+            senders,
+            deployers,
+        }
+    }
+}

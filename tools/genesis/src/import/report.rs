@@ -1,0 +1,316 @@
+//! What became of each field of the old genesis.
+
+use std::fmt;
+
+use alloy_primitives::{Address, B256};
+use axolotl_client::table;
+use axolotl_ledger::Role;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::translate::Client;
+use crate::permissions::Members;
+
+/// Most entries with one reason: a dump may have it for each account.
+const MAX_PER_REASON: usize = 100;
+
+/// Why a field does not carry over as it is. Its name is the `code` in JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Reason {
+    #[error("applies from block 0, because block numbers start again")]
+    FromBlockZero,
+    #[error("the nearest value that Axolotl allows")]
+    Bounded,
+    #[error("blocks with so much gas could not be stored; choose another limit with --gas-limit")]
+    Unstorable,
+    #[error(
+        "this was the limit of block 0, which validators may have moved; pass that of the last block with --gas-limit"
+    )]
+    FirstGasLimit,
+    #[error("a precompile could change this since; pass the current value as a flag")]
+    Managed,
+    #[error("the old client's default; --block-period sets another")]
+    DefaultPeriod,
+    #[error("Axolotl's default; a flag sets another")]
+    Default,
+    #[error("lowered to 2^224 wei, because the sum of all balances must fit into 256 bits")]
+    Supply,
+    #[error("the old chain had not reached this transition")]
+    NotReached,
+    #[error(
+        "a list of the genesis is not in the dump's state, so it was switched off, and stays off"
+    )]
+    ListOff,
+    #[error("an idle chain still makes an empty block, at least once a minute")]
+    IdleBlocks,
+    #[error("the base fee never falls below this; choose another floor with --base-fee-floor")]
+    FeeFloor,
+    #[error(
+        "the old chain had no base fee, so gas is free; set a minimum price with --base-fee-floor"
+    )]
+    NoBaseFee,
+    #[error("the recipient gets base fees as well as tips")]
+    BaseFees,
+    #[error("validators have no accounts to pay; name one with --fee-recipient")]
+    NoRecipient,
+    #[error(
+        "the rules of Prague apply from block 0, and those of Osaka from `osakaTime` or --osaka-time"
+    )]
+    Forks,
+    #[error("these are the accounts of block 0; pass the current ones with --state")]
+    GenesisState,
+    #[error("the dump's accounts replace these")]
+    Dumped,
+    #[error("an account with storage but no code gets nonce 1, or it would count as empty")]
+    StorageAlone,
+    #[error("the hashes of old blocks are dropped")]
+    BlockHashes,
+    #[error("taken from the dump's state, not from the genesis")]
+    ListsFromState,
+    #[error(
+        "only admins of every list become administrators; managers and other admins cannot change roles"
+    )]
+    Administrators,
+    #[error(
+        "roles now live in Axolotl's permissions contract; calls to the old precompiles have no effect"
+    )]
+    PermissionsContract,
+    #[error("replaced by the roles that the flags grant")]
+    Restriction,
+    #[error("replaced by a later or more specific setting, or by a flag")]
+    Superseded,
+    #[error("switched off in the old chain")]
+    Unset,
+    #[error("Axolotl has its own validators, consensus and peers")]
+    Consensus,
+    #[error("block 0 is new")]
+    Header,
+    #[error("the base fee follows EIP-1559")]
+    FeeMarket,
+    #[error("there is no such precompile or bridge; contracts that call it will fail")]
+    Precompile,
+    #[error("there are no private transactions")]
+    Privacy,
+    #[error("accounts keep only balance, nonce, code and storage")]
+    AccountField,
+    #[error("Axolotl has no such setting")]
+    Unknown,
+}
+
+/// One field. Only settings that were translated show their value: others may be secrets.
+#[derive(Debug, Serialize)]
+pub(super) struct Entry {
+    pub(super) field: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Value>,
+    /// Field of the template.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    new_value: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) code: Option<Reason>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
+}
+
+impl Entry {
+    fn new(field: &str, reason: Option<Reason>) -> Self {
+        Self {
+            field: field.to_owned(),
+            value: None,
+            to: None,
+            new_value: None,
+            code: reason,
+            message: reason.map(|reason| reason.to_string()),
+        }
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.field)?;
+        if let Some(value) = &self.value {
+            write!(f, " = {value}")?;
+        }
+        match (self.to, &self.new_value) {
+            (Some(to), Some(value)) => write!(f, "  ->  {to} = {value}"),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The imported accounts.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct StateSummary {
+    pub(super) accounts: u64,
+    pub(super) contracts: u64,
+    pub(super) slots: u64,
+    /// State root on the old chain.
+    pub(super) root: B256,
+    /// Whether the dump stated that root.
+    pub(super) root_checked: bool,
+}
+
+/// Who has a role.
+#[derive(Debug, Serialize)]
+struct Roles {
+    administrators: Vec<Address>,
+    deployers: usize,
+    senders: usize,
+    /// Whether accounts without a role can send transactions.
+    anyone_sends: bool,
+}
+
+/// The result of an import.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Report {
+    /// `None` for a dump without a genesis.
+    pub(super) client: Option<Client>,
+    pub(super) chain_id: u64,
+    pub(super) state: StateSummary,
+    roles: Option<Roles>,
+    pub(super) mapped: Vec<Entry>,
+    pub(super) differs: Vec<Entry>,
+    pub(super) unsupported: Vec<Entry>,
+}
+
+fn add(entries: &mut Vec<Entry>, field: &str, reason: Reason) {
+    let mut same = entries.iter().filter(|entry| entry.code == Some(reason));
+    if same.clone().count() < MAX_PER_REASON && same.all(|entry| entry.field != field) {
+        entries.push(Entry::new(field, Some(reason)));
+    }
+}
+
+impl Report {
+    /// Notes a field that became `to`; with a reason, its effect differs.
+    pub(super) fn translated(
+        &mut self,
+        field: &str,
+        value: Option<Value>,
+        to: &'static str,
+        new: Value,
+        reason: Option<Reason>,
+    ) {
+        let entry = Entry {
+            value,
+            to: Some(to),
+            new_value: Some(new),
+            ..Entry::new(field, reason)
+        };
+        match reason {
+            None => self.mapped.push(entry),
+            Some(_) => self.differs.push(entry),
+        }
+    }
+
+    pub(super) fn differs(&mut self, field: &str, reason: Reason) {
+        add(&mut self.differs, field, reason);
+    }
+
+    pub(super) fn unsupported(&mut self, field: &str, reason: Reason) {
+        add(&mut self.unsupported, field, reason);
+    }
+
+    /// Withdraws what was noted for a field of the template, which a flag sets.
+    pub(super) fn supersede(&mut self, to: &str) {
+        let is_for = |entry: &mut Entry| entry.to == Some(to);
+        let mut old = Vec::from_iter(self.mapped.extract_if(.., is_for));
+        old.extend(self.differs.extract_if(.., is_for));
+        for entry in old.iter().filter(|entry| entry.value.is_some()) {
+            self.unsupported(&entry.field, Reason::Superseded);
+        }
+    }
+
+    pub(super) fn roles(&mut self, members: &Members) {
+        let roles = members.roles();
+        let count = |role| {
+            roles
+                .iter()
+                .filter(|(account, own)| !account.is_zero() && **own == role)
+                .count()
+        };
+        self.roles = Some(Roles {
+            administrators: members.administrators.iter().copied().collect(),
+            deployers: count(Role::Deployer),
+            senders: count(Role::Sender),
+            anyone_sends: members.senders.is_none(),
+        });
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let StateSummary {
+            accounts,
+            contracts,
+            slots,
+            root,
+            root_checked,
+        } = &self.state;
+        let check = if *root_checked {
+            "as the dump states"
+        } else {
+            "none was given to check it against"
+        };
+        let mut facts = Vec::from_iter(
+            self.client
+                .map(|client| ("Client", client.name().to_owned())),
+        );
+        facts.extend([
+            ("Chain id", self.chain_id.to_string()),
+            (
+                "Accounts",
+                format!("{accounts} (contracts: {contracts}, storage slots: {slots})"),
+            ),
+            ("Old state root", format!("{root} ({check})")),
+        ]);
+        if let Some(roles) = &self.roles {
+            let administrators: Vec<String> = roles
+                .administrators
+                .iter()
+                .map(ToString::to_string)
+                .collect();
+            let others = if roles.anyone_sends {
+                "anyone can send"
+            } else {
+                "nobody else can send"
+            };
+            facts.extend([
+                ("Administrators", administrators.join(", ")),
+                (
+                    "Other roles",
+                    format!(
+                        "deployers: {}, senders: {}; {others}",
+                        roles.deployers, roles.senders
+                    ),
+                ),
+            ]);
+        }
+        f.write_str(&table::facts(&facts))?;
+        for (heading, entries) in [
+            ("Mapped", &self.mapped),
+            ("Differs", &self.differs),
+            ("No counterpart", &self.unsupported),
+        ] {
+            if !entries.is_empty() {
+                writeln!(f, "\n{heading}:")?;
+            }
+            let mut shown = Vec::new();
+            for reason in entries.iter().map(|entry| entry.code) {
+                if shown.contains(&reason) {
+                    continue;
+                }
+                shown.push(reason);
+                for entry in entries.iter().filter(|entry| entry.code == reason) {
+                    writeln!(f, "  {entry}")?;
+                }
+                if let Some(reason) = reason {
+                    writeln!(f, "      {reason}")?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

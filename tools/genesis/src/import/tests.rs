@@ -1,0 +1,760 @@
+use std::collections::BTreeMap;
+
+use alloy_primitives::{Address, B256, U256, hex, keccak256};
+use axolotl_common::genesis::GenesisDocument;
+use axolotl_ledger::{
+    Account, ChainSpec, MemoryState, Role, StateDiff,
+    genesis::history_account,
+    standard_contracts::{CREATE2_DEPLOYER, MULTICALL3},
+    state::account_key,
+    update_root,
+};
+use clap::Parser;
+
+use super::{accounts::StateFault, fields::SettingFault, report::Entry, *};
+
+const A: Address = Address::repeat_byte(0xa1);
+const B: Address = Address::repeat_byte(0xb2);
+const C: Address = Address::repeat_byte(0xc3);
+const D: Address = Address::repeat_byte(0xd4);
+
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    args: ImportArgs,
+}
+
+#[derive(Debug)]
+struct Imported {
+    template: Value,
+    report: Report,
+    genesis: GenesisDocument,
+}
+
+impl Imported {
+    fn axolotl(&self, path: &str) -> &Value {
+        path.split('.')
+            .fold(&self.template["axolotl"], |at, name| &at[name])
+    }
+
+    fn state(&self) -> StateDiff {
+        ChainSpec::from_document(self.genesis.clone()).unwrap().1
+    }
+
+    fn role(&self, account: Address) -> u8 {
+        let slots = &self.template["alloc"][format!("{PERMISSIONS_ADDRESS:#x}")]["storage"];
+        let role = slots[account.into_word().to_string()].as_str();
+        role.map_or(0, |role| role.parse::<B256>().unwrap()[31])
+    }
+}
+
+fn reason(entries: &[Entry], field: &str) -> Option<Reason> {
+    entries.iter().find(|entry| entry.field == field)?.code
+}
+
+/// Imports, and checks that a chain may be formed from the result.
+fn import(genesis: &str, dump: Option<&[u8]>, flags: &[&str]) -> anyhow::Result<Imported> {
+    let args = Line::try_parse_from([&["import", "file", "--out", "out"], flags].concat())?.args;
+    let (scratch, mut text) = (tempfile::tempdir()?, Vec::new());
+    let (genesis, dump) = (
+        Some(Input::of_bytes(genesis.as_bytes())),
+        dump.map(Input::of_bytes),
+    );
+    let report = convert(
+        genesis,
+        dump,
+        &args.options()?,
+        scratch.path(),
+        &mut text,
+        &ProgressBar::hidden(),
+    )?;
+    let file = TemplateFile::read(str::from_utf8(&text)?, now())?;
+    let warnings = file.for_new_chain()?;
+    assert!(
+        warnings.iter().all(|warning| warning.field == "gasLimit"),
+        "{warnings:?}"
+    );
+    Ok(Imported {
+        template: serde_json::from_slice(&text)?,
+        report,
+        genesis: file.spec.genesis.clone(),
+    })
+}
+
+fn of(genesis: &Value) -> Imported {
+    import(&genesis.to_string(), None, &[]).unwrap()
+}
+
+fn with_config(mut config: Value) -> Value {
+    config["chainId"] = 4242.into();
+    json!({ "config": config, "gasLimit": "0x1000000", "alloc": {} })
+}
+
+#[test]
+fn besu() {
+    let key = "11".repeat(32);
+    let genesis = json!({
+        "config": {
+            "chainid": 1337, "berlinBlock": 0, "londonBlock": 900, "zeroBaseFee": true, "contractSizeLimit": 2_147_483_647,
+            "qbft": {
+                "blockperiodseconds": 5, "xemptyblockperiodseconds": 30, "epochlength": 30_000, "blockreward": "0x10",
+                "miningbeneficiary": B,
+            },
+            "transitions": { "qbft": [{ "block": 70, "blockperiodseconds": 2 }, { "block": 9, "blockperiodseconds": 3 }] },
+        },
+        "gasLimit": "0x1fffffffffffff", "timestamp": "0x58ee40ba", "extraData": "0xf87a",
+        "alloc": { hex::encode(A): { "privateKey": key, "balance": "90000000000000000000000" }, C.to_string(): { "code": "6001" } },
+    });
+    // The second is the input of Besu's generator.
+    for (genesis, at) in [
+        (genesis.clone(), ""),
+        (
+            json!({ "genesis": genesis, "blockchain": { "nodes": { "keys": [key] } } }),
+            "genesis.",
+        ),
+    ] {
+        let new = of(&genesis);
+        assert_eq!(
+            (new.report.client, new.report.chain_id),
+            (Some(Client::Besu), 1337)
+        );
+        assert_eq!(
+            new.template["axolotl"],
+            json!({
+                "baseFeeFloor": 0, "maxCodeBytes": 65_536, "blockReward": "16", "feeRecipient": B,
+                "timing": { "minBlockIntervalMs": 2_000, "emptyBlockIntervalMs": 30_000 },
+            })
+        );
+        assert_eq!(new.template["gasLimit"], "20400000");
+        assert_eq!(new.template["config"].get("osakaTime"), None);
+        assert_eq!(
+            new.template["alloc"][format!("{C:#x}")],
+            json!({ "balance": "0x0", "code": "0x6001" })
+        );
+        let Report {
+            differs,
+            unsupported,
+            ..
+        } = &new.report;
+        for (entries, field, expected) in [
+            (differs, "gasLimit", Reason::Unstorable),
+            (differs, "config.contractSizeLimit", Reason::Bounded),
+            (differs, "config.londonBlock", Reason::Forks),
+            (
+                differs,
+                "config.transitions.qbft[block 70].blockperiodseconds",
+                Reason::FromBlockZero,
+            ),
+            (
+                unsupported,
+                "config.qbft.blockperiodseconds",
+                Reason::Superseded,
+            ),
+            (unsupported, "config.qbft.epochlength", Reason::Consensus),
+            (unsupported, "timestamp", Reason::Header),
+        ] {
+            assert_eq!(
+                reason(entries, &format!("{at}{field}")),
+                Some(expected),
+                "{field}"
+            );
+        }
+        assert_eq!(
+            reason(unsupported, "alloc.*.privateKey"),
+            Some(Reason::AccountField)
+        );
+        assert!(!format!("{} {} {}", new.template, new.report, json!(new.report)).contains(&key));
+    }
+}
+
+#[test]
+fn a_reward_needs_a_recipient() {
+    let genesis = with_config(json!({ "ibft2": { "blockreward": "5000" } })).to_string();
+    let lost = import(&genesis, None, &[]).unwrap();
+    assert!(lost.axolotl("blockReward").is_null());
+    assert_eq!(
+        reason(&lost.report.unsupported, "config.ibft2.blockreward"),
+        Some(Reason::NoRecipient)
+    );
+    let paid = import(
+        &genesis,
+        None,
+        &["--fee-recipient", &B.to_string(), "--gas-limit=9000000"],
+    )
+    .unwrap();
+    assert_eq!(
+        (paid.axolotl("blockReward"), paid.axolotl("feeRecipient")),
+        (&json!("5000"), &json!(B))
+    );
+    assert_eq!(paid.template["gasLimit"], "9000000");
+    assert_eq!(
+        reason(&paid.report.unsupported, "gasLimit"),
+        Some(Reason::Superseded)
+    );
+}
+
+#[test]
+fn transitions_resolve_as_in_the_old_client() {
+    let moved = with_config(json!({
+        "ibft2": { "blockreward": "5", "miningbeneficiary": B },
+        "qbft": { "startblock": 100, "blockperiodseconds": 4 },
+        "transitions": { "ibft2": [{ "block": 50, "blockperiodseconds": 9 }], "qbft": [{ "block": 300, "blockperiodseconds": 7 }] },
+    }));
+    for (head, period, reward) in [
+        (10, 1_000, json!("5")),
+        (99, 9_000, json!("5")),
+        (100, 4_000, Value::Null),
+        (300, 7_000, Value::Null),
+    ] {
+        let new = import(&moved.to_string(), None, &[&format!("--at-block={head}")]).unwrap();
+        assert_eq!(*new.axolotl("timing.minBlockIntervalMs"), period, "{head}");
+        assert_eq!(*new.axolotl("blockReward"), reward, "{head}");
+    }
+    let quorum = of(&with_config(json!({
+        "isQuorum": true,
+        "qbft": { "blockperiodseconds": 3, "beneficiaryMode": "validator" },
+        "transitions": [{ "block": 8, "blockperiodseconds": 0, "miningBeneficiary": B }],
+    })));
+    assert_eq!(*quorum.axolotl("timing.minBlockIntervalMs"), 3_000);
+    assert_eq!(*quorum.axolotl("feeRecipient"), json!(B));
+}
+
+#[test]
+fn goquorum() {
+    let new = of(&with_config(json!({
+        "isQuorum": true, "txnSizeLimit": 64, "maxCodeSize": 0, "maxCodeSizeConfig": [{ "block": 0, "size": 32 }],
+        "privacyEnhancementsBlock": 0,
+        "qbft": { "blockPeriodSeconds": 1, "emptyBlockPeriodSeconds": 600, "blockReward": "7", "miningBeneficiary": B },
+        "transitions": [{ "block": 5, "contractsizelimit": 48, "transactionSizeLimit": 128, "miner.gaslimit": 30_000_000 }],
+    })));
+    assert_eq!(new.report.client, Some(Client::GoQuorum));
+    assert_eq!(
+        new.template["axolotl"],
+        json!({
+            "baseFeeFloor": 0, "maxCodeBytes": 49_152, "maxTransactionBytes": 131_072, "blockReward": "7", "feeRecipient": B,
+            "timing": { "minBlockIntervalMs": 1_000, "emptyBlockIntervalMs": 60_000 },
+        })
+    );
+    assert_eq!(new.template["gasLimit"], "30000000");
+    assert_eq!(
+        reason(&new.report.unsupported, "config.privacyEnhancementsBlock"),
+        Some(Reason::Privacy)
+    );
+
+    let to_validators = json!({ "isQuorum": true, "qbft": { "blockReward": "7", "miningBeneficiary": B, "beneficiaryMode": "validator" } });
+    assert!(
+        of(&with_config(to_validators))
+            .axolotl("feeRecipient")
+            .is_null()
+    );
+}
+
+#[test]
+fn clique() {
+    for (clique, pace) in [
+        (
+            json!({ "period": 15 }),
+            json!({ "minBlockIntervalMs": 15_000, "emptyBlockIntervalMs": 15_000 }),
+        ),
+        (
+            json!({ "period": 0 }),
+            json!({ "minBlockIntervalMs": 0, "emptyBlockIntervalMs": 5_000 }),
+        ),
+        (
+            json!({ "period": 90 }),
+            json!({ "minBlockIntervalMs": 90_000, "emptyBlockIntervalMs": 90_000, "sealVetoMs": 270_000 }),
+        ),
+        (
+            json!({ "blockperiodseconds": 2, "createemptyblocks": false }),
+            json!({ "minBlockIntervalMs": 2_000, "emptyBlockIntervalMs": 60_000 }),
+        ),
+    ] {
+        let new = of(&with_config(json!({ "clique": clique })));
+        assert_eq!(*new.axolotl("timing"), pace);
+        assert_eq!(*new.axolotl("baseFeeFloor"), 0);
+    }
+    let mut london =
+        with_config(json!({ "londonBlock": 0, "osakaTime": 5, "clique": { "period": 5 } }));
+    london["baseFeePerGas"] = "0x7".into();
+    let new = of(&london);
+    assert_eq!(new.report.client, Some(Client::Geth));
+    assert_eq!(
+        (new.axolotl("baseFeeFloor"), &new.template["baseFeePerGas"]),
+        (&json!(7), &json!("7"))
+    );
+    assert_eq!(new.template["config"]["osakaTime"], 5);
+}
+
+#[test]
+fn polygon_edge() {
+    for engine in [
+        json!({ "ibft": { "blockTime": 3_000_000_000_u64 } }),
+        json!({ "polybft": { "blockTime": "3s" } }),
+    ] {
+        let new = of(&json!({
+            "name": "pond",
+            "genesis": { "config": null, "gasLimit": "0x500000", "baseFee": "0x3b9aca00", "alloc": { A.to_string(): { "balance": "0x5" } } },
+            "params": {
+                "chainID": 100, "blockGasTarget": 0, "engine": engine, "forks": { "london": { "block": 0 } },
+                "contractDeployerAllowList": { "adminAddresses": [A], "enabledAddresses": [B, Address::ZERO] },
+                "bridgeAllowList": { "adminAddresses": [C] },
+            },
+        }));
+        assert_eq!(
+            (new.report.client, new.report.chain_id),
+            (Some(Client::PolygonEdge), 100)
+        );
+        assert_eq!(new.template["gasLimit"], "5242880");
+        assert_eq!(*new.axolotl("timing.minBlockIntervalMs"), 3_000);
+        assert_eq!(*new.axolotl("baseFeeFloor"), 1_000_000_000);
+        let expected = [
+            Role::Administrator,
+            Role::Deployer,
+            Role::Nobody,
+            Role::Sender,
+        ];
+        assert_eq!(
+            [A, B, C, Address::ZERO].map(|account| new.role(account)),
+            expected.map(|role| role as u8)
+        );
+    }
+}
+
+fn subnet_evm_genesis() -> Value {
+    with_config(json!({
+        "feeConfig": { "gasLimit": 12_000_000, "targetBlockRate": 2, "minBaseFee": 25_000_000_000_u64, "targetGas": 15_000_000 },
+        "txAllowListConfig": { "blockTimestamp": 0, "adminAddresses": [A, B], "managerAddresses": [C] },
+        "contractDeployerAllowListConfig": { "blockTimestamp": 0, "adminAddresses": [A], "enabledAddresses": [C, D] },
+        "rewardManagerConfig": { "adminAddresses": [A], "initialRewardConfig": { "rewardAddress": D } },
+    }))
+}
+
+#[test]
+fn subnet_evm_grants_no_right_that_the_lists_denied() {
+    let new = of(&subnet_evm_genesis());
+    assert_eq!(new.report.client, Some(Client::SubnetEvm));
+    assert_eq!(new.template["gasLimit"], "12000000");
+    assert_eq!(*new.axolotl("baseFeeFloor"), 25_000_000_000_u64);
+    assert_eq!(*new.axolotl("feeRecipient"), json!(D));
+    let expected = [
+        Role::Administrator,
+        Role::Sender,
+        Role::Deployer,
+        Role::Nobody,
+        Role::Nobody,
+    ];
+    assert_eq!(
+        [A, B, C, D, Address::ZERO].map(|account| new.role(account)),
+        expected.map(|role| role as u8)
+    );
+}
+
+#[test]
+fn allow_lists_in_a_dump_replace_those_of_the_genesis() {
+    let list = |members: &[(Address, u8)]| {
+        let slots = members.iter().map(|(account, role)| {
+            (
+                account.into_word().to_string(),
+                json!(format!("{role:02x}")),
+            )
+        });
+        json!({ "nonce": 1, "code": "0x01", "storage": slots.collect::<serde_json::Map<_, _>>() })
+    };
+    let dump = json!({ "accounts": {
+        "0x0200000000000000000000000000000000000002": list(&[(B, 2), (D, 1)]),
+        "0x0200000000000000000000000000000000000000": list(&[(B, 2)]),
+    } });
+    let new = import(
+        &subnet_evm_genesis().to_string(),
+        Some(dump.to_string().as_bytes()),
+        &[],
+    )
+    .unwrap();
+    let expected = [
+        Role::Nobody,
+        Role::Administrator,
+        Role::Nobody,
+        Role::Sender,
+    ];
+    assert_eq!(
+        [A, B, C, D].map(|account| new.role(account)),
+        expected.map(|role| role as u8)
+    );
+}
+
+#[test]
+fn a_list_is_off_only_if_a_checked_state_lacks_it() {
+    let (genesis, old) = (subnet_evm_genesis().to_string(), old());
+    let checked = import(&genesis, Some(old.lines().as_bytes()), &[]).unwrap();
+    assert!(checked.axolotl("permissions").is_null());
+    assert_eq!(
+        reason(&checked.report.differs, "allow lists"),
+        Some(Reason::ListOff)
+    );
+    let unchecked = import(&genesis, Some(br#"{"accounts":{}}"#), &[]).unwrap();
+    assert_eq!(*unchecked.axolotl("permissions"), true);
+}
+
+#[test]
+fn a_chain_is_never_opened_up_in_silence() {
+    let upgrade = json!([{ "txAllowListConfig": { "blockTimestamp": 5, "adminAddresses": [A] } }]);
+    for genesis in [
+        with_config(json!({ "qip714Block": 0 })),
+        with_config(
+            json!({ "transitions": [{ "block": 1, "enhancedPermissioningEnabled": true }] }),
+        ),
+        with_config(json!({ "precompileUpgrades": upgrade })),
+        json!({ "params": { "chainID": 1, "transactionsBlockList": { "enabledAddresses": [B] } } }),
+    ] {
+        let error = import(&genesis.to_string(), None, &[]).unwrap_err();
+        assert!(
+            matches!(error.downcast_ref(), Some(SettingFault::Restriction { .. })),
+            "{error:#}"
+        );
+        let flags = [
+            "--administrator",
+            &A.to_string(),
+            "--sender",
+            &A.to_string(),
+        ];
+        assert!(
+            import(&genesis.to_string(), None, &flags[..2]).is_err(),
+            "anyone could send"
+        );
+        assert_eq!(
+            *import(&genesis.to_string(), None, &flags)
+                .unwrap()
+                .axolotl("permissions"),
+            true
+        );
+    }
+    let leaderless =
+        with_config(json!({ "txAllowListConfig": { "enabledAddresses": [B] } })).to_string();
+    assert!(import(&leaderless, None, &[]).unwrap_err().is::<Usage>());
+    let led = import(&leaderless, None, &["--administrator", &A.to_string()]).unwrap();
+    assert_eq!(
+        [A, B, Address::ZERO].map(|account| led.role(account)),
+        [3, 2, 0]
+    );
+}
+
+#[test]
+fn faults_of_a_genesis_name_their_cause() {
+    for (genesis, named) in [
+        ("", "empty"),
+        ("[]", "expected an object"),
+        ("{}", "not a genesis"),
+        (
+            r#"{"params":{"chainID":1,"engine":{"polybft":{"initialTrieRoot":"0x01"}}}}"#,
+            "--state",
+        ),
+        (
+            r#"{"config":{"chainId":1,"qbft":{}},"alloc":{"a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1":{"nonce":"10"}}}"#,
+            "hexadecimal",
+        ),
+        (r#"{"config":{}}"#, "--chain-id"),
+        (r#"{"root":"0x1","accounts":{}}"#, "--state"),
+        (
+            r#"{"config":{"chainId":1},"axolotl":{}}"#,
+            "needs no import",
+        ),
+        (r#"{"config":{"chainId":1,"chainID":2}}"#, "appears twice"),
+        (r#"{"config":{"chainId":1,"chainId":2}}"#, "appears twice"),
+        (
+            r#"{"config":{"chainId":1,"clique":{"period":"soon"}}}"#,
+            "config.clique.period",
+        ),
+        (
+            r#"{"config":{"chainId":1},"alloc":{"0x12":{}}}"#,
+            "`0x12`: not an address",
+        ),
+        (
+            "{\n\"config\":{\"chainId\":1",
+            "line 2: the file is cut short",
+        ),
+    ] {
+        let error = format!("{:#}", import(genesis, None, &[]).unwrap_err());
+        assert!(error.contains(named), "{genesis}: {error}");
+    }
+}
+
+/// The state of an old chain. Its roots come from the ledger's trie in memory, which the import does not use.
+struct Old {
+    root: B256,
+    state: StateDiff,
+    /// As geth writes them.
+    accounts: Vec<Value>,
+}
+
+fn old() -> Old {
+    let code = |number: u8| vec![number; usize::from(number % 3)];
+    let slots = |number: u8| {
+        (0..u64::from(number % 3) * 20)
+            .map(|slot| (B256::from(U256::from(slot)), U256::from(slot * 0x101 + 1)))
+    };
+    let mut state = StateDiff::default();
+    for number in 0..40 {
+        let key = account_key(&Address::with_last_byte(number));
+        let account = Account {
+            nonce: number.into(),
+            balance: U256::from(number) << 70,
+            code_hash: keccak256(code(number)),
+            ..Account::default()
+        };
+        state.accounts.insert(key, Some(account));
+        let storage: BTreeMap<_, _> = slots(number)
+            .map(|(slot, value)| (keccak256(slot), value))
+            .collect();
+        state
+            .storage
+            .extend((!storage.is_empty()).then_some((key, storage)));
+    }
+    let root = update_root(&MemoryState::default(), &mut state).unwrap();
+    let accounts = (0..40).map(|number| {
+        let address = Address::with_last_byte(number);
+        let account = state.accounts[&account_key(&address)].unwrap();
+        let storage = slots(number).map(|(slot, value)| (slot.to_string(), json!(hex::encode(value.to_be_bytes_trimmed_vec()))));
+        json!({
+            "balance": account.balance.to_string(), "nonce": account.nonce, "root": account.storage_root,
+            "codeHash": account.code_hash, "code": hex::encode_prefixed(code(number)),
+            "storage": storage.collect::<serde_json::Map<_, _>>(), "address": address, "key": keccak256(address),
+        })
+    });
+    Old {
+        accounts: accounts.collect(),
+        root,
+        state,
+    }
+}
+
+impl Old {
+    /// `geth dump`: the address follows the storage.
+    fn lines(&self) -> String {
+        let line = |account: &Value| {
+            let names = [
+                "balance", "nonce", "root", "codeHash", "code", "storage", "address", "key",
+            ];
+            let fields = names
+                .iter()
+                .filter_map(|name| Some(format!("\"{name}\":{}", account.get(name)?)));
+            format!("{{{}}}\n", fields.collect::<Vec<_>>().join(","))
+        };
+        format!(
+            "{}\n{}",
+            json!({ "root": self.root }),
+            self.accounts.iter().map(line).collect::<String>()
+        )
+    }
+
+    fn object(&self) -> Value {
+        let named = |account: &Value| {
+            (
+                account["address"].as_str().unwrap().to_owned(),
+                account.clone(),
+            )
+        };
+        json!({ "root": hex::encode(self.root), "accounts": self.accounts.iter().map(named).collect::<serde_json::Map<_, _>>() })
+    }
+
+    fn anvil(&self) -> Value {
+        let mut accounts = self.object()["accounts"].take();
+        for account in accounts.as_object_mut().unwrap().values_mut() {
+            let fields = account.as_object_mut().unwrap();
+            fields
+                .retain(|name, _| ["balance", "nonce", "code", "storage"].contains(&name.as_str()));
+            account["storage"]["0xff"] = "0x0".into();
+        }
+        // More than an entry may have.
+        json!({ "block": { "number": "0x5" }, "accounts": accounts, "blocks": ["0".repeat(3 << 20)] })
+    }
+}
+
+fn import_dump(dump: impl AsRef<[u8]>) -> anyhow::Result<Imported> {
+    let mut genesis = with_config(json!({}));
+    genesis["alloc"][A.to_string()] = json!({ "balance": "1" });
+    import(&genesis.to_string(), Some(dump.as_ref()), &[])
+}
+
+#[test]
+fn each_form_of_a_dump_gives_the_old_state() {
+    let mut old = old();
+    let saved = format!("\u{feff}{}", old.lines().replace('\n', "\r\n"));
+    let mut dumps = vec![
+        (old.lines().into_bytes(), true),
+        (
+            saved.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            true,
+        ),
+        (format!("{:#}", old.object()).into_bytes(), true),
+        (
+            json!({ "jsonrpc": "2.0", "id": 1, "result": old.object() })
+                .to_string()
+                .into_bytes(),
+            true,
+        ),
+        (old.anvil().to_string().into_bytes(), false),
+    ];
+    // Older releases of geth leave out the zero address.
+    old.accounts[0].as_object_mut().unwrap().remove("address");
+    dumps.push((old.lines().into_bytes(), true));
+    // GoQuorum has no `key` either, no 0x before hashes and code, and a word before its object.
+    let mut quorum = self::old();
+    for account in &mut quorum.accounts {
+        account.as_object_mut().unwrap().remove("key");
+        for name in ["root", "codeHash", "code"] {
+            account[name] = account[name].as_str().unwrap()[2..].into();
+        }
+    }
+    dumps.push((format!("false {:#}\n", quorum.object()).into_bytes(), true));
+    quorum.accounts[0]
+        .as_object_mut()
+        .unwrap()
+        .remove("address");
+    dumps.push((quorum.lines().into_bytes(), true));
+    // Pages of `debug_accountRange`.
+    let (mut first, mut second) = (self::old(), self::old());
+    second.accounts = first.accounts.split_off(25);
+    let mut first = first.object();
+    first["next"] = "q83v".into();
+    let pages = [first, second.object()].map(|page| json!({ "id": 1, "result": page }).to_string());
+    dumps.push((pages.concat().into_bytes(), true));
+    for (number, (dump, has_root)) in dumps.into_iter().enumerate() {
+        let new = import_dump(dump).unwrap();
+        let summary = &new.report.state;
+        assert_eq!(
+            (summary.root, summary.root_checked, summary.accounts),
+            (old.root, has_root, 40),
+            "{number}"
+        );
+        let mut state = new.state();
+        state
+            .accounts
+            .remove(&account_key(&history_account().address));
+        assert_eq!(
+            (state.accounts, state.storage),
+            (old.state.accounts.clone(), old.state.storage.clone()),
+            "{number}"
+        );
+    }
+}
+
+#[test]
+fn an_incomplete_dump_is_refused() {
+    macro_rules! refused {
+        ($dump:expr, $fault:pat) => {
+            let error = import_dump($dump).unwrap_err();
+            assert!(matches!(error.downcast_ref(), Some($fault)), "{error:#}");
+        };
+    }
+    let changed = |change: &dyn Fn(&mut serde_json::Map<String, Value>) -> Option<Value>| {
+        let mut old = old();
+        change(old.accounts[5].as_object_mut().unwrap()).unwrap();
+        old.lines()
+    };
+    let (lines, object) = (old().lines(), old().object());
+    let (without_last, last) = lines.trim_end().rsplit_once('\n').unwrap();
+    refused!(without_last, StateFault::Root { accounts: 39, .. });
+    refused!(&lines[..lines.len() - 9], StateFault::Truncated);
+    refused!(lines.split_once('\n').unwrap().1, StateFault::NoDump);
+    refused!(format!("{lines}{last}"), StateFault::AccountTwice(_));
+    refused!(
+        changed(&|account| account.remove("address")),
+        StateFault::NoPreimage
+    );
+    refused!(
+        changed(&|account| account.remove("code")),
+        StateFault::Code(_)
+    );
+    refused!(
+        changed(&|account| account.remove("storage")),
+        StateFault::Storage(_)
+    );
+    refused!(
+        changed(&|account| account["storage"]
+            .as_object_mut()?
+            .remove(&B256::ZERO.to_string())),
+        StateFault::Storage(_)
+    );
+    refused!(
+        changed(&|account| account.insert("balance".to_owned(), json!("1"))),
+        StateFault::Root { .. }
+    );
+    refused!(
+        changed(&|account| account.insert("code".to_owned(), json!("0".repeat(3 << 20)))),
+        StateFault::LongEntry
+    );
+
+    let (mut paged, mut unnamed, mut twice) = (object.clone(), object.clone(), object.clone());
+    paged["next"] = "q83v".into();
+    refused!(paged.to_string(), StateFault::Paged);
+    unnamed["accounts"][format!("pre({})", B256::ZERO)] = json!({ "balance": "1" });
+    refused!(unnamed.to_string(), StateFault::NoPreimage);
+    twice["accounts"][Address::with_last_byte(1).to_string()]["storage"]["0x0"] = "01".into();
+    refused!(twice.to_string(), StateFault::SlotTwice(..));
+    refused!(&object.to_string()[..900], StateFault::Truncated);
+    refused!(b"\x1f\x8b\x08\x00", StateFault::Compressed);
+    refused!(r#"{"result":"0x1f8b0800"}"#, StateFault::Compressed);
+    refused!(with_config(json!({})).to_string(), StateFault::NoDump);
+}
+
+#[test]
+fn accounts_that_a_new_chain_cannot_keep_are_adjusted() {
+    let history = history_account();
+    let dump = json!({ "accounts": {
+        A.to_string(): { "balance": "0x1", "storage": { "0x1": "0x2" } },
+        history.address.to_string(): { "nonce": 1, "code": history.code, "storage": { "0x1": "0x2" } },
+        CREATE2_DEPLOYER.address.to_string(): { "nonce": 1, "code": "0x5f" },
+        MULTICALL3.address.to_string(): { "balance": "0x9" },
+        B.to_string(): { "balance": U256::MAX },
+    } });
+    let genesis = with_config(json!({})).to_string();
+    let new = import(
+        &genesis,
+        Some(dump.to_string().as_bytes()),
+        &["--standard-contracts"],
+    )
+    .unwrap();
+    let account = |address: Address| &new.template["alloc"][format!("{address:#x}")];
+    assert_eq!(
+        *account(A),
+        json!({ "balance": "0x1", "nonce": "0x1", "storage": { "0x1": "0x2" } })
+    );
+    assert_eq!(
+        reason(&new.report.differs, &format!("alloc.{A}")),
+        Some(Reason::StorageAlone)
+    );
+    assert_eq!(account(history.address).get("storage"), None);
+    assert_eq!(account(B)["balance"], json!(U256::ONE << 224_usize));
+    assert_eq!(account(CREATE2_DEPLOYER.address)["code"], "0x5f");
+    assert_eq!(
+        *account(MULTICALL3.address),
+        json!({ "balance": "0x9", "nonce": "0x1", "code": MULTICALL3.code() })
+    );
+}
+
+#[test]
+fn a_refused_import_leaves_no_file_and_replaces_none() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let line = [
+        "import",
+        "--chain-id=5",
+        "--state",
+        &path("dump"),
+        "--out",
+        &path("chain.json"),
+    ];
+    let args = Line::try_parse_from(line).unwrap().args;
+    let lines = old().lines();
+    fs::write(path("dump"), lines.trim_end().rsplit_once('\n').unwrap().0).unwrap();
+    assert!(run(&args).is_err());
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    fs::write(path("dump"), lines).unwrap();
+    run(&args).unwrap();
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
+    assert!(run(&args).is_err());
+    let spec = crate::read_template(path("chain.json").as_ref())
+        .unwrap()
+        .spec;
+    assert_eq!((spec.chain_id(), spec.osaka_time), (5, None));
+}

@@ -1,0 +1,642 @@
+//! Translates the settings of another client's genesis into those of a template.
+//!
+//! The new chain continues the old one, so where a setting has transitions, the last one counts.
+
+use std::{cmp::Reverse, ops::RangeInclusive};
+
+use alloy_primitives::U256;
+use axolotl_common::{
+    genesis::{
+        DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, MAX_IDLE_INTERVAL_MS, Timing, chain_config,
+    },
+    limits::{
+        BlockLimits, CODE_BYTES, DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, TRANSACTION_BYTES,
+    },
+};
+use axolotl_ledger::is_restriction;
+use axolotl_service::user_file;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    Options,
+    allow_lists::AllowLists,
+    fields::{Field, Fields, SettingFault},
+    report::{Reason, Report},
+};
+use crate::{parameters, permissions::Members};
+
+const FLOOR: &str = "axolotl.baseFeeFloor";
+const RECIPIENT: &str = "axolotl.feeRecipient";
+const EMPTY_INTERVAL: &str = "axolotl.timing.emptyBlockIntervalMs";
+/// Settings that are not in force where they are 0.
+const ZERO_IS_UNSET: [&str; 8] = [
+    "blockgastarget",
+    "blocktime",
+    "contractsizelimit",
+    "maxcodesize",
+    "transactionsizelimit",
+    "transitions.blockperiodseconds",
+    "txnsizelimit",
+    "xblockperiodmilliseconds",
+];
+/// Fields of the header of block 0.
+const HEADER: [&str; 12] = [
+    ".blobgasused",
+    ".coinbase",
+    ".difficulty",
+    ".excessblobgas",
+    ".gasused",
+    ".mixhash",
+    ".name",
+    ".nonce",
+    ".number",
+    ".parenthash",
+    ".stateroot",
+    ".timestamp",
+];
+/// Why a setting has no counterpart, by a part of its key. The first match counts.
+const LEFT_OVER: [(&[&str], Reason); 3] = [
+    (
+        &[
+            "bridge",
+            "precompile",
+            "minterconfig",
+            "managerconfig",
+            "warpconfig",
+            "tokenconfig",
+        ],
+        Reason::Precompile,
+    ),
+    (
+        &["feeconfig", "basefee", "burncontract", "gasprice"],
+        Reason::FeeMarket,
+    ),
+    (
+        &[
+            ".blockchain.",
+            ".bootnodes",
+            ".clique",
+            ".discovery",
+            ".engine.",
+            ".ethash",
+            ".extradata",
+            ".ibft",
+            ".istanbul.",
+            ".qbft",
+            ".terminaltotaldifficulty",
+            ".transitions.",
+        ],
+        Reason::Consensus,
+    ),
+];
+
+/// The client that a genesis was written for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Client {
+    Besu,
+    GoQuorum,
+    Geth,
+    PolygonEdge,
+    SubnetEvm,
+}
+
+impl Client {
+    fn of(fields: &Fields) -> Self {
+        let has = |names: &[&str]| {
+            names
+                .iter()
+                .any(|name| fields.has(&[&format!(".config.{name}")]))
+        };
+        if fields.has(&[".params"]) {
+            Self::PolygonEdge
+        } else if has(&[
+            "feeconfig",
+            "subnetevmtimestamp",
+            "txallowlistconfig",
+            "contractdeployerallowlistconfig",
+        ]) {
+            Self::SubnetEvm
+        } else if has(&["isquorum", "istanbul", "txnsizelimit"]) {
+            Self::GoQuorum
+        } else if has(&[
+            "qbft",
+            "ibft2",
+            "clique.blockperiodseconds",
+            "zerobasefee",
+            "contractsizelimit",
+        ]) {
+            Self::Besu
+        } else {
+            Self::Geth
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Besu => "Besu",
+            Self::GoQuorum => "GoQuorum",
+            Self::Geth => "geth",
+            Self::PolygonEdge => "Polygon Edge",
+            Self::SubnetEvm => "Subnet-EVM",
+        }
+    }
+}
+
+/// A genesis in the terms of Axolotl.
+pub(super) struct Translation {
+    /// The template without accounts and permissions.
+    pub(super) settings: Value,
+    pub(super) allow_lists: AllowLists,
+    pub(super) report: Report,
+}
+
+impl Translation {
+    /// Translates a genesis, if there is one, and applies the flags.
+    pub(super) fn of(
+        fields: Option<Fields>,
+        options: &Options,
+        has_dump: bool,
+    ) -> Result<Self, SettingFault> {
+        let mut config = chain_config(0);
+        // Osaka caps the gas of a transaction, which the old chain's clients do not expect.
+        config
+            .as_object_mut()
+            .expect("`config` is an object")
+            .remove("osakaTime");
+        let mut translator = Translator {
+            report: Report::default(),
+            settings: json!({ "config": config, "axolotl": {} }),
+            fields: Fields::default(),
+        };
+        let allow_lists = match fields {
+            Some(fields) => {
+                translator.fields = fields;
+                translator.translate(options, has_dump)?
+            }
+            None => {
+                translator.assume(
+                    "genesis",
+                    "gasLimit",
+                    DEFAULT_GAS_LIMIT.to_string().into(),
+                    Reason::Default,
+                );
+                translator.assume(
+                    "genesis",
+                    FLOOR,
+                    DEFAULT_BASE_FEE_FLOOR.into(),
+                    Reason::Default,
+                );
+                translator.report.differs("no genesis", Reason::Forks);
+                AllowLists::default()
+            }
+        };
+        let Translator {
+            mut report,
+            mut settings,
+            ..
+        } = translator;
+        for given in &options.assignments {
+            report.supersede(given.field);
+            report.translated(given.flag, None, given.field, given.value.clone(), None);
+            parameters::set(&mut settings, given.field, given.value.clone());
+        }
+        // Block 0 would otherwise begin at 1 gwei.
+        if let Some(floor @ 1..) = settings["axolotl"]["baseFeeFloor"].as_u64() {
+            settings["baseFeePerGas"] = floor.to_string().into();
+        }
+        let chain_id = settings["config"]["chainId"].as_u64().filter(|id| *id > 0);
+        report.chain_id = chain_id.ok_or(SettingFault::NoChainId)?;
+        Ok(Self {
+            settings,
+            allow_lists,
+            report,
+        })
+    }
+}
+
+struct Translator {
+    fields: Fields,
+    settings: Value,
+    report: Report,
+}
+
+impl Translator {
+    fn translate(&mut self, options: &Options, has_dump: bool) -> Result<AllowLists, SettingFault> {
+        if self.fields.has(&[".axolotl", ".config.axolotl"]) {
+            return Err(SettingFault::Own);
+        }
+        if !self.fields.has(&[".config", ".params"]) {
+            return Err(match self.fields.has(&[".accounts", ".root"]) {
+                true => SettingFault::Dump,
+                false => SettingFault::NoGenesis,
+            });
+        }
+        let client = Client::of(&self.fields);
+        self.report.client = Some(client);
+        for alloc in self.fields.take_below(".alloc").iter().filter(|_| has_dump) {
+            self.report.unsupported(&alloc.path, Reason::Dumped);
+        }
+        if let Some(root) = self.take(&["initialtrieroot"]) {
+            if !has_dump && !root.amount()?.is_zero() {
+                return Err(SettingFault::StateElsewhere { path: root.path });
+            }
+            self.report.unsupported(&root.path, Reason::Header);
+        }
+        self.drop_inactive(options.at_block.unwrap_or(u64::MAX));
+        if let Some(id) = self.take(&["params.chainid", "config.chainid"]) {
+            self.set(&id, "config.chainId", id.number()?.into(), None);
+        }
+        if let Some(time) = self.take(&["config.osakatime"]) {
+            self.set(&time, "config.osakaTime", time.number()?.into(), None);
+        }
+        self.gas_limit(client)?;
+        self.base_fee()?;
+        self.block_period(client)?;
+        let code = [
+            "transitions.contractsizelimit",
+            "maxcodesizeconfig.size",
+            "maxcodesize",
+            "contractsizelimit",
+        ];
+        self.size_limit(&code, "axolotl.maxCodeBytes", &CODE_BYTES)?;
+        self.size_limit(
+            &["transactionsizelimit", "txnsizelimit"],
+            "axolotl.maxTransactionBytes",
+            &TRANSACTION_BYTES,
+        )?;
+        self.reward(
+            options
+                .assignments
+                .iter()
+                .any(|given| given.field == RECIPIENT),
+        )?;
+        let allow_lists = AllowLists::take(&mut self.fields, &mut self.report)?;
+        self.left_over(&options.members)?;
+        Ok(allow_lists)
+    }
+
+    /// Takes out the settings that were not in force at this block of the old chain.
+    fn drop_inactive(&mut self, head: u64) {
+        let mut drop_all = |reason, is_inactive: &dyn Fn(&Field) -> bool| {
+            for field in self.fields.take_all(is_inactive) {
+                self.report.unsupported(&field.path, reason);
+            }
+        };
+        drop_all(Reason::NotReached, &|field| field.from_block > head);
+        drop_all(Reason::Unset, &|field| {
+            ZERO_IS_UNSET.iter().any(|name| field.is(name)) && matches!(field.number(), Ok(0))
+        });
+        // A chain of Besu that moves from IBFT to QBFT has the settings of both.
+        if let Some(start) = self.fields.take_below(".config.qbft.startblock").pop() {
+            let (engine, reason) = match start.number().is_ok_and(|block| block > head) {
+                true => (".qbft.", Reason::NotReached),
+                false => (".ibft2.", Reason::Superseded),
+            };
+            for field in self.fields.take_all(|field| field.key.contains(engine)) {
+                self.report.unsupported(&field.path, reason);
+            }
+            self.report.unsupported(&start.path, Reason::Consensus);
+        }
+    }
+
+    /// Takes out the settings with one of these last names, and returns the one in force: that of the last transition, and
+    /// of several the one whose name comes first.
+    fn take(&mut self, names: &[&str]) -> Option<Field> {
+        let rank = |field: &Field| names.iter().position(|name| field.is(name));
+        let mut all = self.fields.take_all(|field| rank(field).is_some());
+        all.sort_by_key(|field| (field.from_block, Reverse(rank(field))));
+        let last = all.pop();
+        for field in all {
+            self.report.unsupported(&field.path, Reason::Superseded);
+        }
+        last
+    }
+
+    fn set(&mut self, source: &Field, to: &'static str, value: Value, why: Option<Reason>) {
+        let is_managed = source.key.contains("managerconfig.")
+            || (source.key.contains(".feeconfig.")
+                && self.fields.has(&[".config.feemanagerconfig"]));
+        let why = why.or(is_managed.then_some(Reason::Managed));
+        let why = why.or((source.from_block > 0).then_some(Reason::FromBlockZero));
+        self.report.translated(
+            &source.path,
+            Some(source.value.clone()),
+            to,
+            value.clone(),
+            why,
+        );
+        parameters::set(&mut self.settings, to, value);
+    }
+
+    /// Sets a field because the genesis lacks the setting `absent`.
+    fn assume(&mut self, absent: &str, to: &'static str, value: Value, why: Reason) {
+        self.report
+            .translated(&format!("no {absent}"), None, to, value.clone(), Some(why));
+        parameters::set(&mut self.settings, to, value);
+    }
+
+    /// Takes out a switch, and returns it if it is on.
+    fn take_if_on(&mut self, name: &str) -> Result<Option<Field>, SettingFault> {
+        let Some(field) = self.take(&[name]) else {
+            return Ok(None);
+        };
+        if field.switch()? {
+            return Ok(Some(field));
+        }
+        self.report.unsupported(&field.path, Reason::Unset);
+        Ok(None)
+    }
+
+    fn gas_limit(&mut self, client: Client) -> Result<(), SettingFault> {
+        let names = [
+            "miner.gaslimit",
+            "initialfeeconfig.gaslimit",
+            "feeconfig.gaslimit",
+            "blockgastarget",
+            "gaslimit",
+        ];
+        let Some(field) = self.take(&names) else {
+            return Ok(());
+        };
+        let limits = BlockLimits {
+            gas_limit: field.number()?,
+            max_block_bytes: DEFAULT_MAX_BLOCK_BYTES,
+            max_log_bytes: Some(DEFAULT_MAX_LOG_BYTES),
+        };
+        let (gas, why) = match limits.check() {
+            Ok(_) if field.key == ".gaslimit" && client != Client::PolygonEdge => {
+                (limits.gas_limit, Some(Reason::FirstGasLimit))
+            }
+            Ok(_) => (limits.gas_limit, None),
+            Err(_) => (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable)),
+        };
+        self.set(&field, "gasLimit", gas.to_string().into(), why);
+        Ok(())
+    }
+
+    fn base_fee(&mut self) -> Result<(), SettingFault> {
+        let london = [
+            ".config.londonblock",
+            ".config.shanghaitime",
+            ".config.subnetevmtimestamp",
+            ".params.forks.london",
+        ];
+        let has_base_fee = self.fields.has(&london) || self.fields.has(&[".config.feeconfig"]);
+        let (zero, quorum) = (
+            self.take_if_on("zerobasefee")?,
+            self.take_if_on("isquorum")?,
+        );
+        if zero.is_some() || quorum.is_some() {
+            let has_prices = self.fields.has(&[
+                ".config.enablegaspriceblock",
+                ".config.transitions.gaspriceenabled",
+            ]);
+            for free in zero.iter().chain(&quorum) {
+                self.set(
+                    free,
+                    FLOOR,
+                    0.into(),
+                    has_prices.then_some(Reason::NoBaseFee),
+                );
+            }
+        } else if let Some(least) = self.take(&["initialfeeconfig.minbasefee", "minbasefee"]) {
+            self.set(&least, FLOOR, least.number()?.into(), None);
+        } else if !has_base_fee {
+            self.assume("London fork", FLOOR, 0.into(), Reason::NoBaseFee);
+        } else if let Some(first) = self.take(&["basefeepergas", "basefee"]) {
+            let fee = first.number()?;
+            self.set(
+                &first,
+                FLOOR,
+                fee.into(),
+                (fee > 0).then_some(Reason::FeeFloor),
+            );
+        } else {
+            self.assume(
+                "baseFeePerGas",
+                FLOOR,
+                DEFAULT_BASE_FEE_FLOOR.into(),
+                Reason::FeeFloor,
+            );
+        }
+        Ok(())
+    }
+
+    /// Keeps the pace of empty blocks too: contracts use `block.number` as a clock.
+    fn block_period(&mut self, client: Client) -> Result<(), SettingFault> {
+        let names = [
+            "xblockperiodmilliseconds",
+            "blockperiodseconds",
+            "clique.period",
+            "initialfeeconfig.targetblockrate",
+            "targetblockrate",
+            "blocktime",
+        ];
+        let given = self.take(&names);
+        let why = given.is_none().then_some(Reason::DefaultPeriod);
+        let period = given.or_else(|| {
+            Some(Field {
+                path: "block period".to_owned(),
+                key: String::new(),
+                from_block: 0,
+                value: self.default_period_s(client)?.into(),
+            })
+        });
+        let period_ms = period.as_ref().map(milliseconds).transpose()?.unwrap_or(0);
+        if let Some(period) = &period {
+            self.set(
+                period,
+                "axolotl.timing.minBlockIntervalMs",
+                period_ms.into(),
+                why,
+            );
+        }
+        let longest = period_ms.max(MAX_IDLE_INTERVAL_MS);
+        let usual = period_ms.max(Timing::default().empty_block_interval_ms);
+        let empty = self.take(&["emptyblockperiodseconds", "xemptyblockperiodseconds"]);
+        let switch = self.take(&["createemptyblocks"]);
+        let never = switch.as_ref().map(Field::switch).transpose()? == Some(false);
+        let (source, interval, why) = match (empty.or(switch), period) {
+            (Some(source), _) if never => (source, longest, Some(Reason::IdleBlocks)),
+            (Some(source), _) => {
+                let wanted = if source.is("createemptyblocks") {
+                    0
+                } else {
+                    milliseconds(&source)?
+                };
+                let wanted = Some(wanted.max(period_ms))
+                    .filter(|wanted| *wanted > 0)
+                    .unwrap_or(usual);
+                (
+                    source,
+                    wanted.min(longest),
+                    (wanted > longest).then_some(Reason::IdleBlocks),
+                )
+            }
+            // These make blocks only for transactions.
+            (None, Some(period)) if period_ms == 0 || client == Client::SubnetEvm => {
+                (period, usual, Some(Reason::IdleBlocks))
+            }
+            (None, Some(period)) => (period, period_ms, why),
+            (None, None) => return Ok(()),
+        };
+        self.set(&source, EMPTY_INTERVAL, interval.into(), why);
+        if interval > MAX_IDLE_INTERVAL_MS {
+            self.set(
+                &source,
+                "axolotl.timing.sealVetoMs",
+                interval.saturating_mul(3).into(),
+                None,
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the seconds between blocks where a genesis names a consensus engine, but no period.
+    fn default_period_s(&self, client: Client) -> Option<u64> {
+        match client {
+            Client::Besu if self.fields.has(&[".config.clique"]) => Some(15),
+            Client::Besu if self.fields.has(&[".config.qbft", ".config.ibft2"]) => Some(1),
+            Client::GoQuorum
+                if self
+                    .fields
+                    .has(&[".config.istanbul", ".config.ibft", ".config.qbft"]) =>
+            {
+                Some(5)
+            }
+            Client::PolygonEdge | Client::SubnetEvm => Some(2),
+            _ => None,
+        }
+    }
+
+    fn size_limit(
+        &mut self,
+        names: &[&str],
+        to: &'static str,
+        bounds: &RangeInclusive<u64>,
+    ) -> Result<(), SettingFault> {
+        let Some(field) = self.take(names) else {
+            return Ok(());
+        };
+        // Besu counts bytes, GoQuorum KiB.
+        let unit = if field.is("config.contractsizelimit") {
+            1
+        } else {
+            1 << 10
+        };
+        let wanted = field.number()?.saturating_mul(unit);
+        let bytes = wanted.clamp(*bounds.start(), *bounds.end());
+        self.set(
+            &field,
+            to,
+            bytes.into(),
+            (bytes != wanted).then_some(Reason::Bounded),
+        );
+        Ok(())
+    }
+
+    fn reward(&mut self, mut has_recipient: bool) -> Result<(), SettingFault> {
+        let mode = self.take(&["beneficiarymode"]);
+        let is_validator = |mode: &Field| {
+            mode.value
+                .as_str()
+                .is_some_and(|mode| mode.to_lowercase().starts_with("validator"))
+        };
+        let mut recipient = None;
+        if let Some(field) = self.take(&["miningbeneficiary", "initialrewardconfig.rewardaddress"])
+        {
+            // A transition that names only a beneficiary pays it.
+            let pays_validators = mode
+                .as_ref()
+                .is_some_and(|mode| is_validator(mode) && mode.from_block >= field.from_block);
+            recipient = field
+                .address()?
+                .filter(|_| !pays_validators)
+                .map(|address| json!(format!("{address:#x}")));
+            let has_fees = self.settings["axolotl"]["baseFeeFloor"] != 0;
+            let why = (has_fees && field.is("miningbeneficiary")).then_some(Reason::BaseFees);
+            match &recipient {
+                Some(address) => self.set(&field, RECIPIENT, address.clone(), why),
+                None => self.report.unsupported(&field.path, Reason::Unset),
+            }
+        }
+        has_recipient |= recipient.is_some();
+        match (mode, recipient) {
+            (Some(mode), Some(_)) => self.report.unsupported(&mode.path, Reason::Superseded),
+            (Some(mode), None) => self.report.unsupported(&mode.path, Reason::NoRecipient),
+            (None, _) => {}
+        }
+        if let Some(field) = self.take_if_on("allowfeerecipients")? {
+            self.report.unsupported(&field.path, Reason::NoRecipient);
+        }
+        if let Some(field) = self.take(&["blockreward"]) {
+            match field.amount()? {
+                U256::ZERO => self.report.unsupported(&field.path, Reason::Unset),
+                wei if has_recipient => {
+                    self.set(&field, "axolotl.blockReward", wei.to_string().into(), None);
+                }
+                _ => self.report.unsupported(&field.path, Reason::NoRecipient),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports what was not translated. A restriction is refused unless flags restrict the same right in its place.
+    fn left_over(&mut self, granted: &Members) -> Result<(), SettingFault> {
+        for field in self.fields.take_all(|_| true) {
+            let Field {
+                path, key, value, ..
+            } = &field;
+            let has_part = |parts: &[&str]| parts.iter().any(|part| key.contains(part));
+            let is_fork = key.starts_with(".params.forks")
+                || key.starts_with(".config.blobschedule")
+                || key.strip_prefix(".config.").is_some_and(|name| {
+                    !name.contains('.')
+                        && ["block", "time", "timestamp", "hash"]
+                            .iter()
+                            .any(|end| name.ends_with(end))
+                });
+            if is_restriction(key, value) && !key.starts_with(".params.bridge") {
+                let list = if field.restricts_deployers() {
+                    &granted.deployers
+                } else {
+                    &granted.senders
+                };
+                if list.is_none() {
+                    return Err(SettingFault::restriction(&field));
+                }
+                self.report.differs(path, Reason::Restriction);
+            } else if has_part(&["privacy", ".ismps", ".mpsblock"]) {
+                self.report.unsupported(path, Reason::Privacy);
+            } else if is_fork {
+                self.report.differs(path, Reason::Forks);
+            } else if let Some((_, reason)) = LEFT_OVER.iter().find(|(parts, _)| has_part(parts)) {
+                self.report.unsupported(path, *reason);
+            } else if HEADER.contains(&key.as_str()) {
+                self.report.unsupported(path, Reason::Header);
+            } else {
+                self.report.unsupported(path, Reason::Unknown);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads a block period. Polygon Edge writes nanoseconds, or a duration as Go prints it.
+fn milliseconds(field: &Field) -> Result<u64, SettingFault> {
+    if field.is("xblockperiodmilliseconds") {
+        return field.number();
+    }
+    if !field.is("blocktime") {
+        return Ok(field.number()?.saturating_mul(1_000));
+    }
+    let written = field
+        .value
+        .as_str()
+        .and_then(|time| user_file::value::duration(time).ok());
+    let written = written.and_then(|time| u64::try_from(time.as_millis()).ok());
+    let time = written.or_else(|| Some(field.number().ok()? / 1_000_000));
+    time.ok_or_else(|| field.expected("a duration such as \"2s\", or nanoseconds"))
+}

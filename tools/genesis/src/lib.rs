@@ -1,0 +1,668 @@
+//! `axolotl genesis`: genesis documents for people who run a chain of their own.
+
+mod alloc;
+pub mod import;
+mod parameters;
+mod permissions;
+mod template;
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use alloy_primitives::U256;
+use anyhow::{Context, ensure};
+use axolotl_client::{
+    options::{OutputArgs, time},
+    output::{self, Usage},
+    table,
+    wallet::store::write_new,
+};
+use axolotl_common::{
+    Member, NodeId, PublicKey, QuorumRule, VolumeId,
+    genesis::{
+        DEFAULT_CHANGE_DELAY_MS, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
+        GenesisDocument, MAX_TEMPLATE_BYTES, chain_config,
+    },
+    ids::ParseIdError,
+    limits::{
+        DEFAULT_GAS_LIMIT, DEFAULT_MAX_LOG_BYTES, EXCHANGE_MS, MAX_BLOCK_RECORD_BYTES,
+        SLOWEST_GAS_PER_MS, check_time, executable_gas,
+    },
+    owners::Founder,
+};
+use axolotl_ledger::{ChainSpec, Finding, TemplateFile, amount::ether, findings_in};
+use axolotl_service::user_file;
+use axolotl_storage::{
+    data_dir::MAX_GENESIS_BYTES,
+    genesis_file::{
+        Funds, GenesisSummary, has_validators, is_large, read_genesis, read_large_template,
+    },
+};
+use clap::{Args, Subcommand, ValueEnum};
+use indicatif::ProgressFinish;
+use serde_json::{Value, json};
+
+pub use self::{
+    alloc::AllocArgs, import::ImportArgs, parameters::ParameterArgs, permissions::PermissionArgs,
+    template::TemplateArgs,
+};
+
+/// Arguments of `axolotl genesis`.
+#[derive(Args, Clone, Debug)]
+pub struct GenesisArgs {
+    /// What to do.
+    #[command(subcommand)]
+    pub command: GenesisCommand,
+}
+
+/// What can be done with a genesis document.
+#[derive(Subcommand, Clone, Debug)]
+pub enum GenesisCommand {
+    /// Write a genesis document.
+    #[command(
+        after_help = "Examples (`axolotl keys init` prints the line of each machine):
+  axolotl genesis make --chain-id 4242 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=1000ether \\
+    --validator node1,0xKEY,0xVOLUME --validator node2,0xKEY,0xVOLUME --out genesis.json
+  axolotl genesis make --dev --validator node1,0xKEY,0xVOLUME   # development accounts, chain 7777"
+    )]
+    Make(Box<MakeArgs>),
+    /// Write a genesis template for a custom chain; a registry fills in the validators.
+    ///
+    /// Without a chain ID, the command prompts for its settings.
+    #[command(after_help = "Examples:
+  axolotl genesis template --chain-id 4242 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=1000ether \\
+    --out chain.json
+  axolotl up --genesis chain.json
+  axolotl genesis template --chain-id 4243 --base-fee-floor 0 --out free.json      # gas costs nothing
+  axolotl genesis template --chain-id 4244 --predeploy contracts.json --out c.json
+  axolotl genesis template --chain-id 4245 --fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=10ether \\
+    --administrator 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 --sender 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
+    Template(Box<TemplateArgs>),
+    /// Write a template from the genesis of Besu, GoQuorum, geth, Polygon Edge or Subnet-EVM, and from a state dump.
+    ///
+    /// Prints what was mapped, what differs and what has no counterpart. Blocks, receipts and validators do not carry over.
+    #[command(after_help = "Examples:
+  axolotl genesis import genesis.json --out chain.json
+  geth --datadir old dump > state.jsonl && axolotl genesis import genesis.json --state state.jsonl --out moved.json
+  axolotl genesis import --chain-id 31337 --state anvil-state.json --out local.json
+  axolotl up --genesis chain.json")]
+    Import(Box<ImportArgs>),
+    /// Summarize a genesis document.
+    #[command(after_help = "Example:
+  axolotl genesis show genesis.json")]
+    Show(FileArgs),
+    /// Validate a genesis document or template: print its hash and limits, or all errors.
+    ///
+    /// Fields without effect are warnings, as is a gas limit that a round may be too short for. A gas limit that allows a
+    /// block too large to store is an error.
+    #[command(after_help = "Example, before every machine gets its copy:
+  axolotl genesis check genesis.json && sha256sum genesis.json")]
+    Check(FileArgs),
+}
+
+/// Keys that people hold.
+#[derive(Args, Clone, Debug)]
+pub struct OfflineArgs {
+    /// Offline public key (`axolotl authority new-key`); repeat for each key. Together they can appoint a new authority
+    /// key, approve validator set changes and accept data loss.
+    #[arg(long = "offline-key", value_name = "KEY")]
+    offline_keys: Vec<PublicKey>,
+    /// How many of the offline keys must agree; by default the smallest majority.
+    #[arg(long, value_name = "COUNT", requires = "offline_keys")]
+    offline_threshold: Option<usize>,
+    /// Delay before validators vote for a validator set change, unless it only replaces unresponsive validators; by
+    /// default 10 minutes.
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "offline_keys")]
+    change_delay: Option<Duration>,
+    /// An organisation that owns seats: its name, its owner key (`axolotl owner new-key`), and the key of each of its
+    /// validators. Repeat for each; every validator then needs an owner.
+    #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR")]
+    owners: Vec<Founder>,
+}
+
+impl OfflineArgs {
+    /// Returns how to start the chain of a template with these keys.
+    fn next_step(&self, template: &Path, chain_id: u64) -> String {
+        let file = template.display();
+        match self.owners.is_empty() {
+            true => format!(
+                "{file} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {file}`, and add --docker \
+                 for containers"
+            ),
+            false => format!(
+                "{file} is the genesis of chain {chain_id}. Start its registry with RUNTIME=none and \
+                 GENESIS_TEMPLATE_FILE={file}; each owner then starts its own validators"
+            ),
+        }
+    }
+
+    /// Adds the keys to the `axolotl` object of a genesis.
+    fn add_to(&self, axolotl: &mut Value) {
+        if !self.owners.is_empty() {
+            axolotl["owners"] = json!(self.owners);
+        }
+        if self.offline_keys.is_empty() {
+            return;
+        }
+        let majority = self.offline_keys.len() / 2 + 1;
+        axolotl["offlineKeys"] = json!({
+            "keys": self.offline_keys,
+            "threshold": self.offline_threshold.unwrap_or(majority),
+        });
+        let delay = self.change_delay.map(|delay| delay.as_millis() as u64);
+        axolotl["changeDelayMs"] = json!(delay.unwrap_or(DEFAULT_CHANGE_DELAY_MS));
+    }
+}
+
+/// Arguments of `axolotl genesis make`.
+#[derive(Args, Clone, Debug)]
+pub struct MakeArgs {
+    /// A validator: label, public key (or peer ID) and volume ID. Repeat for each; the first is the initial leader.
+    #[arg(long = "validator", required = true, value_name = "LABEL,KEY,VOLUME", value_parser = read_validator)]
+    validators: Vec<Member>,
+    /// Chain ID (EIP-155); 7777 by default with --dev.
+    #[arg(long, value_name = "ID", required_unless_present = "dev", value_parser = user_file::value::number)]
+    chain_id: Option<u64>,
+    /// Quorum rule: `byzantine` tolerates fewer than a third of the validators being malicious, `majority` tolerates
+    /// only crashes.
+    #[arg(long, default_value = "byzantine", value_name = "RULE")]
+    quorum: Rule,
+    #[command(flatten)]
+    alloc: AllocArgs,
+    /// Public key (a registry's) that may change the validator set. Without one, the set is fixed permanently.
+    #[arg(long, value_name = "KEY")]
+    authority_key: Option<PublicKey>,
+    #[command(flatten)]
+    offline: OfflineArgs,
+    #[command(flatten)]
+    permissions: PermissionArgs,
+    /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
+    /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
+    /// a transaction from another chain. Always on with --dev.
+    #[arg(long)]
+    unprotected_transactions: bool,
+    /// Keep the full seal veto after validators exit. Recovery is slower, and release c010081 can run the chain.
+    #[arg(long)]
+    no_exit_veto: bool,
+    /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
+    #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
+    gas_limit: u64,
+    /// Unix timestamp of block 0, in seconds; by default now.
+    #[arg(long, value_name = "SECONDS", value_parser = user_file::value::number)]
+    timestamp: Option<u64>,
+    /// Write to this new file instead of standard output.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// How many must agree.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Rule {
+    Byzantine,
+    Majority,
+}
+
+impl Rule {
+    fn rule(self) -> QuorumRule {
+        match self {
+            Self::Byzantine => QuorumRule::Byzantine,
+            Self::Majority => QuorumRule::Majority,
+        }
+    }
+}
+
+/// Returns the time, seconds since 1970.
+pub(crate) fn now() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.unwrap_or_default().as_secs()
+}
+
+/// Arguments of `axolotl genesis show` and `check`.
+#[derive(Args, Clone, Debug)]
+pub struct FileArgs {
+    /// Genesis file.
+    #[arg(env = "GENESIS_FILE")]
+    pub file: PathBuf,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Runs a command on a genesis. The exit code of `check` is 1 when the document is invalid.
+///
+/// # Errors
+/// When a document cannot be made or read; the message names all faults.
+pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
+    match args.command {
+        GenesisCommand::Make(args) => make(&args)?,
+        GenesisCommand::Template(args) => template::run(*args)?,
+        GenesisCommand::Import(args) => import::run(&args)?,
+        GenesisCommand::Show(args) => {
+            let (spec, funds) = read(&args.file)?;
+            match args.output.json {
+                true => output::print_json(&summary(&spec, &funds))?,
+                false => output::print(&render(&spec, &funds))?,
+            }
+        }
+        GenesisCommand::Check(args) if is_template(&args.file) => {
+            let template = read_template(&args.file)?;
+            let warnings = template
+                .for_new_chain()
+                .with_context(|| args.file.display().to_string())?;
+            check(
+                &template.spec,
+                true,
+                warnings.iter().map(ToString::to_string).collect(),
+                &args,
+            )?;
+        }
+        GenesisCommand::Check(args) => {
+            let (spec, _) = read(&args.file)?;
+            let findings = findings_in(spec.genesis.value());
+            let slow = check_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
+            let warnings = findings.iter().map(ToString::to_string);
+            check(
+                &spec,
+                false,
+                warnings.chain(slow.map(|slow| slow.to_string())).collect(),
+                &args,
+            )?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Whether a file names no validators.
+fn is_template(path: &Path) -> bool {
+    if is_large(path) {
+        return has_validators(path) == Some(false);
+    }
+    let text = axolotl_client::read_file(path, MAX_TEMPLATE_BYTES as u64).unwrap_or_default();
+    let document = serde_json::from_str::<Value>(&text);
+    document.is_ok_and(|document| document.pointer("/axolotl/validators").is_none())
+}
+
+/// Reads a template that the user named.
+pub fn read_template(path: &Path) -> anyhow::Result<TemplateFile> {
+    read_template_in(path, &env::temp_dir())
+}
+
+/// As [`read_template`]; the accounts of a large one are sorted in the directory `scratch`.
+fn read_template_in(path: &Path, scratch: &Path) -> anyhow::Result<TemplateFile> {
+    if is_large(path) {
+        let _spinner = output::spinner("checking the accounts of the template")
+            .with_finish(ProgressFinish::AndClear);
+        return Ok(read_large_template(path, scratch, now())?);
+    }
+    let text = axolotl_client::read_file(path, MAX_TEMPLATE_BYTES as u64)?;
+    ensure!(
+        !text.trim().is_empty(),
+        "{} is empty; `axolotl genesis template` writes a genesis. For a development chain, name none",
+        path.display()
+    );
+    TemplateFile::read(&text, now()).with_context(|| path.display().to_string())
+}
+
+/// Reads a chain's genesis, or the summary that stands for one with many accounts.
+pub fn read_served(text: &[u8]) -> anyhow::Result<GenesisDocument> {
+    Ok(GenesisSummary::or_document(text)?.0)
+}
+
+/// Prints the limit of `--standard-contracts`, which no later change can lift.
+pub fn warn_of_deployer() {
+    output::note(
+        "warning: `forge script` refuses this CREATE2 deployer for `new C{salt: s}()`, because it compares the code hash; \
+         see docs/ethereum-tools.md",
+    );
+}
+
+/// Prints findings as warnings.
+pub fn warn_of(findings: &[Finding]) {
+    for finding in findings {
+        output::note(&format!("warning: {finding}"));
+    }
+}
+
+/// Prints the result of a check. A template has no hashes yet.
+fn check(
+    spec: &ChainSpec,
+    is_template: bool,
+    warnings: Vec<String>,
+    args: &FileArgs,
+) -> anyhow::Result<()> {
+    let timing = &spec.genesis.axolotl().timing;
+    let hash = (!is_template).then_some(spec.chain.genesis);
+    let block_hash = (!is_template).then(|| spec.genesis_block.header.hash_slow());
+    let executable = executable_gas(timing);
+    let record = spec.block_limits().largest_record();
+    if args.output.json {
+        output::print_json(&json!({
+            "file": args.file,
+            "chain_id": spec.chain.id,
+            "genesis_hash": hash,
+            "block_hash": block_hash,
+            "template": is_template,
+            "osaka_time": spec.osaka_time,
+            "gas_limit": spec.gas_limit,
+            "executable_gas": executable,
+            "largest_record": record.total(),
+            "max_record": MAX_BLOCK_RECORD_BYTES,
+            "warnings": warnings,
+        }))?;
+    } else {
+        let rules = match spec.osaka_time {
+            None => "Prague, no later fork scheduled".to_owned(),
+            Some(from) if from <= spec.genesis_block.header.timestamp => "Osaka".to_owned(),
+            Some(from) => format!("Prague, Osaka from timestamp {from}"),
+        };
+        let pending = || "known once the validators are".to_owned();
+        output::print(&table::facts(&[
+            (
+                if is_template { "Template" } else { "Genesis" },
+                format!("{} is well-formed", args.file.display()),
+            ),
+            ("Chain id", spec.chain.id.to_string()),
+            (
+                "Genesis hash",
+                hash.map_or_else(pending, |hash| hash.to_string()),
+            ),
+            (
+                "Block 0",
+                block_hash.map_or_else(pending, |hash| hash.to_string()),
+            ),
+            ("Rules", rules),
+            ("Gas limit", spec.gas_limit.to_string()),
+            (
+                "  in a round",
+                format!(
+                    "{executable} ({} Mgas/s x ({} - {EXCHANGE_MS}) ms / 2)",
+                    SLOWEST_GAS_PER_MS / 1_000,
+                    timing.max_timeout_ms
+                ),
+            ),
+            (
+                "Largest block",
+                format!(
+                    "{} of {MAX_BLOCK_RECORD_BYTES} bytes on disk (block {} + epoch record {} + proof {} + logs {} \
+                     + receipts {} + prefix {})",
+                    record.total(),
+                    record.block,
+                    record.epoch_record,
+                    record.proof,
+                    record.logs,
+                    record.receipts,
+                    record.prefix
+                ),
+            ),
+        ]))?;
+        for warning in warnings {
+            output::note(&format!("warning: {warning}"));
+        }
+    }
+    Ok(())
+}
+
+/// Warns when the slowest block takes longer than a round allows.
+fn warn_of_slow_blocks(spec: &ChainSpec) {
+    if let Err(slow) = check_time(spec.gas_limit, &spec.genesis.axolotl().timing) {
+        output::note(&format!("warning: {slow}"));
+    }
+}
+
+/// Why a text names no validator.
+#[derive(Debug, thiserror::Error)]
+pub enum MemberFault {
+    /// It does not have three parts.
+    #[error("expected LABEL,KEY,VOLUME: `axolotl keys show` prints it")]
+    Parts,
+    /// A part cannot be read.
+    #[error(transparent)]
+    Id(#[from] ParseIdError),
+}
+
+/// Reads the key of a node, or its peer id.
+pub fn read_node_key(key: &str) -> Result<PublicKey, ParseIdError> {
+    match key.starts_with("12D3") {
+        true => PublicKey::from_peer_id(key),
+        false => key.parse(),
+    }
+}
+
+/// Reads a validator as `axolotl keys show` prints it.
+pub fn read_validator(text: &str) -> Result<Member, MemberFault> {
+    let mut parts = text.split(',').map(str::trim);
+    let (Some(label), Some(key), Some(volume), None) =
+        (parts.next(), parts.next(), parts.next(), parts.next())
+    else {
+        return Err(MemberFault::Parts);
+    };
+    Ok(Member {
+        node_id: label.parse::<NodeId>()?,
+        public_key: read_node_key(key)?,
+        volume_id: volume.parse::<VolumeId>()?,
+    })
+}
+
+/// Reads and checks a document as a node does at its start. All faults of a small one are named; a large one is read as a
+/// stream, which ends at the first fault.
+pub fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+    let name = || path.display().to_string();
+    if is_large(path) {
+        let head = read_genesis(path, &env::temp_dir())?;
+        let spec = ChainSpec::with_state_root(head.document, head.state_root);
+        return Ok((spec.with_context(name)?, head.funds));
+    }
+    let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
+    let spec =
+        spec_of(GenesisDocument::parse(text.as_bytes()).with_context(name)?).with_context(name)?;
+    if let Some(field) = axolotl_common::json::repeated_key(&text)? {
+        anyhow::bail!(
+            "{}: genesis field `{field}` appears twice; keep one",
+            name()
+        );
+    }
+    let funds = funded(&spec);
+    Ok((spec, funds))
+}
+
+fn spec_of(document: GenesisDocument) -> anyhow::Result<Arc<ChainSpec>> {
+    Ok(ChainSpec::from_document(document)?.0)
+}
+
+fn make(args: &MakeArgs) -> anyhow::Result<()> {
+    let mut alloc = alloc::alloc(&args.alloc)?;
+    let chain_id = args.chain_id.unwrap_or(DEV_CHAIN_ID);
+    let timestamp = args.timestamp.unwrap_or_else(now);
+    let mut axolotl = json!({
+        "validators": args.validators,
+        "quorum": args.quorum.rule(),
+        "maxLogBytes": DEFAULT_MAX_LOG_BYTES,
+        "minTermBlocks": DEFAULT_MIN_TERM_BLOCKS,
+        "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
+    });
+    if !args.no_exit_veto {
+        axolotl["timing"] = json!({ "exitVetoMs": DEFAULT_EXIT_VETO_MS });
+    }
+    if let Some(key) = args.authority_key {
+        axolotl["authorityKey"] = json!(key);
+    }
+    args.offline.add_to(&mut axolotl);
+    args.permissions
+        .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
+    // Read and written once, so that the document contains the defaults and no later version of a program can
+    // read it differently.
+    let mut value = json!({
+        "config": chain_config(chain_id),
+        "timestamp": format!("{timestamp:#x}"),
+        "gasLimit": format!("{:#x}", args.gas_limit),
+        "alloc": alloc,
+        "axolotl": axolotl,
+    });
+    let document = GenesisDocument::from_value(value.clone()).map_err(|e| Usage(e.to_string()))?;
+    value["axolotl"] = serde_json::to_value(document.axolotl())?;
+    let document = GenesisDocument::from_value(value)?;
+    let spec = spec_of(document).map_err(|e| Usage(format!("{e:#}")))?;
+
+    let text = format!("{:#}\n", spec.genesis.value());
+    match &args.out {
+        None => output::print(&text)?,
+        Some(path) => {
+            write_new(path, text.as_bytes(), 0o644)?;
+            match args.output.json {
+                true => output::print_json(&summary(&spec, &funded(&spec)))?,
+                false => output::print(&render(&spec, &funded(&spec)))?,
+            }
+        }
+    }
+    if args.alloc.dev {
+        output::note(
+            "warning: the keys of the development accounts are public; never put value on this chain",
+        );
+    }
+    warn_of_slow_blocks(&spec);
+    if args.authority_key.is_none() {
+        output::note(
+            "warning: without --authority-key the validators are fixed permanently: none can be replaced",
+        );
+    } else if args.offline.offline_keys.is_empty() && args.offline.owners.is_empty() {
+        output::note(
+            "warning: without --offline-key a stolen authority key controls the validator set and cannot be revoked",
+        );
+    }
+    Ok(())
+}
+
+/// Returns the accounts of a document in memory, in sum.
+fn funded(spec: &ChainSpec) -> Funds {
+    let accounts = spec.genesis.value().get("alloc").and_then(Value::as_object);
+    let balance = |account: &Value| -> Option<U256> {
+        match &account["balance"] {
+            Value::String(text) => text.parse().ok(),
+            Value::Number(number) => number.as_u64().map(U256::from),
+            _ => None,
+        }
+    };
+    let mut funds = Funds::default();
+    for amount in accounts
+        .into_iter()
+        .flatten()
+        .filter_map(|(_, account)| balance(account))
+    {
+        funds.accounts += usize::from(!amount.is_zero());
+        funds.wei = funds.wei.saturating_add(amount);
+    }
+    funds
+}
+
+fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
+    let axolotl = spec.genesis.axolotl();
+    let Funds { accounts, wei, .. } = *funds;
+    let n = axolotl.validators.len();
+    json!({
+        "chain_id": spec.chain.id,
+        "genesis_hash": spec.chain.genesis,
+        "block_hash": spec.genesis_block.header.hash_slow(),
+        "timestamp": spec.genesis_block.header.timestamp,
+        "gas_limit": spec.gas_limit,
+        "quorum_rule": axolotl.quorum,
+        "quorum": axolotl.quorum.quorum(n),
+        "authority_key": axolotl.authority_key,
+        "offline_keys": axolotl.offline_keys,
+        "owners": axolotl.owners,
+        "change_delay_ms": axolotl.change_delay().as_millis() as u64,
+        "funded_accounts": accounts,
+        "funded_wei": wei.to_string(),
+        "validators": axolotl.validators.iter().map(|member| json!({
+            "node_id": member.node_id,
+            "public_key": member.public_key,
+            "peer_id": member.public_key.peer_id(),
+            "volume_id": member.volume_id,
+        })).collect::<Vec<_>>(),
+    })
+}
+
+fn render(spec: &ChainSpec, funds: &Funds) -> String {
+    let axolotl = spec.genesis.axolotl();
+    let header = &spec.genesis_block.header;
+    let n = axolotl.validators.len();
+    let Funds { accounts, wei, .. } = *funds;
+    let time = UNIX_EPOCH.checked_add(std::time::Duration::from_secs(header.timestamp));
+    let rule = match axolotl.quorum {
+        QuorumRule::Byzantine => format!("{} may be Byzantine", (n - 1) / 3),
+        QuorumRule::Majority => "none may be Byzantine".to_owned(),
+    };
+    let authority = axolotl.authority_key.map_or(
+        "none: the validators are fixed permanently".to_owned(),
+        |key| key.to_string(),
+    );
+    let offline = axolotl.offline_keys.as_ref();
+    let offline = offline.map_or("none".to_owned(), |offline| {
+        format!("{} of {} decide", offline.threshold, offline.keys.len())
+    });
+    let mut text = table::facts(&[
+        ("Chain id", spec.chain.id.to_string()),
+        ("Genesis hash", spec.chain.genesis.to_string()),
+        ("Block 0", header.hash_slow().to_string()),
+        (
+            "Time",
+            time.map_or("beyond all calendars".to_owned(), output::time_text),
+        ),
+        ("Gas limit", spec.gas_limit.to_string()),
+        (
+            "Funded",
+            format!(
+                "{accounts} account{} with {} ether",
+                if accounts == 1 { "" } else { "s" },
+                ether(wei)
+            ),
+        ),
+        ("Authority key", authority),
+        ("Offline keys", offline),
+        (
+            "Quorum",
+            format!("{} of {n} ({rule})", axolotl.quorum.quorum(n)),
+        ),
+    ]);
+    text.push('\n');
+    let rows: Vec<_> = axolotl
+        .validators
+        .iter()
+        .map(|member| {
+            [
+                table::plain(member.node_id.to_string()),
+                table::plain(member.public_key.peer_id()),
+                table::plain(member.volume_id.to_string()),
+            ]
+        })
+        .collect();
+    text.push_str(&table::render(
+        ["VALIDATOR", "PEER ID", "VOLUME ID"],
+        &rows,
+        false,
+    ));
+    if !axolotl.owners.is_empty() {
+        let row = |owner: &Founder| {
+            let own = axolotl
+                .validators
+                .iter()
+                .filter(|member| owner.validators.contains(&member.public_key));
+            let labels: Vec<&str> = own.map(|member| member.node_id.as_str()).collect();
+            [
+                owner.name.to_string(),
+                owner.key.to_string(),
+                labels.join(", "),
+            ]
+            .map(table::plain)
+        };
+        let rows: Vec<_> = axolotl.owners.iter().map(row).collect();
+        text.push('\n');
+        text.push_str(&table::render(["OWNER", "KEY", "VALIDATORS"], &rows, false));
+    }
+    text
+}

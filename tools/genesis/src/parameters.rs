@@ -1,0 +1,87 @@
+//! Size limits and rewards of a chain, as flags of `axolotl genesis` say them.
+
+use axolotl_client::options::WalletArgs;
+use axolotl_ledger::amount::Amount;
+use axolotl_service::user_file;
+use clap::Args;
+use serde_json::{Value, json};
+
+/// Arguments about size limits and rewards.
+#[derive(Args, Clone, Debug)]
+pub struct ParameterArgs {
+    /// Largest contract that can be deployed, such as 48k; at most 64k [default: 24576].
+    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    max_code_bytes: Option<u64>,
+    /// Largest transaction, from 32k to 480k [default: 128k].
+    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    max_transaction_bytes: Option<u64>,
+    /// Account that receives base fees, tips and the block reward. Without one, base fees are burned.
+    #[arg(long, value_name = "ADDRESS")]
+    fee_recipient: Option<String>,
+    /// Ether that each block creates for the fee recipient, such as 2ether.
+    #[arg(long, value_name = "AMOUNT", requires = "fee_recipient")]
+    block_reward: Option<Amount>,
+}
+
+fn bytes(text: &str) -> Result<u64, &'static str> {
+    let size = user_file::value::size(text).or_else(|| user_file::value::number(text).ok());
+    size.ok_or("expected a size, such as 49152 or 48k")
+}
+
+/// The value that a flag gives to a field of a genesis.
+#[derive(Clone, Debug)]
+pub(super) struct Assignment {
+    pub(super) flag: &'static str,
+    /// Path of the field.
+    pub(super) field: &'static str,
+    pub(super) value: Value,
+}
+
+impl Assignment {
+    /// Returns one for each flag that was given.
+    pub(super) fn given<const N: usize>(
+        flags: [(&'static str, &'static str, Option<Value>); N],
+    ) -> Vec<Self> {
+        let given = |(flag, field, value): (_, _, Option<Value>)| {
+            Some(Self {
+                flag,
+                field,
+                value: value?,
+            })
+        };
+        flags.into_iter().filter_map(given).collect()
+    }
+}
+
+/// Sets the field at a path with dots.
+pub(super) fn set(document: &mut Value, field: &str, value: Value) {
+    *field.split('.').fold(document, |at, name| &mut at[name]) = value;
+}
+
+impl ParameterArgs {
+    /// Returns the values of the flags that were given.
+    ///
+    /// # Errors
+    /// When the address is wrong.
+    pub(super) fn assignments(&self, wallet: &WalletArgs) -> anyhow::Result<Vec<Assignment>> {
+        let recipient = self.fee_recipient.as_ref().map(|text| wallet.address(text));
+        let recipient = recipient
+            .transpose()?
+            .map(|address| json!(format!("{address:#x}")));
+        let reward = self.block_reward.map(|amount| json!(amount.0.to_string()));
+        Ok(Assignment::given([
+            (
+                "--max-code-bytes",
+                "axolotl.maxCodeBytes",
+                self.max_code_bytes.map(Value::from),
+            ),
+            (
+                "--max-transaction-bytes",
+                "axolotl.maxTransactionBytes",
+                self.max_transaction_bytes.map(Value::from),
+            ),
+            ("--fee-recipient", "axolotl.feeRecipient", recipient),
+            ("--block-reward", "axolotl.blockReward", reward),
+        ]))
+    }
+}

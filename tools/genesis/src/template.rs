@@ -1,0 +1,190 @@
+//! `axolotl genesis template`: the genesis of a chain whose validators a registry will name.
+
+use std::{
+    io::{self, BufRead, IsTerminal},
+    path::PathBuf,
+    time::Duration,
+};
+
+use anyhow::Context;
+use axolotl_client::{
+    options,
+    output::{self, Usage},
+    wallet::store::write_new,
+};
+use axolotl_common::{
+    genesis::{MAX_IDLE_INTERVAL_MS, chain_config},
+    limits::DEFAULT_GAS_LIMIT,
+};
+use axolotl_ledger::{TemplateFile, amount::Amount};
+use axolotl_service::user_file;
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::{
+    OfflineArgs, ParameterArgs, PermissionArgs, Rule,
+    alloc::{AllocArgs, alloc},
+    now, parameters, warn_of,
+};
+
+/// Arguments of `axolotl genesis template`.
+#[derive(Args, Clone, Debug)]
+pub struct TemplateArgs {
+    /// Chain ID (EIP-155); prompted for on a terminal if omitted.
+    #[arg(long, value_name = "ID", value_parser = user_file::value::number)]
+    chain_id: Option<u64>,
+    #[command(flatten)]
+    alloc: AllocArgs,
+    /// Minimum gas price. With 0, gas is free: accounts without ether can send, and wallets show no fee.
+    #[arg(long, default_value = "1gwei", value_name = "AMOUNT")]
+    base_fee_floor: Amount,
+    /// Pause after a block at light load; it shrinks as the load grows [default: 250ms].
+    #[arg(long, value_parser = options::time, value_name = "TIME")]
+    batch_timeout: Option<Duration>,
+    /// Fixed minimum interval between blocks, instead of --batch-timeout. It limits throughput.
+    #[arg(long, conflicts_with = "batch_timeout", value_parser = options::time, value_name = "TIME")]
+    min_block_interval: Option<Duration>,
+    /// Interval between empty blocks. Above 1m it delays the recovery of a lost quorum, which waits for three intervals.
+    #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
+    empty_block_interval: Duration,
+    /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
+    #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
+    gas_limit: u64,
+    /// Unix timestamp at which Osaka activates; Prague rules apply before it.
+    #[arg(long, default_value_t = 0, value_name = "SECONDS", value_parser = user_file::value::number)]
+    osaka_time: u64,
+    /// Quorum rule: `byzantine` tolerates fewer than a third of the validators being malicious, `majority` tolerates
+    /// only crashes.
+    #[arg(long, default_value = "byzantine", value_name = "RULE")]
+    quorum: Rule,
+    /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
+    /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
+    /// a transaction from another chain. Always on with --dev.
+    #[arg(long)]
+    unprotected_transactions: bool,
+    #[command(flatten)]
+    parameters: ParameterArgs,
+    #[command(flatten)]
+    offline: OfflineArgs,
+    #[command(flatten)]
+    permissions: PermissionArgs,
+    /// Write to this new file instead of standard output.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// Writes a template.
+///
+/// # Errors
+/// When nodes would refuse what is made from it, or the file cannot be written.
+pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
+    let chain_id = match args.chain_id {
+        Some(id) => id,
+        None => ask(&mut args)?,
+    };
+    let template = template(&args, chain_id)?;
+    let text = format!("{template:#}\n");
+    let checked = TemplateFile::read(&text, now()).and_then(|file| file.for_new_chain());
+    let warnings = checked.map_err(|error| Usage(error.to_string()))?;
+    match &args.out {
+        None => output::print(&text)?,
+        Some(path) => {
+            write_new(path, text.as_bytes(), 0o644)?;
+            output::note(&args.offline.next_step(path, chain_id));
+        }
+    }
+    if args.alloc.dev {
+        output::note(
+            "warning: the keys of the development accounts are public; never put value on this chain",
+        );
+    }
+    warn_of(&warnings);
+    Ok(())
+}
+
+fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
+    let floor = u64::try_from(args.base_fee_floor.0);
+    let floor = floor.map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
+    let mut config = chain_config(chain_id);
+    config["osakaTime"] = args.osaka_time.into();
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let mut axolotl = json!({
+        "quorum": args.quorum.rule(),
+        "baseFeeFloor": floor,
+        "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
+        "timing": { "emptyBlockIntervalMs": ms(args.empty_block_interval) },
+    });
+    for (field, time) in [
+        ("batchTimeoutMs", args.batch_timeout),
+        ("minBlockIntervalMs", args.min_block_interval),
+    ] {
+        if let Some(time) = time {
+            axolotl["timing"][field] = ms(time).into();
+        }
+    }
+    if ms(args.empty_block_interval) > MAX_IDLE_INTERVAL_MS {
+        let veto = ms(args.empty_block_interval).saturating_mul(3);
+        axolotl["timing"]["sealVetoMs"] = veto.into();
+        output::note(&format!(
+            "warning: with this --empty-block-interval, recovering from silent validators takes at least {} (sealVetoMs)",
+            humantime::format_duration(Duration::from_millis(veto))
+        ));
+    }
+    args.offline.add_to(&mut axolotl);
+    let mut alloc = alloc(&args.alloc)?;
+    args.permissions
+        .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
+    let mut template = json!({
+        "config": config,
+        "gasLimit": format!("{:#x}", args.gas_limit),
+        "alloc": alloc,
+        "axolotl": axolotl,
+    });
+    for given in args.parameters.assignments(&args.alloc.wallet)? {
+        parameters::set(&mut template, given.field, given.value);
+    }
+    Ok(template)
+}
+
+/// Asks a person for what was not given as flags. Returns the chain id.
+fn ask(args: &mut TemplateArgs) -> anyhow::Result<u64> {
+    let input = io::stdin();
+    if !input.is_terminal() {
+        let why = "--chain-id is missing: choose an id that no public chain uses, such as 4242";
+        return Err(Usage(why.to_owned()).into());
+    }
+    fill(args, input.lock().lines())
+}
+
+/// As [`ask`]; each answer is a line.
+fn fill(
+    args: &mut TemplateArgs,
+    mut lines: impl Iterator<Item = io::Result<String>>,
+) -> anyhow::Result<u64> {
+    let mut answer = |question: &str| -> anyhow::Result<String> {
+        output::note(question);
+        let line = lines.next().context("unexpected end of standard input")??;
+        Ok(line.trim().to_owned())
+    };
+    let id = answer("Chain id, a number that no public chain has, such as 4242:")?;
+    let id = user_file::value::number(&id)
+        .map_err(|_| Usage(format!("{id:?} is not a valid chain id")))?;
+    let mut asks_for_accounts = args.alloc.fund.is_empty() && !args.alloc.dev;
+    while asks_for_accounts {
+        let line = answer(
+            "An account and what it gets, such as 0x…=1000ether; empty when all are named:",
+        )?;
+        asks_for_accounts = !line.is_empty();
+        args.alloc
+            .fund
+            .extend(Some(line).filter(|line| !line.is_empty()));
+    }
+    let free = answer("Is gas free, so that accounts without ether can send? [y/N]")?;
+    if matches!(free.as_str(), "y" | "Y" | "yes") {
+        args.base_fee_floor = Amount(Default::default());
+    }
+    Ok(id)
+}
+
+#[cfg(test)]
+mod tests;
