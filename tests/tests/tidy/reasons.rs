@@ -15,16 +15,11 @@ const SENTENCES: [Exception; 1] = [(
     "revm's trait",
 )];
 
-const LOOKS: [Exception; 6] = [
+const LOOKS: [Exception; 5] = [
     (
         "gateway/src/reply.rs",
         "text.ends_with(b",
         "the bytes of an answer, which is JSON",
-    ),
-    (
-        "tools/client/src/http.rs",
-        "text.contains(&inner_text)",
-        "shortens what is printed, decides nothing",
     ),
     (
         "common/src/error_chain.rs",

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use axolotl_common::error_chain;
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{ServerFault, Trust, trusting},
@@ -51,14 +52,5 @@ pub fn cause(error: &reqwest::Error) -> String {
     if let Some(fault) = ServerFault::behind(error) {
         return fault.to_string();
     }
-    let mut text = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(inner) = source {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text = format!("{text}: {inner_text}");
-        }
-        source = inner.source();
-    }
-    text
+    error_chain(error)
 }
