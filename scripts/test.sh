@@ -68,15 +68,14 @@ quick_tier() {
 # Simulations have no deadlines, so they fill the time in which the other tests wait. They get a nextest of their own,
 # because a test that must run alone would wait for them.
 run_system_tests() {
-    local log=$TMPDIR/simulations.log simulations code=0 simulated=0
+    local log=$TMPDIR/simulations.log simulations failed=()
     exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset 'binary(simulation)' >"$log" 2>&1 &
     simulations=$!
-    run_tests system --filterset 'not binary(simulation)' || code=$?
+    run_nextest system --filterset 'not binary(simulation)' || failed+=("$TMPDIR/tests.log")
     step "simulations"
-    wait "$simulations" || simulated=$?
+    wait "$simulations" || failed+=("$log")
     cat "$log"
-    ((simulated == 0)) || list_failures "$log"
-    ((code == 0 && simulated == 0))
+    ((${#failed[@]} == 0)) || fail_with "${failed[@]}"
 }
 
 system_tier() {

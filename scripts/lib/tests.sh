@@ -44,12 +44,14 @@ build_test_images() {
     export TEST_IMAGES_BUILT=1
 }
 
-# Runs the tests of a profile in .config/nextest.toml.
+# Runs the tests of a profile in .config/nextest.toml, with a copy of the output in tests.log.
+run_nextest() { # PROFILE [ARGUMENT...]
+    cargo nextest run "${workspace[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log"
+}
+
+# Like run_nextest, but ends with the failures.
 run_tests() { # PROFILE [ARGUMENT...]
-    cargo nextest run "${workspace[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log" && return
-    step "failures"
-    list_failures "$TMPDIR/tests.log"
-    return 1
+    run_nextest "$@" || fail_with "$TMPDIR/tests.log"
 }
 
 # Replaces this shell with a command that gets only the CPU time that nothing else wants. Where Linux shares the CPU
@@ -58,9 +60,12 @@ exec_when_idle() { # COMMAND...
     exec setsid sh -c 'echo 19 2>/dev/null >/proc/self/autogroup; exec chrt --idle 0 "$@"' sh "$@"
 }
 
-# Repeats each failure with its seed, last steps and error, without the node logs that bury them.
-list_failures() {
-    awk '/^ +Summary / { summary = $0 }
+# Repeats each failure with its seed, last steps and error, without the node logs that bury them. Print nothing after it:
+# a CI system may keep only the end of the output.
+fail_with() { # LOG...
+    step "failures"
+    awk 'FNR == 1 && summary { print summary; summary = "" }
+        /^ +Summary / { summary = $0 }
         !summary { next }
         /^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[/ { print; count = left = 0; next }
         /AXOLOTL_SEED=/ { print; next }
@@ -68,7 +73,8 @@ list_failures() {
         { steps[count++] = $0 }
         /^ +Error: | panicked at / { left = 6 }
         left-- > 0 { print substr($0, 1, 1500) }
-        END { print summary }' "$1"
+        END { print summary }' "$@"
+    return 1
 }
 
 # Fails unless every test function in the sources is run by a tier. This also catches a file without its `mod` line.
