@@ -18,30 +18,32 @@ use serde_json::{Value, json};
 
 use crate::own_chain::Machine;
 
-/// Transactions and their calldata: together more than the budget.
-const TRANSACTIONS: usize = 150;
+/// Batches, their transactions, and the calldata of each: together more than the budget. The pool holds a batch, but not all.
+const BATCHES: usize = 15;
+const BATCH: usize = 10;
 const CALLDATA_BYTES: usize = 120_000;
 /// Timeout for the 1,000 blocks that are never pruned, and for a backfill.
 const LONG: Duration = Duration::from_secs(200);
 const POLL: Duration = Duration::from_millis(250);
 
-/// Sends the large transactions; returns the hash of the first.
-async fn fill(gateway: &JsonRpc) -> anyhow::Result<B256> {
+/// Sends large transactions and waits until they are final; returns the hash and height of the last.
+async fn send_batch(gateway: &JsonRpc) -> anyhow::Result<(B256, u64)> {
     let transaction = json!([{
         "from": Account::dev(0).address(),
         "to": Address::repeat_byte(0x77),
         "gas": "0x200000",
         "data": format!("0x{}", "00".repeat(CALLDATA_BYTES)),
     }]);
-    let first = gateway
-        .call("eth_sendTransaction", transaction.clone())
-        .await?;
-    for _ in 1..TRANSACTIONS {
-        gateway
-            .call("eth_sendTransaction", transaction.clone())
-            .await?;
+    let mut hash = B256::ZERO;
+    for _ in 0..BATCH {
+        let sent = gateway.call("eth_sendTransaction", transaction.clone());
+        hash = serde_json::from_value(sent.await?)?;
     }
-    Ok(serde_json::from_value(first)?)
+    wait::until("a receipt", START, async || {
+        let receipt = gateway.receipt(hash).await?.context("no receipt yet")?;
+        Ok((hash, receipt.block_number))
+    })
+    .await
 }
 
 /// Returns what a node answers about a transaction and its block, singly and in a batch.
@@ -101,16 +103,12 @@ async fn a_size_budget_prunes_only_what_the_full_copies_hold() -> anyhow::Result
         .into();
     let (_, gateway) = machine.up(&["--nodes", "3"]).await?;
     let monitoring = Monitoring::of_registry(&machine.cluster.registry_url(), 3).await?;
-    let hash = fill(&gateway).await?;
-    let height = wait::until("a receipt", START, async || {
-        Ok(gateway
-            .receipt(hash)
-            .await?
-            .context("no receipt yet")?
-            .block_number)
-    })
-    .await?;
+    let (hash, height) = send_batch(&gateway).await?;
+    // Read now, so that the other batches evict the block from the caches, which would serve it after pruning.
     let expected = history(&gateway, hash, height).await?;
+    for _ in 1..BATCHES {
+        send_batch(&gateway).await?;
+    }
 
     monitoring.fired(&["AxolotlDiskFullWithinAWeek"]).await?;
     drop(monitoring);
