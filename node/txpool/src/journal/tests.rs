@@ -204,9 +204,12 @@ impl Kept {
         std::fs::create_dir_all(self.path().parent().unwrap()).unwrap();
     }
 
+    /// Waits for the first rewrite: a transaction that is added during it may be written twice.
     fn open(&self) -> (TxPool, Recovered) {
         self.make_directory();
-        self.open_as_it_is()
+        let (pool, recovered) = self.open_as_it_is();
+        pool.flush().unwrap();
+        (pool, recovered)
     }
 
     fn open_as_it_is(&self) -> (TxPool, Recovered) {
@@ -274,7 +277,6 @@ fn what_was_flushed_outlives_the_pool() {
 fn transactions_of_peers_are_written_without_a_client() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
-    pool.flush().unwrap();
     for from in 0..3 {
         add(&pool, &cheap(from, 0), Origin::Peer).unwrap();
     }
@@ -304,7 +306,6 @@ fn a_torn_tail_and_damage_cost_what_they_hit() {
     assert!(recovered.torn_bytes > 0);
     assert_eq!(recovered.transactions.len(), 3);
     assert_eq!(again.counters().journal_damaged.get(), 1);
-    again.flush().unwrap();
     // The new file is whole, though nothing was admitted yet.
     let file = kept.file();
     assert_eq!(
@@ -459,7 +460,6 @@ fn a_journal_that_cannot_be_written_refuses_clients_until_it_can() {
 fn a_file_that_a_client_cannot_append_to_is_written_again() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
-    pool.flush().unwrap();
     {
         let journal = pool.journal.as_ref().unwrap();
         let mut writer = journal.handle.writer.lock().unwrap();
@@ -519,7 +519,8 @@ fn a_client_does_not_wait_for_a_disk_that_hangs() {
     let mut kept = Kept::new();
     kept.options.pending_bytes_max = 1;
     kept.options.flush_timeout = Duration::from_millis(50);
-    let (pool, _) = kept.open();
+    kept.make_directory();
+    let (pool, _) = kept.open_as_it_is();
     add(&pool, &cheap(0, 0), Origin::Local).unwrap();
     let inner = pool_of(&pool);
     let failure = {
