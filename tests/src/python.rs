@@ -16,6 +16,11 @@ use crate::{binaries, setup::lock};
 /// Timeout for the installation of packages.
 const INSTALL: Duration = Duration::from_secs(600);
 
+/// The distribution's interpreter. One from pyenv lacks profile-guided optimisation, and takes a quarter more time.
+const PYTHON: &str = "/usr/bin/python3";
+/// Runs at each start of an interpreter. By default it spends a tenth of its time collecting garbage.
+const STARTUP: &str = "import gc; gc.set_threshold(50_000, 20, 100)\n";
+
 static ENVIRONMENT: OnceCell<PathBuf> = OnceCell::const_new();
 static APE: OnceCell<PathBuf> = OnceCell::const_new();
 static CONFORMANCE: OnceCell<PathBuf> = OnceCell::const_new();
@@ -122,14 +127,17 @@ async fn make(name: &str, tests: PathBuf) -> anyhow::Result<PathBuf> {
     let wanted = std::fs::read_to_string(&requirements)
         .with_context(|| format!("reading {}", requirements.display()))?;
     // Its scripts name their interpreter by an absolute path, so an environment that was moved is made again.
-    let wanted = format!("# {}\n{wanted}", directory.display());
+    let wanted = format!("# {} {PYTHON}\n{wanted}", directory.display());
     let installed = directory.join("installed.txt");
     if std::fs::read_to_string(&installed).is_ok_and(|text| text == wanted) {
         return Ok(directory);
     }
-    let mut venv = Command::new("python3");
+    let mut venv = Command::new(PYTHON);
     venv.args(["-m", "venv", "--clear"]).arg(&directory);
     run("python3 -m venv", &mut venv, INSTALL).await?;
+    for version in std::fs::read_dir(directory.join("lib"))? {
+        std::fs::write(version?.path().join("site-packages/gc.pth"), STARTUP)?;
+    }
     let mut pip = Command::new(directory.join("bin/python"));
     // The tests import a small part of the modules, and compile those on first use.
     pip.args(["-m", "pip", "install", "--quiet", "--no-compile"])
