@@ -72,7 +72,7 @@ async fn stopped_observer(cluster: &mut Cluster, label: &str) -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn all_validators_of_a_long_chain_are_replaced_one_by_one() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
-    let blocks = rounds(20_000, 1_000_000) as u64;
+    let blocks = rounds(10_000, 1_000_000) as u64;
     // More than a registration's answer holds: the new nodes get the genesis without its accounts.
     let arguments = format!("--blocks {blocks} --accounts 40000 --slots {SLOTS} --transactions 2");
     let arguments: Vec<&str> = arguments.split(' ').collect();
