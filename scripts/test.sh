@@ -21,7 +21,8 @@ It needs neither root nor Docker.
 
 Environment:
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
-  NEXTEST_PROFILE   before-system: the quick tier leaves out the simulations that the system tier repeats
+  NEXTEST_PROFILE   before-system: the quick tier leaves out simulator, mutants and model, which the system tier repeats
+  TMPDIR            where tests keep their files (default: /tmp; for the quick tier /dev/shm, if it has room)
 TEXT
 }
 
@@ -65,33 +66,33 @@ quick_tier() {
     say "./scripts/test.sh --system adds lints, containers, Kubernetes, network partitions, browser, Python clients and packages."
 }
 
-# Simulations have no deadlines, so they fill the time in which the other tests wait. They get a nextest of their own,
-# because a test that must run alone would wait for them.
-run_system_tests() {
-    local log=$TMPDIR/simulations.log simulations failed=()
-    exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset 'binary(simulation)' >"$log" 2>&1 &
-    simulations=$!
-    run_nextest system --filterset 'not binary(simulation)' || failed+=("$TMPDIR/tests.log")
-    step "simulations"
-    wait "$simulations" || failed+=("$log")
+# Simulator, mutants and model have no deadlines, so they fill the time in which everything else waits. They get a nextest of
+# their own, because a test that must run alone would wait for them.
+run_whole_system_tier() {
+    local searches='binary(simulation) | binary(mutants) | binary(model)' log=$TMPDIR/searches.log background failed=()
+    exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset "$searches" >"$log" 2>&1 &
+    background=$!
+    step "lints"
+    "$repository/scripts/lint.sh"
+    check_tiers
+    build_test_images
+    step "system tier"
+    run_nextest system --filterset "not ($searches)" || failed+=("$TMPDIR/tests.log")
+    step "simulator, mutants and model"
+    wait "$background" || failed+=("$log")
     cat "$log"
     ((${#failed[@]} == 0)) || fail_with "${failed[@]}"
 }
 
 system_tier() {
     prepare_system
-    if ((${#filters[@]} == 0)); then
-        step "lints"
-        "$repository/scripts/lint.sh"
-    fi
     build_tests
-    check_tiers
-    build_test_images
-    step "system tier"
     if ((${#filters[@]})); then
+        build_test_images
+        step "system tier"
         run_tests system "${filters[@]}"
     else
-        run_system_tests
+        run_whole_system_tier
     fi
     done_all
     say "./scripts/soak.sh adds the long forms, random simulator seeds and the fuzzers."
@@ -99,5 +100,6 @@ system_tier() {
 
 cd "$repository"
 need_cargo
+[[ $tier == system ]] || prefer_memory
 own_temporary_directory
 "${tier}_tier"

@@ -103,6 +103,8 @@ prepare_system() {
     prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
     export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
     PATH=$prefix/bin:$PATH
+    # Docker, Kubernetes and etcd collect garbage less often.
+    export GOGC=${GOGC:-400}
     need_etcd
     "$repository/tests/kubernetes/install.sh"
     need_engine
@@ -128,7 +130,7 @@ install_tools() {
     have systemd-nspawn || missing+=(systemd-container)
     have prometheus || missing+=(prometheus)
     have prometheus-alertmanager || missing+=(prometheus-alertmanager)
-    python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv python3-pip)
+    /usr/bin/python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
     ((${#missing[@]})) || return 0
     have apt-get || die "missing: ${missing[*]}. Install them and run this script again."
     step "apt-get install ${missing[*]}"
@@ -159,6 +161,14 @@ need_engine() {
         tail -n 15 "/var/log/axolotl-dockerd.log" >&2 || true
     fi
     need_docker
+}
+
+# Puts temporary files into memory, if that has room and allows programs. This saves the CPU time of the tests' fsyncs.
+prefer_memory() {
+    local free options
+    [[ -z ${TMPDIR:-} && -w /dev/shm ]] || return 0
+    read -r free options < <(findmnt --noheadings --bytes --first-only --direction backward --output AVAIL,OPTIONS /dev/shm) || return 0
+    [[ $options == *noexec* ]] || ((free < 8 << 30)) || TMPDIR=/dev/shm
 }
 
 # Gives the tests a temporary directory of their own, and leaves no process and no file behind,

@@ -6,23 +6,24 @@ use crate::open_files::raise_open_files;
 use crate::silent_readers::{AHEAD, OUTPUT_BYTES, SilentReaders};
 use anyhow::ensure;
 use axolotl_tests::{
-    DockerCluster,
+    DockerCluster, checks,
     docker::docker,
     soak,
     strangers::{ATTACKED, Attack, RPC_PORT, SURVIVORS, Strangers, lives, withstands},
+    wait,
 };
 
 /// The compose file's limit of a node.
 const LIMIT_BYTES: u64 = 512 << 20;
 /// So many connections are ended by the node, and opened again, before the test ends.
 const ENDED: usize = 50;
-/// Deadline for that.
-const DEADLINE: Duration = Duration::from_secs(120);
+/// Deadline for that, beside other tests. It takes up to 90 s alone.
+const DEADLINE: Duration = Duration::from_secs(240);
 /// What a short run tries alone: one attack on a node, one on the registry. All of them together are in `under_siege`.
 const ALONE: [Attack; 2] = [Attack::HeavyCalls, Attack::UnfinishedRequests];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
+async fn a_container_outlives_clients_that_read_nothing() -> anyhow::Result<()> {
     raise_open_files(4_096)?;
     let cluster = DockerCluster::start().await?;
     let container = cluster.container(ATTACKED);
@@ -42,6 +43,7 @@ async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
         rpc.block_number().await?;
         slowest = slowest.max(asked.elapsed());
         ended += silent.renew().await?;
+        wait::span(wait::backoff(started.elapsed())).await;
     }
     let usage = docker(&[
         "stats",
@@ -56,6 +58,22 @@ async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
          calls in {slowest:?} at most",
         (2 * OUTPUT_BYTES) >> 20,
     );
+    drop(silent);
+    let after = lives(&cluster, &SURVIVORS).await?;
+    ensure!(before == after, "{before:?}, then {after:?}");
+    checks::reach(&rpc, height + 3).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
+    raise_open_files(4_096)?;
+    let cluster = DockerCluster::start().await?;
+    let before = lives(&cluster, &SURVIVORS).await?;
+    let rpc = cluster.rpc(ATTACKED).await?;
+    let height = rpc.block_number().await?;
+    let address = cluster.socket(ATTACKED, RPC_PORT).await?;
+    let mut silent = SilentReaders::connect(address).await?;
     let span = Duration::from_secs(if soak() { 60 } else { 5 });
     withstands(&cluster, "SilentReaders", span, async || {
         silent.renew().await.map(drop)
@@ -70,6 +88,6 @@ async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
         let after = lives(&cluster, &SURVIVORS).await?;
         ensure!(before == after, "{attack:?}: {before:?}, then {after:?}");
     }
-    axolotl_tests::checks::reach(&rpc, height + 3).await?;
+    checks::reach(&rpc, height + 3).await?;
     cluster.finish().await
 }
