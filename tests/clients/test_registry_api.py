@@ -21,7 +21,7 @@ IS_LONG = os.environ.get("AXOLOTL_SOAK") == "1"
 # For each call that takes input: enough for LEAST_INPUTS. Without the token most are refused before their input is read.
 EXAMPLES = 1_000 if IS_LONG else 120 if TOKEN_FILE else 25
 LEAST_INPUTS = 10_000 if IS_LONG or TOKEN_FILE else 1
-DEADLINE = 3_500 if IS_LONG else 1_100
+DEADLINE = 3_500 if IS_LONG else 1_700
 
 
 def test_schemathesis_finds_nothing(tmp_path):

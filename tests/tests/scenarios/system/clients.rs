@@ -9,9 +9,9 @@ use tokio::process::Command;
 /// How long all validators run between two kills, so that these are spread over the tests.
 const BETWEEN_KILLS: Duration = Duration::from_secs(2);
 
-/// Returns the timeout for the tests.
+/// Returns the timeout for the tests. Beside the other clusters, a client gets as little as a tenth of a core.
 fn run_timeout() -> Duration {
-    Duration::from_secs(if soak() { 3_600 } else { 1_200 })
+    Duration::from_secs(if soak() { 3_600 } else { 1_800 })
 }
 
 /// Tests that one address can pass while the nodes behind it fail: none looks into a node's pool, or compares nodes.
