@@ -21,8 +21,8 @@ It needs neither root nor Docker.
 
 Environment:
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
-  NEXTEST_PROFILE   before-system: the quick tier leaves out simulator, mutants and model, which the system tier repeats
-  TMPDIR            where tests keep their files (default: /tmp; for the quick tier /dev/shm, if it has room)
+  NEXTEST_PROFILE   before-system: the quick tier leaves out the searches (simulator, mutants, model, damaged
+                    input), which the system tier repeats
 TEXT
 }
 
@@ -66,19 +66,19 @@ quick_tier() {
     say "./scripts/test.sh --system adds lints, containers, Kubernetes, network partitions, browser, Python clients and packages."
 }
 
-# Simulator, mutants and model have no deadlines, so they fill the time in which everything else waits. They get a nextest of
-# their own, because a test that must run alone would wait for them.
+# Searches have no deadlines, so they fill the time in which everything else waits. They get a nextest of their own, because a
+# test that must run alone would wait for them.
 run_whole_system_tier() {
-    local searches='binary(simulation) | binary(mutants) | binary(model)' log=$TMPDIR/searches.log background failed=()
-    exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset "$searches" >"$log" 2>&1 &
+    local log=$TMPDIR/searches.log background failed=()
+    exec_when_idle cargo nextest run "${workspace[@]}" --profile system --filterset 'not test(system::)' >"$log" 2>&1 &
     background=$!
     step "lints"
     "$repository/scripts/lint.sh"
     check_tiers
     build_test_images
     step "system tier"
-    run_nextest system --filterset "not ($searches)" || failed+=("$TMPDIR/tests.log")
-    step "simulator, mutants and model"
+    run_nextest system --filterset 'test(system::)' || failed+=("$TMPDIR/tests.log")
+    step "searches"
     wait "$background" || failed+=("$log")
     cat "$log"
     ((${#failed[@]} == 0)) || fail_with "${failed[@]}"
@@ -100,6 +100,5 @@ system_tier() {
 
 cd "$repository"
 need_cargo
-[[ $tier == system ]] || prefer_memory
 own_temporary_directory
 "${tier}_tier"

@@ -163,14 +163,6 @@ need_engine() {
     need_docker
 }
 
-# Puts temporary files into memory, if that has room and allows programs. This saves the CPU time of the tests' fsyncs.
-prefer_memory() {
-    local free options
-    [[ -z ${TMPDIR:-} && -w /dev/shm ]] || return 0
-    read -r free options < <(findmnt --noheadings --bytes --first-only --direction backward --output AVAIL,OPTIONS /dev/shm) || return 0
-    [[ $options == *noexec* ]] || ((free < 8 << 30)) || TMPDIR=/dev/shm
-}
-
 # Gives the tests a temporary directory of their own, and leaves no process and no file behind,
 # however they end.
 own_temporary_directory() {
