@@ -146,12 +146,12 @@ impl Machine {
     }
 }
 
-/// Waits for the receipt of a transaction.
-async fn receipt(node: &JsonRpc, hash: B256) -> anyhow::Result<()> {
+/// Waits for the receipt of a transaction; returns the height of its block.
+pub(crate) async fn receipt(node: &JsonRpc, hash: B256) -> anyhow::Result<u64> {
     wait::until("a receipt", START, async || {
         let receipt = node.receipt(hash).await?.context("no receipt yet")?;
         ensure!(receipt.success, "it failed");
-        Ok(())
+        Ok(receipt.block_number)
     })
     .await
 }

@@ -9,14 +9,10 @@ use axolotl_common::{
     Height, NodeId,
     registry_api::{NodeState, StatusResponse},
 };
-use axolotl_tests::{
-    cluster::{CALL, START},
-    monitoring::Monitoring,
-    processes, wait,
-};
+use axolotl_tests::{cluster::CALL, monitoring::Monitoring, processes, wait};
 use serde_json::{Value, json};
 
-use crate::own_chain::Machine;
+use crate::own_chain::{Machine, receipt};
 
 /// Batches, their transactions, and the calldata of each: together more than the budget. The pool holds a batch, but not all.
 const BATCHES: usize = 15;
@@ -39,11 +35,7 @@ async fn send_batch(gateway: &JsonRpc) -> anyhow::Result<(B256, u64)> {
         let sent = gateway.call("eth_sendTransaction", transaction.clone());
         hash = serde_json::from_value(sent.await?)?;
     }
-    wait::until("a receipt", START, async || {
-        let receipt = gateway.receipt(hash).await?.context("no receipt yet")?;
-        Ok((hash, receipt.block_number))
-    })
-    .await
+    Ok((hash, receipt(gateway, hash).await?))
 }
 
 /// Returns what a node answers about a transaction and its block, singly and in a batch.
