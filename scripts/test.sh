@@ -85,6 +85,8 @@ run_whole_system_tier() {
 }
 
 system_tier() {
+    # Docker, Kubernetes and etcd collect garbage less often.
+    export GOGC=${GOGC:-400}
     prepare_system
     build_tests
     if ((${#filters[@]})); then

@@ -103,8 +103,6 @@ prepare_system() {
     prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
     export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
     PATH=$prefix/bin:$PATH
-    # Docker, Kubernetes and etcd collect garbage less often.
-    export GOGC=${GOGC:-400}
     need_etcd
     "$repository/tests/kubernetes/install.sh"
     need_engine
