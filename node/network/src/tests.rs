@@ -97,6 +97,11 @@ impl Node {
         self.network.key()
     }
 
+    pub(super) fn port(&self) -> u16 {
+        let address = &self.network.local_addresses()[0];
+        address.split('/').nth(4).unwrap().parse().unwrap()
+    }
+
     pub(super) async fn allow(&self, others: &[&Node]) {
         let list = others
             .iter()

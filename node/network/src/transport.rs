@@ -1,11 +1,19 @@
 //! The transport: TCP to literal addresses and host names, encrypted and multiplexed.
 
-use std::time::Duration;
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use hickory_resolver::{config::ResolverConfig, config::ResolverOpts, system_conf};
 use libp2p::{
-    PeerId, Transport,
-    core::{muxing::StreamMuxerBox, transport::Boxed, upgrade::Version},
+    Multiaddr, PeerId, Transport, TransportError,
+    core::{
+        muxing::StreamMuxerBox,
+        transport::{Boxed, DialOpts, ListenerId, PortUse, TransportEvent},
+        upgrade::Version,
+    },
     dns, identity, noise, tcp, yamux,
 };
 use socket2::SockRef;
@@ -22,7 +30,7 @@ pub(super) fn transport(
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, Box<dyn std::error::Error + Send + Sync>> {
     let (config, options) = resolver();
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-    let transport = dns::tokio::Transport::custom(tcp, config, options)
+    let transport = dns::tokio::Transport::custom(NoPortReuse(tcp), config, options)
         .map(|stream, _| {
             let socket = SockRef::from(&stream.0);
             if let Err(error) = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT)) {
@@ -36,6 +44,47 @@ pub(super) fn transport(
         .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)))
         .boxed();
     Ok(transport)
+}
+
+/// Dials from an ephemeral port, whichever behaviour asks.
+///
+/// libp2p binds a dial to `0.0.0.0:<listen port>` for NAT hole punching, which nodes do not use. That bind fails for as
+/// long as another socket has the port at any address of the machine.
+struct NoPortReuse<T>(T);
+
+impl<T: Transport + Unpin> Transport for NoPortReuse<T> {
+    type Output = T::Output;
+    type Error = T::Error;
+    type ListenerUpgrade = T::ListenerUpgrade;
+    type Dial = T::Dial;
+
+    fn listen_on(
+        &mut self,
+        id: ListenerId,
+        address: Multiaddr,
+    ) -> Result<(), TransportError<Self::Error>> {
+        self.0.listen_on(id, address)
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) -> bool {
+        self.0.remove_listener(id)
+    }
+
+    fn dial(
+        &mut self,
+        address: Multiaddr,
+        mut options: DialOpts,
+    ) -> Result<Self::Dial, TransportError<Self::Error>> {
+        options.port_use = PortUse::New;
+        self.0.dial(address, options)
+    }
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<TransportEvent<Self::ListenerUpgrade, Self::Error>> {
+        Pin::new(&mut self.0).poll(context)
+    }
 }
 
 /// Names are resolved again for each dial: a restarted container has another address.

@@ -31,7 +31,7 @@ struct Relay {
 
 impl Relay {
     async fn before(node: &Node) -> Self {
-        let target = port_of(&node.network.local_addresses()[0]);
+        let target = node.port();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (fate, changes) = watch::channel(Fate::Forwarded);
@@ -52,11 +52,6 @@ impl Relay {
     fn multiaddr(&self) -> String {
         format!("/ip4/127.0.0.1/tcp/{}", self.address.port())
     }
-}
-
-fn port_of(address: &str) -> u16 {
-    let after = address.split("/tcp/").nth(1).unwrap();
-    after.split('/').next().unwrap().parse().unwrap()
 }
 
 async fn forward(mut near: TcpStream, mut far: TcpStream, mut changes: watch::Receiver<Fate>) {

@@ -484,8 +484,7 @@ const ENDLESS: usize = 200;
 #[tokio::test(flavor = "multi_thread")]
 async fn handshakes_that_never_end_keep_no_peer_out() {
     let (attacked, newcomer) = (Node::start(1).await, Node::start(2).await);
-    let listens = attacked.network.local_addresses()[0].clone();
-    let port = listens.split('/').nth(4).unwrap().parse().unwrap();
+    let port = attacked.port();
     let (refusals, mut refused) = mpsc::channel(1);
     let mut strangers = tokio::task::JoinSet::new();
     for _ in 0..ENDLESS {

@@ -1,5 +1,7 @@
 //! Honest peers.
 
+use std::net::TcpListener;
+
 use axolotl_common::{BlockProof, CommitCertificate, Round, Signature};
 
 use super::*;
@@ -296,6 +298,18 @@ async fn a_peer_that_comes_back_elsewhere_is_dialled_there() {
         .await;
     a.allow(&[&again]).await;
     a.expect_connected(&[again.key()]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_dials_while_its_port_is_in_use_at_another_address() {
+    let (a, b) = (Node::start(1).await, Node::start(2).await);
+    let _other_program = TcpListener::bind(("127.0.0.3", a.port())).unwrap();
+    // `b` has no address for `a`, so only `a` can dial.
+    b.network
+        .set_allowed(BTreeMap::from([(a.key(), Vec::new())]))
+        .await;
+    a.allow(&[&b]).await;
+    a.expect_connected(&[b.key()]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
