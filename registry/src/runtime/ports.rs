@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn kept_ports_come_first_and_occupied_ones_are_passed_over() {
-        let host: IpAddr = [127, 0, 0, 1].into();
+        // A loopback address of this process alone: on 127.0.0.1, other tests take ports that were free a moment ago.
+        let host: IpAddr = (0x7f80_0000 | std::process::id()).to_be_bytes().into();
         let occupied = TcpListener::bind((host, 0)).unwrap();
         let port = occupied.local_addr().unwrap().port();
         let base = port.saturating_sub(4);
