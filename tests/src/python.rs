@@ -127,7 +127,7 @@ async fn make(name: &str, tests: PathBuf) -> anyhow::Result<PathBuf> {
     let wanted = std::fs::read_to_string(&requirements)
         .with_context(|| format!("reading {}", requirements.display()))?;
     // Its scripts name their interpreter by an absolute path, so an environment that was moved is made again.
-    let wanted = format!("# {} {PYTHON}\n{wanted}", directory.display());
+    let wanted = format!("# {} {PYTHON}\n# {STARTUP}{wanted}", directory.display());
     let installed = directory.join("installed.txt");
     if std::fs::read_to_string(&installed).is_ok_and(|text| text == wanted) {
         return Ok(directory);
