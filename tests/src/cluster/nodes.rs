@@ -269,12 +269,17 @@ impl Cluster {
         processes::signal(self.pid(label)?, Signal::CONT)
     }
 
+    /// Data directory of a node that the registry started.
+    pub fn node_data(&self, label: &str) -> PathBuf {
+        self.registry_data().join("nodes").join(label).join("data")
+    }
+
     /// Takes a node's volume away for good.
     ///
     /// # Errors
     /// When it cannot be removed.
     pub fn wipe(&self, label: &str) -> anyhow::Result<()> {
-        let directory = self.registry_data().join("nodes").join(label).join("data");
+        let directory = self.node_data(label);
         match std::fs::remove_dir_all(&directory) {
             // The registry was faster.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),

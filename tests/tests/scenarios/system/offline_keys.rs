@@ -157,8 +157,8 @@ async fn without_approval_a_chain_grows_after_the_delay() -> anyhow::Result<()> 
 
 /// The genesis as a node keeps it.
 fn genesis_of(cluster: &Cluster, label: &str) -> String {
-    let node = cluster.registry_data().join("nodes").join(label);
-    node.join("data/genesis.json").display().to_string()
+    let genesis = cluster.node_data(label).join("genesis.json");
+    genesis.display().to_string()
 }
 
 /// Two holders of offline keys appoint a new authority by the commands of docs/disasters.md, after the registry whose key

@@ -6,9 +6,11 @@ use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::{
     ChainId, ChainRef, Epoch, Height, PublicKey, SignedRecord,
+    legacy::decode_promises,
     membership::RecordKind,
     registry_api::{MembershipResponse, Notice, RecoveryPhase, StatusResponse},
 };
+use axolotl_storage::DataDir;
 use axolotl_tests::{
     Cluster, Load, Timers, checks,
     cluster::{CALL, START},
@@ -193,17 +195,30 @@ enum Meanwhile {
     Change,
 }
 
+/// Waits until every validator has stored this start of the registry, and the registry has nothing to take over. The
+/// latter alone is not enough: with its lease, a registry acts before the validators have answered.
+async fn all_accept_start(cluster: &Cluster, counter: u64) -> anyhow::Result<()> {
+    let over = [(json!({ "epoch": 0, "take_over": true }), 409, "not_refused")];
+    wait::until("all to accept the registry", AGAIN, async || {
+        for label in cluster.validators().await? {
+            let stored = DataDir::record_in(&cluster.node_data(&label), "promises")?;
+            let met = decode_promises(&stored.context("no promises yet")?)?.met;
+            ensure!(
+                met.is_some_and(|start| start.counter == counter),
+                "{label} has seen {met:?}"
+            );
+        }
+        refuses(cluster, &over).await
+    })
+    .await
+}
+
 /// A registry whose store was put back to a copy.
 async fn on_an_older_store(meanwhile: Meanwhile) -> anyhow::Result<(Cluster, Load)> {
     let mut cluster = Cluster::start_with(4, Timers::Short).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
-    let over = (json!({ "epoch": 0, "take_over": true }), 409, "not_refused");
-    let this = &cluster;
-    wait::until("all to have met the registry", AGAIN, async || {
-        refuses(this, std::slice::from_ref(&over)).await
-    })
-    .await?;
+    all_accept_start(&cluster, 1).await?;
     cluster.kill_registry().await?;
     let (store, copy) = (
         cluster.registry_data().join("store"),
@@ -212,11 +227,7 @@ async fn on_an_older_store(meanwhile: Meanwhile) -> anyhow::Result<(Cluster, Loa
     copy_tree(&store, &copy)?;
     cluster.restart_registry().await?;
     cluster.wait_healthy(4, START).await?;
-    let this = &cluster;
-    wait::until("all to have met the next start", AGAIN, async || {
-        refuses(this, std::slice::from_ref(&over)).await
-    })
-    .await?;
+    all_accept_start(&cluster, 2).await?;
     match meanwhile {
         Meanwhile::Nothing => {}
         Meanwhile::Recovery => lose_two(&mut cluster, &traffic).await?,
@@ -344,12 +355,7 @@ async fn a_registry_from_a_back_up_is_refused_until_it_takes_over() -> anyhow::R
     let mut cluster = Cluster::start_with(4, Timers::Short).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
-    let over = (json!({ "epoch": 0, "take_over": true }), 409, "not_refused");
-    let this = &cluster;
-    wait::until("all to have met the registry", AGAIN, async || {
-        refuses(this, std::slice::from_ref(&over)).await
-    })
-    .await?;
+    all_accept_start(&cluster, 1).await?;
     // No start of a registry comes between the back-up and its use.
     back_up(&cluster, "backup").await?;
     ensure!(
