@@ -233,8 +233,7 @@ async fn written_blocks_are_those_of_four_nodes() -> anyhow::Result<()> {
     }
     cluster.stop().await?;
 
-    let nodes = cluster.registry_data().join("nodes");
-    let directory = |label: &str| DataDir::open(&nodes.join(label).join("data"));
+    let directory = |label: &str| DataDir::open(&cluster.node_data(label));
     let mut keys = Vec::new();
     for label in ["node2", "node3", "node4"] {
         keys.push(directory(label)?.key().clone());
