@@ -216,7 +216,7 @@ async fn answer(
         .await;
     let head = reply
         .head
-        .and_then(|head| gateway.relay.nodes.credible(head));
+        .filter(|head| gateway.relay.nodes.is_credible(head));
     let mut response = reply.into_response();
     if let Some(head) = head {
         show_head(response.headers_mut(), head, by_client);

@@ -205,31 +205,32 @@ impl Nodes {
         witnessed.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns what clients are to remember of a head that a single node has shown: all other nodes have to get there before
-    /// they answer them. One far ahead of what others said last does not count, nor does an epoch that no second node has
-    /// reported: heights alone order the blocks around a change of the validators.
-    pub(crate) fn credible(&self, head: HeadMark) -> Option<HeadMark> {
-        let Some(common) = self.witnessed().head else {
-            return Some(head);
+    /// Whether clients may remember a head that one node reports: all other nodes have to reach it before they answer them.
+    /// One far ahead of the others is not credible, nor is an epoch that no second node has reported.
+    pub(crate) fn is_credible(&self, head: &HeadMark) -> bool {
+        let is_near = |common: HeadMark| {
+            head.in_epoch_of(&common) == *head
+                && head.height() <= common.height().saturating_add(MAX_LAG)
         };
-        let is_near = head.height() <= common.height().saturating_add(MAX_LAG);
-        is_near.then(|| head.in_epoch_of(&common))
+        let reviewed = self.witnessed().head;
+        // A second node may have reported it since the last review.
+        reviewed.is_none_or(is_near) || common_head(&self.callable()).is_none_or(is_near)
     }
 
-    /// Records a head with which a node answers a client. It counts as far as it is credible, unless the node is doubted.
-    pub(crate) fn show(&self, node: &Node, head: HeadMark) {
+    /// Records the head of a node's answer, which counts if it is credible and the node is not doubted. Returns whether
+    /// later reads are held to it.
+    pub(crate) fn show(&self, node: &Node, head: HeadMark) -> bool {
         node.note_head(head);
-        let Some(head) = self.credible(head) else {
-            return;
-        };
-        if node.is_doubted.load(Ordering::Relaxed) {
-            return;
-        }
+        let counts = self.is_credible(&head) && !node.is_doubted.load(Ordering::Relaxed);
+        let mut is_newer = false;
         self.shown.send_if_modified(|shown| {
-            let before = *shown;
-            shown.raise(head);
-            *shown != before
+            is_newer = head != *shown && head.reaches(shown);
+            if is_newer && counts {
+                *shown = head;
+            }
+            is_newer && counts
         });
+        counts || !is_newer
     }
 
     /// Compares what clients were shown with what the nodes have said by now. A head that only one has got to in time is given
@@ -440,12 +441,16 @@ mod tests {
         let begun = Instant::now();
         let after = |seconds| begun + Duration::from_secs(seconds);
         nodes.review(begun);
-        nodes.show(&all[0], head(7 + MAX_LAG + 1));
+        assert!(!nodes.show(&all[0], head(7 + MAX_LAG + 1)));
         assert_eq!(nodes.shown(), HeadMark::default(), "too far ahead");
 
         let false_epoch = HeadMark::new(&axolotl_common::Hash([1; 32]), Epoch(u64::MAX), Height(8));
-        nodes.show(&all[0], false_epoch);
-        assert_eq!(nodes.shown(), head(8), "no other node has this epoch");
+        assert!(!nodes.show(&all[0], false_epoch));
+        assert_eq!(
+            nodes.shown(),
+            HeadMark::default(),
+            "no other node has this epoch"
+        );
 
         let lie = head(50);
         nodes.show(&all[1], head(8));
@@ -456,7 +461,8 @@ mod tests {
         assert_eq!(nodes.shown(), lie, "others may still get there");
         nodes.review(after(4));
         assert_eq!(nodes.shown(), head(8));
-        nodes.show(&all[0], lie);
+        assert!(!nodes.show(&all[0], lie));
+        assert!(nodes.show(&all[0], head(8)), "it is no newer");
         nodes.show(&all[2], head(9));
         assert_eq!(nodes.shown(), head(9), "the liar does not count any more");
 

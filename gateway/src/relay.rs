@@ -129,8 +129,10 @@ impl Relay {
     pub(crate) async fn relay_to(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Relayed {
         let mut may_have_arrived = false;
         let deadline = Instant::now() + NODE_WAIT;
-        let mut refused: Option<(Reply, Arc<Node>)> = None;
         loop {
+            let mut refused: Option<(Reply, Arc<Node>)> = None;
+            // An answer at a head that does not count: the client's next read could be older.
+            let mut ahead = None;
             let nodes = match route {
                 Route::Read | Route::Once => self.nodes.for_reads(seen),
                 Route::ByAddress => {
@@ -172,14 +174,15 @@ impl Relay {
                         }
                     }
                     Ok(reply) => {
-                        if let Some(head) = reply.head {
-                            self.nodes.show(&node, head);
+                        let counts = reply.head.is_none_or(|head| self.nodes.show(&node, head));
+                        if counts || matches!(route, Route::Once | Route::Send { .. }) {
+                            return Relayed {
+                                reply,
+                                node: Some(node),
+                                may_have_arrived,
+                            };
                         }
-                        return Relayed {
-                            reply,
-                            node: Some(node),
-                            may_have_arrived,
-                        };
+                        ahead = Some((reply, node));
                     }
                     Err(silence) => {
                         tracing::debug!(node = %node.place.name, %silence, "a call was not answered");
@@ -201,8 +204,10 @@ impl Relay {
             let is_last = left.is_zero() || *route == Route::Once;
             // The only node with the newest block may just have failed. A mark that only the client knows is not waited for.
             let may_catch_up = !is_last && self.nodes.shown().reaches(seen);
-            if let Some((reply, node)) = refused.take()
-                && !(may_catch_up && is_behind(&reply))
+            let is_provisional =
+                ahead.is_some() || refused.as_ref().is_some_and(|(reply, _)| is_behind(reply));
+            if let Some((reply, node)) = ahead.or(refused)
+                && !(may_catch_up && is_provisional)
             {
                 return Relayed {
                     reply,

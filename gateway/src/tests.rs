@@ -1,6 +1,7 @@
 //! The gateway before nodes that fail on purpose.
 
 mod batches;
+mod heads;
 mod hostile;
 mod one_node;
 mod receipts;
