@@ -40,9 +40,14 @@ impl HeadMark {
         self.chain != seen.chain || (self.epoch, self.height) >= (seen.epoch, seen.height)
     }
 
+    /// Whether this head comes after another one. A head of another chain always does.
+    pub fn is_newer_than(&self, other: &Self) -> bool {
+        self != other && self.reaches(other)
+    }
+
     /// Raises this mark to another one; that of another chain replaces it.
     pub fn raise(&mut self, other: Self) {
-        if other.reaches(self) {
+        if other.is_newer_than(self) {
             *self = other;
         }
     }
@@ -54,13 +59,6 @@ impl HeadMark {
         Self { height, ..self }
     }
 
-    /// Returns this mark in an epoch no newer than that of another one.
-    #[must_use]
-    pub fn in_epoch_of(self, other: &Self) -> Self {
-        let epoch = self.epoch.min(other.epoch);
-        Self { epoch, ..self }
-    }
-
     /// Whether this head certainly has the blocks of an earlier one: only the first moment of an epoch can take some away.
     pub fn extends(&self, earlier: &Self) -> bool {
         (self.chain, self.epoch) == (earlier.chain, earlier.epoch) && self.height >= earlier.height
@@ -69,6 +67,11 @@ impl HeadMark {
     /// Whether this is a head of the chain with this genesis.
     pub fn is_of(&self, genesis: &Hash) -> bool {
         genesis.0.starts_with(&self.chain.to_be_bytes())
+    }
+
+    /// Returns the epoch that decides the next block.
+    pub fn epoch(&self) -> Epoch {
+        Epoch(self.epoch)
     }
 
     /// Returns the height.
@@ -130,6 +133,7 @@ mod tests {
             (mark(9, 0, 0), true),
         ] {
             assert_eq!(head.reaches(&seen), reaches, "{head}");
+            assert_eq!(head.is_newer_than(&seen), reaches && head != seen, "{head}");
             let mut raised = seen;
             raised.raise(head);
             assert_eq!(raised, if reaches { head } else { seen });

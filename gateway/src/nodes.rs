@@ -209,7 +209,7 @@ impl Nodes {
     /// One far ahead of the others is not credible, nor is an epoch that no second node has reported.
     pub(crate) fn is_credible(&self, head: &HeadMark) -> bool {
         let is_near = |common: HeadMark| {
-            head.in_epoch_of(&common) == *head
+            head.epoch() <= common.epoch()
                 && head.height() <= common.height().saturating_add(MAX_LAG)
         };
         let reviewed = self.witnessed().head;
@@ -224,7 +224,7 @@ impl Nodes {
         let counts = self.is_credible(&head) && !node.is_doubted.load(Ordering::Relaxed);
         let mut is_newer = false;
         self.shown.send_if_modified(|shown| {
-            is_newer = head != *shown && head.reaches(shown);
+            is_newer = head.is_newer_than(shown);
             if is_newer && counts {
                 *shown = head;
             }
