@@ -11,8 +11,8 @@ use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{DockerCluster, docker, run};
-use crate::checks;
+use super::{COMMAND, DockerCluster, docker, run};
+use crate::{checks, wait};
 
 /// The volume of a node's data.
 const DATA: &str = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Name}}{{end}}{{end}}"#;
@@ -57,6 +57,15 @@ impl DockerCluster {
     pub async fn crash(&self, name: &str) -> anyhow::Result<()> {
         let pid = self.pid(name).await?;
         run(Command::new("kill").args(["-9", &pid])).await.map(drop)
+    }
+
+    /// Pauses a container. With cgroup v1, runc gives up and thaws it if its threads are slow to freeze.
+    ///
+    /// # Errors
+    /// When it is not paused within a minute.
+    pub async fn pause(&self, name: &str) -> anyhow::Result<()> {
+        let what = format!("{name} to be paused");
+        wait::until(&what, COMMAND, async || self.do_to(&["pause"], name).await).await
     }
 
     async fn pid(&self, name: &str) -> anyhow::Result<String> {

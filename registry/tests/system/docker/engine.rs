@@ -20,7 +20,7 @@ use tokio::{
     sync::{Notify, mpsc},
 };
 
-use crate::ports;
+use crate::{ports, support::wait_for};
 
 /// The image of the programs beside this test.
 pub(crate) const IMAGE: &str = "axolotl-node:test";
@@ -48,6 +48,19 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> String {
 #[track_caller]
 pub(crate) fn docker(arguments: &[&str]) -> String {
     run("docker", arguments)
+}
+
+/// Pauses a container. With cgroup v1, runc gives up and thaws it if its threads are slow to freeze.
+pub(crate) async fn pause(container: &str) {
+    wait_for("a paused container", || async {
+        let output = Command::new("docker").args(["pause", container]).output();
+        let output = output.unwrap();
+        match output.status.success() {
+            true => Ok(()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        }
+    })
+    .await;
 }
 
 fn build_image() {

@@ -10,7 +10,7 @@ use std::{
 
 use axolotl_common::{NodeId, registry_api::RuntimeInfo};
 use axolotl_registry::runtime::{Change, Crash, Exit, Origin, Runtime, SpawnSpec};
-use engine::{Bench, IMAGE, docker, spec};
+use engine::{Bench, IMAGE, docker, pause, spec};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_started_found_stopped_started_again_and_removed() {
@@ -140,7 +140,7 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
 async fn a_paused_container_runs_and_can_be_stopped() {
     let mut bench = Bench::new().await;
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
-    docker(&["pause", &bench.name("node5")]);
+    pause(&bench.name("node5")).await;
     assert_eq!(bench.found(5).await.ended, None);
     let begin = Instant::now();
     bench.runtime.stop(&instance).await.unwrap();

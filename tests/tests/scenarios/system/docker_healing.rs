@@ -133,7 +133,7 @@ async fn a_paused_validator_is_replaced() -> anyhow::Result<()> {
             .cloned()
             .context("nobody")?;
         let before = cluster.validators().await?;
-        cluster.do_to(&["pause"], &gone).await?;
+        cluster.pause(&gone).await?;
         let begun = Instant::now();
         let new = replacement(&cluster, &before, &gone).await?;
         println!("{gone} paused, {new} votes after {:.1?}", begun.elapsed());
