@@ -40,6 +40,9 @@ pub const STOP_GRACE: Duration = Duration::from_millis(1_500);
 /// The same where spares are kept. A replacement by mistake costs no state sync there: the node that returns becomes the
 /// spare (`observe::spares`).
 pub const STOP_GRACE_WITH_SPARES: Duration = Duration::from_secs(1);
+/// How long a node that somebody is stopping may take to exit: the default timeout of `docker stop`. Nodes that are stopped together
+/// exit seconds apart on a busy machine, so nobody is replaced meanwhile.
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Grace period in which an operator who starts a stopped validator may start the next one.
 pub const START_GRACE: Duration = Duration::from_secs(5);
 
@@ -135,7 +138,9 @@ impl Fleet {
 
     /// Returns until when an operator is assumed to be working on the nodes.
     pub(crate) fn hands_off_until(&self) -> Option<Now> {
-        self.hands_off_until
+        let signals = self.managed.values().filter_map(Managed::signalled_at);
+        let exits_until = signals.max().map(|at| at + EXIT_TIMEOUT);
+        self.hands_off_until.max(exits_until)
     }
 
     /// Returns the candidates that are not needed, and since when.
@@ -186,6 +191,13 @@ impl Fleet {
             }
         }
         self.preflight_fault = fault;
+    }
+
+    /// Notes that a node was sent a signal to exit.
+    pub(crate) fn signalled(&mut self, label: &NodeId, now: Now) {
+        if let Some(managed) = self.managed.get_mut(label) {
+            managed.apply(Transition::Signalled(now));
+        }
     }
 
     pub(crate) fn blocked(&mut self, label: &NodeId, fault: Option<Notice>, now: Now) {

@@ -32,6 +32,7 @@ pub(super) const ACTIONS: [&str; 6] = ["start", "kill", "oom", "die", "stop", "d
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Seen {
     Started,
+    Signalled,
     Ended(Exit),
     Removed,
 }
@@ -76,11 +77,12 @@ impl Lives {
                 Some(Seen::Started)
             }
             "kill" => {
-                if attribute("signal").is_none_or(|signal| ENDING.contains(&signal)) {
-                    bound(&mut self.killed, id);
-                    self.killed.insert(id.to_owned(), at);
+                if attribute("signal").is_some_and(|signal| !ENDING.contains(&signal)) {
+                    return None;
                 }
-                None
+                bound(&mut self.killed, id);
+                self.killed.insert(id.to_owned(), at);
+                Some(Seen::Signalled)
             }
             "oom" => {
                 let known = self.out_of_memory.contains(id);
@@ -169,7 +171,7 @@ mod tests {
 
     #[test]
     fn crash_stop_and_kill_are_distinguished() {
-        use Seen::{Ended, Removed, Started};
+        use Seen::{Ended, Removed, Signalled, Started};
         let clean = Ended(Exit::Clean);
         let cases = [
             (vec![(1, "die", "137")], vec![signal(9)]),
@@ -177,11 +179,11 @@ mod tests {
             (vec![(1, "die", "0")], vec![clean.clone()]),
             (
                 vec![(1, "kill", "9"), (1, "die", "137")],
-                vec![clean.clone()],
+                vec![Signalled, clean.clone()],
             ),
             (
                 vec![(1, "kill", "15"), (1, "die", "0"), (1, "stop", "")],
-                vec![clean.clone()],
+                vec![Signalled, clean.clone()],
             ),
             (
                 vec![
@@ -191,14 +193,14 @@ mod tests {
                     (11, "stop", ""),
                     (12, "start", ""),
                 ],
-                vec![clean.clone(), Started],
+                vec![Signalled, Signalled, clean.clone(), Started],
             ),
             // A signal that a node does not end by explains nothing.
             (vec![(1, "kill", "1"), (2, "die", "139")], vec![signal(11)]),
             // Nor does one of long ago, or of an earlier life.
             (
                 vec![(1, "kill", "15"), (60, "die", "1")],
-                vec![exit_code(1)],
+                vec![Signalled, exit_code(1)],
             ),
             (
                 vec![
@@ -207,7 +209,7 @@ mod tests {
                     (2, "start", ""),
                     (3, "die", "137"),
                 ],
-                vec![clean.clone(), Started, signal(9)],
+                vec![Signalled, clean.clone(), Started, signal(9)],
             ),
             (
                 vec![(1, "oom", ""), (1, "die", "137")],
@@ -215,7 +217,7 @@ mod tests {
             ),
             (
                 vec![(1, "kill", "9"), (1, "die", "137"), (1, "destroy", "")],
-                vec![clean, Removed],
+                vec![Signalled, clean, Removed],
             ),
             (vec![(1, "pause", ""), (2, "unpause", "")], vec![]),
         ];

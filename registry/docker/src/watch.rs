@@ -210,6 +210,7 @@ impl Watcher {
                     ended: None,
                 }))
             }
+            Some(Seen::Signalled) => Change::Signalled { node, token: id },
             Some(Seen::Ended(exit)) => Change::Ended {
                 node,
                 token: id,

@@ -8,6 +8,8 @@
 //!     └── not listed ──> Absent <── not listed ──┘   (only nodes that another tool creates)
 //! ```
 //!
+//! `Signalled` is a form of `Running`: somebody else is stopping the instance.
+//!
 //! | not running because | started again by |
 //! |---|---|
 //! | it is new, crashed, was refused by the runtime, or was stopped by the registry | [`Starter::Registry`] |
@@ -40,6 +42,11 @@ enum Phase {
         since: Now,
         fault: Notice,
     },
+    /// Somebody else is stopping the instance.
+    Signalled {
+        since: Now,
+        at: Now,
+    },
     Stopping {
         since: Now,
     },
@@ -56,6 +63,8 @@ pub(super) enum Transition {
     Seen(Now),
     /// The registry asked the runtime to stop the instance.
     StopRequested,
+    /// The runtime reports at this time that the instance was sent a signal to exit.
+    Signalled(Now),
     /// The instance exited, or failed to start.
     Exited(Ended),
     /// A listing includes the instance, or does not.
@@ -108,7 +117,13 @@ impl Managed {
     pub(super) fn apply(&mut self, transition: Transition) {
         let is_given = self.record.origin == Origin::Given;
         self.phase = match (self.phase.clone(), transition) {
-            (phase @ Phase::Blocked { .. }, Transition::Seen(_)) => phase,
+            (phase @ (Phase::Blocked { .. } | Phase::Signalled { .. }), Transition::Seen(_)) => {
+                phase
+            }
+            (
+                Phase::Running { since } | Phase::Signalled { since, .. },
+                Transition::Signalled(at),
+            ) => Phase::Signalled { since, at },
             (Phase::Running { .. }, Transition::Blocked(since, Some(fault)))
             | (Phase::Blocked { since, .. }, Transition::Blocked(_, Some(fault))) => {
                 Phase::Blocked { since, fault }
@@ -118,7 +133,9 @@ impl Managed {
             (Phase::Running { since } | Phase::Stopping { since }, Transition::Seen(_))
             | (_, Transition::Spawned(since) | Transition::Seen(since)) => Phase::Running { since },
             (
-                Phase::Running { since } | Phase::Blocked { since, .. },
+                Phase::Running { since }
+                | Phase::Blocked { since, .. }
+                | Phase::Signalled { since, .. },
                 Transition::StopRequested,
             ) => Phase::Stopping { since },
             (_, Transition::Exited(ended)) => Phase::Exited(ended),
@@ -132,6 +149,7 @@ impl Managed {
             (
                 phase,
                 Transition::StopRequested
+                | Transition::Signalled(_)
                 | Transition::Listed(_)
                 | Transition::Blocked(..)
                 | Transition::Retry(_),
@@ -152,9 +170,12 @@ impl Managed {
     /// Returns whether the node runs, or why not.
     pub(crate) fn fact(&self) -> RuntimeFact {
         match (&self.phase, self.record.stopped) {
-            (Phase::Running { since } | Phase::Stopping { since }, _) => {
-                RuntimeFact::Running(*since)
-            }
+            (
+                Phase::Running { since }
+                | Phase::Signalled { since, .. }
+                | Phase::Stopping { since },
+                _,
+            ) => RuntimeFact::Running(*since),
             (Phase::Blocked { fault, .. }, _) => RuntimeFact::Down(Reason::Exited {
                 how: Crash::StartFailed {
                     fault: fault.clone(),
@@ -180,13 +201,24 @@ impl Managed {
     pub fn is_running(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Running { .. } | Phase::Blocked { .. } | Phase::Stopping { .. }
+            Phase::Running { .. }
+                | Phase::Blocked { .. }
+                | Phase::Signalled { .. }
+                | Phase::Stopping { .. }
         )
     }
 
     /// Whether the registry is stopping the instance, whose exit is not reported yet.
     pub fn is_stopping(&self) -> bool {
         matches!(self.phase, Phase::Stopping { .. })
+    }
+
+    /// Returns when somebody else last signalled the instance to exit, if it still runs.
+    pub(super) fn signalled_at(&self) -> Option<Now> {
+        match self.phase {
+            Phase::Signalled { at, .. } => Some(at),
+            _ => None,
+        }
     }
 
     /// Returns since when the instance exists and cannot run.

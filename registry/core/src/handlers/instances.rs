@@ -56,6 +56,11 @@ impl Instances<'_> {
                     self.runs(found, since);
                 }
             }
+            Change::Signalled { node, token } => {
+                if fleet.current(&node, &token).is_some() {
+                    self.state.fleet.signalled(&node, self.out.at.now);
+                }
+            }
             Change::Ended { node, token, exit } => {
                 // A listing may have found this exit already.
                 if fleet

@@ -1,10 +1,12 @@
 //! The core on a simulated store that is cut off at every write in turn.
 
+mod cluster;
 mod engine;
 mod late_calls;
 mod monitoring;
 mod owners;
 mod signing;
+mod stops;
 
 use std::time::Duration;
 

@@ -280,6 +280,13 @@ pub struct Found {
 pub enum Change {
     /// An instance started.
     Started(Found),
+    /// An instance was sent a signal to exit. Only Docker reports this.
+    Signalled {
+        /// Label.
+        node: NodeId,
+        /// [`Instance::token`] of the instance.
+        token: String,
+    },
     /// An instance ended.
     Ended {
         /// Label.

@@ -122,6 +122,9 @@ async fn crash_stop_kill_and_removal_are_distinguished() {
 
     docker(&["start", &name]);
     docker(&["stop", &name]);
+    bench
+        .hear(|c| matches!(c, Change::Signalled { token, .. } if *token == instance.token))
+        .await;
     assert_eq!(bench.ended(&instance).await, Exit::Clean);
     docker(&["rm", &name]);
     bench

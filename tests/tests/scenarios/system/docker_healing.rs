@@ -193,7 +193,11 @@ async fn what_is_stopped_as_a_whole_stays_so_and_comes_back_the_same() -> anyhow
             // Longer than the grace period of a stop and the time of a spawn: nothing may happen in it.
             wait::span(Duration::from_secs(6)).await;
         }
-        ensure!(cluster.running().await?.is_empty());
+        let running = cluster.running().await?;
+        ensure!(
+            running.is_empty(),
+            "{running:?} run after `compose stop` of {services:?}"
+        );
         let present = cluster.present().await?;
         ensure!(present == before, "{present:?} instead of {before:?}");
         cluster.start_again(&[]).await?;
