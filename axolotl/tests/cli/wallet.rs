@@ -84,8 +84,8 @@ async fn a_password_comes_from_a_descriptor() {
     shell.args(["-c", &line]);
     let exported = ended(shell, "").await;
     assert_eq!(exported.code, 0, "{exported:#?}");
-    let closed = "wallet export alice --password-fd 63";
-    home.fail(closed, 1, &["--password-fd 63"]).await;
+    let closed = "wallet export alice --password-fd 999";
+    home.fail(closed, 1, &["--password-fd 999"]).await;
 }
 
 #[tokio::test]
