@@ -7,6 +7,8 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_common::Epoch;
+use axolotl_consensus::message::Vote;
 use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -269,6 +271,15 @@ impl DockerCluster {
     pub async fn identity(&self, name: &str) -> anyhow::Result<VolumeIdentity> {
         let place = place_of(&self.volume(name).await?).await?;
         DataDir::identity(&place).with_context(|| not_root(&place))
+    }
+
+    /// The votes of an epoch that a stopped node signed, by its own consensus log.
+    ///
+    /// # Errors
+    /// When this user is not root.
+    pub async fn own_votes(&self, name: &str, epoch: Epoch) -> anyhow::Result<Vec<Vote>> {
+        let place = place_of(&self.volume(name).await?).await?;
+        checks::votes_of(&place, self.identity(name).await?.public_key, epoch)
     }
 
     /// Stops everything for good and gives copies of the consensus logs of all volumes that are left,

@@ -556,9 +556,11 @@ async fn wiped_validators_come_back_as_strangers() -> anyhow::Result<()> {
         let survivors = keys_of(&before, &kept);
         let epoch = before.epoch.context("no epoch")?;
         let loss = Loss::begin(&cluster).await?;
+        let mut signed_before = Vec::new();
         // The recovery may be over before the two are back.
         let recovery = async {
             cluster.stop(&refs(&wiped)).await?;
+            signed_before = cluster.own_votes(&wiped[1], epoch).await?;
             cluster.wipe(&wiped[0], &[]).await?;
             cluster.wipe(&wiped[1], &IDENTITY).await?;
             cluster.start_again(&refs(&wiped)).await?;
@@ -576,11 +578,12 @@ async fn wiped_validators_come_back_as_strangers() -> anyhow::Result<()> {
         traffic.wait_for_more(SOME, AGAIN).await?;
         cluster.nothing_lost(traffic).await?;
         let logs = cluster.end_and_read_logs().await?;
-        // Since they came back they signed nothing in the old epoch.
+        // Since they came back they signed nothing in the old epoch. Peers may have relayed earlier votes to them.
         for label in &wiped {
             let key = cluster.identity(label).await?.public_key;
             let own_log = logs.path().join(cluster.volume(label).await?);
-            let votes = checks::votes_of(&own_log, key, epoch)?;
+            let mut votes = checks::votes_of(&own_log, key, epoch)?;
+            votes.retain(|vote| !signed_before.contains(vote));
             ensure!(
                 votes.is_empty(),
                 "{label} voted in epoch {epoch}: {votes:?}"
