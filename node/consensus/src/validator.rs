@@ -60,6 +60,11 @@ impl Validator {
         }
     }
 
+    /// Returns the configuration of the agent.
+    pub fn agent_config(&self) -> &AgentConfig {
+        self.agent.config()
+    }
+
     /// See [`Driver::replay`].
     pub fn replay(&mut self, now: Now, start: HeightStart, records: Vec<LogRecord>) -> Vec<Effect> {
         let effects = self.entering(|driver| driver.replay(now, start, records));

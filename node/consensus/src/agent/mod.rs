@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     ChainRef, Hash, KeyPair, PublicKey, SignedRecord,
-    recovery::{Handover, SealNote},
+    recovery::{Handover, PromiseRefusal, Promises, RegistryStart, SealNote},
 };
 use bytes::Bytes;
 
@@ -61,6 +61,25 @@ pub struct AgentConfig {
     pub seats: SeatRules,
     /// Reads the planned record in an encoded block.
     pub carries: fn(&[u8]) -> Option<SignedRecord>,
+}
+
+impl AgentConfig {
+    /// Returns the promises after a registry has introduced itself; `generation` is that of its authority.
+    ///
+    /// # Errors
+    /// Returns why the registry is refused.
+    pub fn meet(
+        &self,
+        promises: Promises,
+        generation: u64,
+        starts: &[RegistryStart],
+        take_over: bool,
+    ) -> Result<Promises, PromiseRefusal> {
+        match self.seats.authorities.offline {
+            Some(_) => promises.meet_appointed(generation, starts, take_over),
+            None => promises.meet(starts, take_over),
+        }
+    }
 }
 
 /// See the [module](self).

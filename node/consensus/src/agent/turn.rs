@@ -5,10 +5,7 @@ use std::sync::Arc;
 use axolotl_common::{
     ChainRef, Epoch, EpochRecord, PublicKey, SignedRecord,
     membership::RecordKind,
-    recovery::{
-        Acknowledgement, Ballot, Misplaced, PromiseRefusal, Promises, RegistryStart, RestartFault,
-        Void,
-    },
+    recovery::{Acknowledgement, Ballot, Misplaced, Promises, RestartFault, Void},
     registry_api::{Directive, RecoveryAnswer},
 };
 
@@ -106,7 +103,10 @@ impl Turn<'_> {
         }
         let (epoch, outcome) = match directive {
             Directive::Meet { starts, take_over } => {
-                let met = self.meet(&starts, take_over);
+                let generation = self.situation.generation;
+                let met = self
+                    .config
+                    .meet(self.promises, generation, &starts, take_over);
                 let met = met.map(|promises| self.keep(promises));
                 (
                     None,
@@ -206,15 +206,6 @@ impl Turn<'_> {
     ) {
         let answer = Box::new(DirectiveAnswer { outcome, recovery });
         self.ask(AgentEffect::Answer { reply, answer });
-    }
-
-    /// Returns the promises after a registry has introduced itself.
-    fn meet(&self, starts: &[RegistryStart], take_over: bool) -> Result<Promises, PromiseRefusal> {
-        let (promises, generation) = (self.promises, self.situation.generation);
-        match self.config.seats.authorities.offline {
-            Some(_) => promises.meet_appointed(generation, starts, take_over),
-            None => promises.meet(starts, take_over),
-        }
     }
 
     /// Judges a directive to stop. A registry stops only nodes that have left the validators.

@@ -45,7 +45,7 @@ use axolotl_chain::{Chain, StateCopy};
 use axolotl_common::{
     Approval, Epoch, Evidence, Hash, Height, KeyPair, PublicKey, Round, SignedRecord, VolumeId,
     membership::MAX_MEMBERS,
-    recovery::SealNote,
+    recovery::{RegistryStart, SealNote},
     registry_api::{Directive, ProposalFaultReport},
 };
 use axolotl_consensus::{
@@ -82,6 +82,9 @@ use crate::{
 const INBOX: usize = 4_096;
 /// The same in bytes: as many as the network queues. The engine reads none while it waits for a state.
 const INBOX_BYTES: usize = MAX_QUEUED_CONSENSUS_BYTES;
+/// Introductions of a registry that may wait. They bypass the inbox: a node admits no registered peer before it has accepted one, and
+/// needs those peers to get a state once the validators of the genesis are gone.
+const INTRODUCTIONS: usize = 4;
 /// Answers of the worker that may wait for the engine: more than jobs can be under way, so that the
 /// two never wait for each other.
 const DONE_QUEUE: usize = 4 * JOB_QUEUE;
@@ -95,6 +98,13 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time for which a leader that stops waits until another one leads: about that of the round that its absence would
 /// cost otherwise.
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A [`Directive::Meet`], and the channel for its result.
+struct Introduction {
+    starts: Vec<RegistryStart>,
+    take_over: bool,
+    reply: oneshot::Sender<DirectiveAnswer>,
+}
 
 /// Inputs of the engine.
 enum Inbound {
@@ -266,6 +276,7 @@ pub struct EngineParts {
 #[derive(Clone)]
 pub struct Engine {
     inbox: mpsc::Sender<Inbound>,
+    introductions: mpsc::Sender<Introduction>,
     budget: InboxBudget,
     jobs: mpsc::Sender<Job>,
     chain: Chain,
@@ -287,6 +298,7 @@ impl Engine {
         shutdown: CancellationToken,
     ) -> Result<(Self, oneshot::Receiver<Result<(), EngineError>>), EngineError> {
         let (inbox, inbound) = mpsc::channel(INBOX);
+        let (introductions, introduced) = mpsc::channel(INTRODUCTIONS);
         let (jobs, job_queue) = mpsc::channel(JOB_QUEUE);
         let (done, answers) = mpsc::channel(DONE_QUEUE);
         let (ended, end) = oneshot::channel();
@@ -310,7 +322,7 @@ impl Engine {
             {
                 Ok(runtime) => {
                     published.get_or_init(|| runtime.handle().clone());
-                    runtime.block_on(runner.run(inbound, answers, shutdown))
+                    runtime.block_on(runner.run(inbound, introduced, answers, shutdown))
                 }
                 Err(source) => Err(EngineError::Thread {
                     name: "engine",
@@ -324,6 +336,7 @@ impl Engine {
         Ok((
             Self {
                 inbox,
+                introductions,
                 budget: InboxBudget::new(INBOX_BYTES),
                 jobs,
                 chain,
@@ -411,9 +424,23 @@ impl Engine {
             recovery: (!is_planned).then(Box::default),
         };
         let (reply, answer) = oneshot::channel();
-        let order = Box::new(order);
-        let taken = self.inbox.try_send(Inbound::Ordered { order, reply });
-        if taken.is_err() {
+        let is_queued = match order {
+            Directive::Meet { starts, take_over } => {
+                let introduction = Introduction {
+                    starts,
+                    take_over,
+                    reply,
+                };
+                self.introductions.try_send(introduction).is_ok()
+            }
+            order => {
+                let order = Box::new(order);
+                self.inbox
+                    .try_send(Inbound::Ordered { order, reply })
+                    .is_ok()
+            }
+        };
+        if !is_queued {
             return failed(DirectiveError::Overloaded(again));
         }
         match tokio::time::timeout(timeout, answer).await {

@@ -13,7 +13,9 @@ use std::{
 };
 
 use axolotl_chain::{Chain, Head};
-use axolotl_common::{Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS};
+use axolotl_common::{
+    Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS, registry_api::Directive,
+};
 use axolotl_consensus::{
     Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogRecord, Message, Relays,
     SignedHeartbeat, Terms, Validator,
@@ -34,8 +36,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::agent::Waiting;
 use super::{
-    CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, StatusBook, base_fee_above,
-    next_start,
+    CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, Introduction, StatusBook,
+    base_fee_above, next_start,
     previews::{self, Previews},
     promises::Kept,
     since,
@@ -191,10 +193,12 @@ impl Runner {
     pub(super) async fn run(
         mut self,
         mut inbound: mpsc::Receiver<Inbound>,
+        mut introductions: mpsc::Receiver<Introduction>,
         mut answers: mpsc::Receiver<Done>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        self.regain(&mut answers, &shutdown).await?;
+        self.regain(&mut introductions, &mut answers, &shutdown)
+            .await?;
         self.replay().await?;
         let changed = self.txpool.changed();
         self.check_work().await?;
@@ -211,6 +215,9 @@ impl Runner {
                     Err(error) => return Err(error.into()),
                 },
                 () = tokio::time::sleep_until(wake) => self.on_timers().await?,
+                Some(Introduction { starts, take_over, reply }) = introductions.recv() => {
+                    self.on_directive(Directive::Meet { starts, take_over }, reply).await?;
+                }
                 Some(first) = inbound.recv() => {
                     let behind = iter::from_fn(|| inbound.try_recv().ok());
                     let arrived = iter::once(first).chain(behind);
@@ -245,6 +252,7 @@ impl Runner {
     /// voted above them, and consensus must not begin below its own votes.
     async fn regain(
         &mut self,
+        introductions: &mut mpsc::Receiver<Introduction>,
         answers: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
     ) -> Result<(), EngineError> {
@@ -255,6 +263,7 @@ impl Runner {
             }
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
+                Some(introduction) = introductions.recv() => self.meet_before_replay(introduction)?,
                 done = answers.recv() => match done {
                     Some(Done::Fatal(error)) => return Err(error),
                     Some(Done::Conflict(why)) => return Err(self.conflict(why)),

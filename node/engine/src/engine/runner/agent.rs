@@ -12,8 +12,8 @@ use axolotl_common::{
 use axolotl_consensus::{
     Input, StatedHead,
     agent::{
-        AgentEffect, AgentInput, DirectiveAnswer, Judgement, Notice, PeerSeen, Situation, Ticket,
-        Unfitness, seals_in,
+        AgentEffect, AgentInput, DirectiveAnswer, DirectiveDone, Judgement, Notice, PeerSeen,
+        Situation, Ticket, Unfitness, seals_in,
     },
 };
 use axolotl_network::MessageToken;
@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::Runner;
 use crate::engine::{
-    ChainConflict, EngineError, WaitingChange,
+    ChainConflict, EngineError, Introduction, WaitingChange,
     record_gossip::{decode_message, encode_message, is_of_newer_release},
     since, tasks,
 };
@@ -66,6 +66,37 @@ impl Runner {
         let reply = self.wait(Waiting::Directive(reply));
         let directive = Box::new(order);
         self.notice(Notice::Directive { directive, reply }).await
+    }
+
+    /// Accepts or refuses a registry before consensus has started. The answer reports nothing about a recovery, because this node's seals
+    /// are not replayed yet: the registry does not count it as met, and asks again.
+    pub(super) fn meet_before_replay(
+        &mut self,
+        introduction: Introduction,
+    ) -> Result<(), EngineError> {
+        let Introduction {
+            starts,
+            take_over,
+            reply,
+        } = introduction;
+        let (before, generation) = (self.promises.get(), self.generation.load(Ordering::Relaxed));
+        let met = self
+            .validator
+            .agent_config()
+            .meet(before, generation, &starts, take_over);
+        if let Ok(promises) = met
+            && promises != before
+        {
+            self.promises.keep(&self.data, promises)?;
+        }
+        let answer = DirectiveAnswer {
+            outcome: met.map(|_| DirectiveDone::Met).map_err(Into::into),
+            recovery: None,
+        };
+        if reply.send(answer).is_err() {
+            tracing::debug!("nobody waits for the result of a directive");
+        }
+        Ok(())
     }
 
     /// Handles a record that a peer gossiped.

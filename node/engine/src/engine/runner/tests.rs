@@ -12,7 +12,7 @@ use axolotl_consensus::{Input, agent::Unfitness};
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 
 use self::bench::{Bench, ballot, key, other_start, start, wait};
-use crate::engine::{ChainConflict, EngineError, worker::Done};
+use crate::engine::{ChainConflict, EngineError, Introduction, worker::Done};
 
 const OLD: Epoch = Epoch(0);
 
@@ -33,6 +33,25 @@ fn meet(starts: &[RegistryStart]) -> Directive {
         starts: starts.to_vec(),
         take_over: false,
     }
+}
+
+#[tokio::test]
+async fn a_registry_that_is_met_before_the_replay_fences_others_and_learns_nothing() {
+    let mut bench = Bench::new().await;
+    for (start, refusal) in [(start(), None), (other_start(), Some("other_store"))] {
+        let (reply, answer) = tokio::sync::oneshot::channel();
+        let introduction = Introduction {
+            starts: vec![start],
+            take_over: false,
+            reply,
+        };
+        bench.runner.meet_before_replay(introduction).unwrap();
+        let answer = answer.await.unwrap();
+        assert_eq!(answer.outcome.err().map(|why| why.code()), refusal);
+        assert_eq!(answer.recovery, None);
+        bench = Box::pin(bench.restarted()).await;
+    }
+    assert_eq!(bench.runner.promises.get().met, Some(start()));
 }
 
 #[tokio::test]

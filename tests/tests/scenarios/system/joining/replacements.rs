@@ -69,6 +69,30 @@ async fn stopped_observer(cluster: &mut Cluster, label: &str) -> anyhow::Result<
     Ok((node, pid))
 }
 
+/// Waits until every validator holds the old blocks. None may have fetched the accounts of the genesis.
+async fn all_hold(cluster: &Cluster, blocks: u64, expected: &[Value]) -> anyhow::Result<()> {
+    for label in &cluster.validators().await? {
+        wait::until("the older blocks", filling(blocks), async || {
+            let oldest = cluster.own_status(label).await?.oldest_block;
+            ensure!(
+                oldest == Height(1),
+                "{label} has the blocks from {oldest} on"
+            );
+            Ok(())
+        })
+        .await?;
+        let found = history(&cluster.rpc(label)?, blocks).await?;
+        ensure!(found == expected, "{found:?} is not {expected:?}");
+        let process = cluster.node_processes().remove(label);
+        let data = process.as_ref().and_then(|it| it.variable("DATA_DIR"));
+        let has_accounts = Path::new(data.context("no process")?)
+            .join("genesis.json")
+            .exists();
+        ensure!(!has_accounts, "{label} fetched the accounts of the genesis");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn all_validators_of_a_long_chain_are_replaced_one_by_one() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
@@ -86,7 +110,7 @@ async fn all_validators_of_a_long_chain_are_replaced_one_by_one() -> anyhow::Res
         // An epoch ends while this one copies a state.
         let observer = stopped_observer(&mut cluster, &format!("observer{place}")).await?;
         replace(&mut cluster, &chain, gone).await?;
-        arrives(&cluster, observer, blocks).await?;
+        arrives(&cluster, observer, gateway.block_number().await?).await?;
         load.follow(cluster.voters().await?);
         let copies = copies(&cluster).await?;
         ensure!(copies >= COPIES, "{copies} nodes hold the old blocks");
@@ -115,40 +139,37 @@ async fn all_validators_of_a_long_chain_are_replaced_one_by_one() -> anyhow::Res
         .await?
         .epoch;
     lost_registry::lose(&mut cluster, &chain.genesis).await?;
-    lost_registry::adopt(&mut cluster, epoch.context("no epoch")?, &[]).await?;
-    lost_registry::heals(&mut cluster).await?;
-    loss::blocks_again(&mut cluster, &load).await?;
-    let acknowledged = load.stop().await?;
-
+    // Drained validators exit once others hold their blocks, so none may be left to prove the first epochs.
+    fs::rename(
+        cluster.home().join("observer3"),
+        cluster.home().join("data"),
+    )?;
+    lost_registry::as_documented(&cluster, "--records records.json", &[]).await?;
+    let records = ["--records", "records.json"];
+    lost_registry::adopt(&mut cluster, epoch.context("no epoch")?, &records).await?;
+    cluster.refresh().await?;
     let started = Instant::now();
-    for label in cluster
-        .validators()
-        .await?
-        .iter()
-        .filter(|label| is_new(label))
-    {
-        wait::until("the older blocks", filling(blocks), async || {
-            let oldest = cluster.own_status(label).await?.oldest_block;
-            ensure!(
-                oldest == Height(1),
-                "{label} has the blocks from {oldest} on"
-            );
-            Ok(())
-        })
-        .await?;
-        let found = history(&cluster.rpc(label)?, blocks).await?;
-        ensure!(found == expected, "{found:?} is not {expected:?}");
-        let process = cluster.node_processes().remove(label);
-        let data = process.as_ref().and_then(|it| it.variable("DATA_DIR"));
-        let has_accounts = Path::new(data.context("no process")?)
-            .join("genesis.json")
-            .exists();
-        ensure!(!has_accounts, "{label} fetched the accounts of the genesis");
-    }
+    all_hold(&cluster, blocks, &expected).await?;
     println!(
         "MEASURED all hold {blocks} blocks after {:.1?} more",
         started.elapsed()
     );
+
+    // A node without state joins when no validator of the genesis runs.
+    for process in cluster.node_processes().values() {
+        let data = process.variable("DATA_DIR").map(Path::new);
+        if chain
+            .validators
+            .iter()
+            .any(|one| Some(&*one.node.data) == data)
+        {
+            processes::kill(process.pid).await?;
+        }
+    }
+    lost_registry::heals(&mut cluster).await?;
+    loss::blocks_again(&mut cluster, &load).await?;
+    let acknowledged = load.stop().await?;
+    all_hold(&cluster, blocks, &expected).await?;
     let voters = cluster.voters().await?;
     checks::all_present(&voters, &acknowledged).await?;
     checks::same_chain(&voters).await?;
