@@ -23,6 +23,7 @@ pub mod files;
 pub mod filled;
 pub mod hands;
 pub mod hostile;
+pub mod isolation;
 pub mod kubernetes;
 pub mod liar;
 pub mod load;

@@ -19,7 +19,7 @@ use axolotl_tests::{
     binaries,
     cluster::{CALL, START},
     docker::run,
-    load,
+    isolation, load,
     loss::RECOVERED,
     processes::{self, Signal},
     wait,
@@ -28,12 +28,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-/// Validators of both chains, in which node5 has replaced node4.
+/// Validators of these chains, in which node5 has replaced node4.
 pub(super) const VALIDATORS: [u64; 4] = [1, 2, 3, 5];
 const REGISTRY: &str = "http://127.0.0.1:9090";
 const GATEWAY: &str = "http://127.0.0.1:8545";
-/// Set for the test process inside the namespaces.
-const ISOLATED: &str = "RELEASES_TEST_ISOLATED";
 
 /// 6eadb4c reported the length of its own encoding as a block's `size`. Since c010081 it is that of Ethereum's, which ends in two
 /// empty lists instead of one.
@@ -104,6 +102,18 @@ impl Released {
         Ok(())
     }
 
+    /// Runs a shell command in the home, with this program as `axolotl`.
+    async fn shell(&self, line: &str) -> anyhow::Result<()> {
+        let line = format!("set -e; PATH=$0:$PATH; {line}");
+        let mut bash = Command::new("bash");
+        run(bash
+            .args(["-c", &line])
+            .arg(binaries::directory()?)
+            .current_dir(self.path()))
+        .await
+        .map(drop)
+    }
+
     async fn start(&self) -> anyhow::Result<JsonRpc> {
         self.script("start-auto-scaling.sh", &["--local"]).await?;
         JsonRpc::new(GATEWAY, CALL)
@@ -119,30 +129,12 @@ async fn isolated(
     release: &str,
     scenario: impl AsyncFnOnce(&Released) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    if std::env::var_os(ISOLATED).is_some() {
+    isolation::run(async || {
         let home = Released::unpack(release).await?;
         let outcome = scenario(&home).await;
-        return outcome.inspect_err(|_| eprintln!("{}", processes::log_tails(home.path())));
-    }
-    let thread = std::thread::current();
-    let output = Command::new("unshare")
-        .args(["--net", "--pid", "--kill-child", "--mount-proc"])
-        // The shell stays as process 1, and reaps orphans.
-        .args(["bash", "-c", "ip link set lo up && \"$@\"; exit", "init"])
-        .arg(std::env::current_exe()?)
-        .args([
-            "--exact",
-            "--nocapture",
-            thread.name().context("no test name")?,
-        ])
-        .env(ISOLATED, "1")
-        .kill_on_drop(true)
-        .output()
-        .await?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    println!("{printed}{}", String::from_utf8_lossy(&output.stderr));
-    ensure!(output.status.success() && printed.contains(" 1 passed"));
-    Ok(())
+        outcome.inspect_err(|_| eprintln!("{}", processes::log_tails(home.path())))
+    })
+    .await
 }
 
 /// Starts an unrelated process under the pid that each validator had.
@@ -245,6 +237,45 @@ async fn the_chain_of_6eadb4c_opens_and_heals() -> anyhow::Result<()> {
 #[tokio::test]
 async fn the_chain_of_c010081_opens_and_heals() -> anyhow::Result<()> {
     isolated("c010081", opens_and_heals).await
+}
+
+#[tokio::test]
+async fn the_chain_of_d929e6dd_opens_and_heals() -> anyhow::Result<()> {
+    isolated("d929e6dd", opens_and_heals).await
+}
+
+#[tokio::test]
+async fn a_backup_of_d929e6dd_restores_and_names_what_it_lacks() -> anyhow::Result<()> {
+    isolated("d929e6dd", async |home| {
+        let up = "axolotl up --detach --home new --from-snapshot backups/axolotl-* --password-file backup.pass --accept-data-loss";
+        home.shell(&format!("{up} 2>up.log; grep 'axolotl up --spares' up.log")).await?;
+        let gateway = JsonRpc::new(GATEWAY, CALL)?;
+        home.check_answers(&gateway).await?;
+        load::transact(&gateway, 2, START).await.map(drop)
+    })
+    .await
+}
+
+/// Its store is in etcd, node5 is org4's spare, and a new key for org1 waits for the owners.
+#[tokio::test]
+async fn the_owned_chain_of_d929e6dd_finishes_its_proposal_and_heals() -> anyhow::Result<()> {
+    isolated("d929e6dd-owned", async |home| {
+        let start = "etcd --data-dir etcd &>etcd.log & axolotl registry serve --config registry.toml &>registry.log &
+                     for k in 1 2 3 4 5; do axolotl node --config node$k.env &>node$k.log & done";
+        home.shell(start).await?;
+        let before = check_validators(home, [1, 2, 3, 4]).await?;
+        // Nodes keep approvals in memory, and all were stopped.
+ let approve = "for k in 1 2 3; do axolotl owner approve $(<proposal.txt) --key org$k.key --rpc http://127.0.0.1:8551; done";
+        wait::until("the proposal", START, || home.shell(approve)).await?;
+        wait::until("the new key", START, async || {
+            ensure!(status().await?.owners[0].key != before.owners[0].key);
+            Ok(())
+        })
+        .await?;
+        home.shell("kill -9 $(<node4/lock)").await?;
+        check_validators(home, VALIDATORS).await.map(drop)
+    })
+    .await
 }
 
 #[tokio::test]
