@@ -265,7 +265,7 @@ fn show(args: &DirArgs) -> anyhow::Result<()> {
     } = DataDir::identity(&args.data_dir)?;
     let label = match &args.node_id {
         Some(label) => Some(label.clone()),
-        None => kept_label(args)?,
+        None => DataDir::label_in(&args.data_dir)?,
     };
     if args.output.json {
         return output::print_json(&json!({
@@ -293,17 +293,4 @@ fn show(args: &DirArgs) -> anyhow::Result<()> {
             format!("--validator {named},{public_key},{volume_id}"),
         ),
     ]))
-}
-
-/// Returns the label that the directory keeps, once the node has one.
-fn kept_label(args: &DirArgs) -> anyhow::Result<Option<NodeId>> {
-    let path = args.data_dir.join("label");
-    match std::fs::read_to_string(&path) {
-        Ok(text) => {
-            let label = text.trim().parse();
-            Ok(Some(label.with_context(|| path.display().to_string())?))
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(|| path.display().to_string()),
-    }
 }

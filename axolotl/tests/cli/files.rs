@@ -27,7 +27,7 @@ async fn a_key_is_made_once_and_its_public_half_shown() {
     assert_eq!(shown, made);
 
     // The node that starts on the directory is the one that was shown.
-    let data = DataDir::open(&home.path("node")).unwrap();
+    let mut data = DataDir::open(&home.path("node")).unwrap();
     assert_eq!(made["public_key"], data.key().public().to_string());
     assert_eq!(made["peer_id"], data.key().public().peer_id());
     assert_eq!(made["volume_id"], data.volume_id().to_string());
@@ -42,6 +42,11 @@ async fn a_key_is_made_once_and_its_public_half_shown() {
         .find(|line| line.contains("--validator"))
         .unwrap();
     assert!(line.contains("NODE_ID,0x"), "{line}");
+    data.set_label("node7".parse().unwrap()).unwrap();
+    assert_eq!(
+        home.json("keys show --data-dir node").await["node_id"],
+        "node7"
+    );
 }
 
 #[tokio::test]

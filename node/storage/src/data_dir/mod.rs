@@ -201,8 +201,7 @@ impl DataDir {
         let last: Option<u64> = line::read(&incarnation_file, advice)?;
         let incarnation = last.unwrap_or_default().saturating_add(1);
         line::write(&incarnation_file, &incarnation.to_string())?;
-        let advice = "remove it: the registry gives the node its label again";
-        let label = line::read(&path.join("label"), advice)?;
+        let label = Self::label_in(path)?;
         let was_stopped = remove_if_there(&path.join("stopped"))?;
         Ok(Self {
             path: path.to_owned(),
@@ -230,6 +229,15 @@ impl DataDir {
             }) => read_volume(path),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reads the label that a directory keeps, also while a node runs on it.
+    ///
+    /// # Errors
+    /// When its file is damaged.
+    pub fn label_in(path: &Path) -> Result<Option<NodeId>, DataDirError> {
+        let advice = "remove it: the registry gives the node its label again";
+        line::read(&path.join("label"), advice)
     }
 
     /// Writes the key of a stopped node again: encrypted with the password `new`, or in clear.
