@@ -175,6 +175,8 @@ impl Chain {
             SnapshotRequest::Head(wanted) => {
                 let newest = self.inner.layers.base();
                 if newest.height() == 0 {
+                    // The node asks again, and must not wait for the first periodic checkpoint.
+                    self.request_checkpoint(self.head().height())?;
                     return Ok(None);
                 }
                 let mut served = lock(&self.inner.served);

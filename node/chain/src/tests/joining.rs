@@ -269,6 +269,16 @@ fn the_state_of_a_peer_is_copied_and_the_older_blocks_follow() {
 }
 
 #[test]
+fn a_young_chain_writes_its_first_checkpoint_when_a_node_asks() {
+    let dir = tempfile::tempdir().unwrap();
+    let peer = open_four(dir.path(), options(NEVER));
+    grow_by(&peer, 2, &[1, 2, 3]);
+    assert_eq!(ask(&peer, &SnapshotRequest::Head(None)), None);
+    crate::lock(&peer.inner.checkpointer).join().unwrap();
+    assert!(ask(&peer, &SnapshotRequest::Head(None)).is_some());
+}
+
+#[test]
 fn an_interrupted_copy_goes_on_while_its_state_is_served() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
