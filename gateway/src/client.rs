@@ -16,7 +16,7 @@ use axolotl_common::{
 use axolotl_jsonrpc::error::ErrorKind;
 use axolotl_service::{
     bearer::BearerToken,
-    http_client::{self, Trust, read_body},
+    http_client::{self, ServerFault, Trust, read_body},
     registry_urls::{RegistryUrls, Retry, SendError},
     request_id::{REQUEST_ID_HEADER, RequestId},
     user_file,
@@ -73,9 +73,9 @@ struct Answer {
 pub(crate) enum StatusError {
     #[error("READ_TOKEN_FILE cannot be read: {0}")]
     TokenFile(#[from] io::Error),
-    #[error("it requires a token; set READ_TOKEN_FILE to a file with its read token")]
+    #[error("it requires a token")]
     Unauthorized,
-    #[error(transparent)]
+    #[error("{}", http_client::root_cause(.0))]
     Http(#[from] reqwest::Error),
     #[error(transparent)]
     Send(#[from] SendError),
@@ -85,6 +85,20 @@ pub(crate) enum StatusError {
     TooLarge,
     #[error("its response is not a valid status: {0}")]
     Json(#[from] serde_json::Error),
+}
+
+impl StatusError {
+    /// Returns the cause in terms of the gateway's settings. `token` names the one with the server's token.
+    pub(crate) fn explain(&self, token: &str) -> String {
+        match self {
+            Self::Unauthorized => format!("it requires a token; set {token} to a file with it"),
+            Self::Http(error) | Self::Send(SendError::Http(error)) if ServerFault::behind(error) == Some(ServerFault::OtherCa) => {
+                "its TLS certificate is from a CA that is not trusted here; put the registry's current ca.pem and the CA of the \
+                 nodes' certificates into CA_FILE, and restart the gateway".to_owned()
+            }
+            other => other.to_string(),
+        }
+    }
 }
 
 /// Asks a node for its status.
@@ -111,7 +125,9 @@ pub(crate) enum Probe {
     },
     /// It has this genesis, not the pinned one.
     OtherChain(Hash),
-    /// It is silent, syncing, or not the node that the registry means.
+    /// None of its addresses gave a status; this is the error of the last one.
+    Failed(StatusError),
+    /// It is syncing, or not the node that the registry means.
     Unavailable,
 }
 
@@ -232,10 +248,15 @@ impl Client {
 
     /// Asks a node for its status.
     pub(crate) async fn probe(&self, node: &Node) -> Probe {
+        let mut outcome = Probe::Unavailable;
         for address in &node.place.urls {
             let body = request("1", "axolotl_status", &serde_json::json!([]));
-            let Ok(Answer { result: status }) = status(self.post(address, body)).await else {
-                continue;
+            let status = match status(self.post(address, body)).await {
+                Ok(Answer { result }) => result,
+                Err(error) => {
+                    outcome = Probe::Failed(error);
+                    continue;
+                }
             };
             // Its port belongs to another node now, or to this gateway.
             let expected = node.place.peer_id.as_ref();
@@ -243,7 +264,7 @@ impl Client {
                 continue;
             }
             let (Some(genesis), false) = (status.genesis_hash, status.syncing) else {
-                break;
+                return Probe::Unavailable;
             };
             if *self.genesis.get_or_init(|| genesis) != genesis {
                 return Probe::OtherChain(genesis);
@@ -258,7 +279,7 @@ impl Client {
                 is_ready: status.ready,
             };
         }
-        Probe::Unavailable
+        outcome
     }
 
     /// Asks one replica of the registry for its status. The next poll asks the next one if this fails: trying them all now

@@ -7,11 +7,10 @@ use axolotl_common::{error_chain, tokens::ca_hash_in};
 use axolotl_service::{
     http_client::Trust,
     http_server::{self, HttpServer},
-    log_files, telemetry,
+    log_files, signals, telemetry,
     watchdog::Watchdog,
 };
 use rustix::process::{Resource, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{client::Client, config::GatewayArgs, gateway::Gateway, http, pin::Pin, watch::Watch};
 
@@ -47,8 +46,7 @@ pub fn run(args: GatewayArgs) -> ExitCode {
 }
 
 async fn serve(args: GatewayArgs) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let requested = signals::stop_requested()?;
     let tls = args.tls()?;
     if args.node_token.is_some() && args.token.is_none() && args.jwt_secret.is_none() {
         tracing::warn!(
@@ -91,10 +89,7 @@ async fn serve(args: GatewayArgs) -> anyhow::Result<()> {
         None => server.serve(listener, routes, stop.clone()),
     };
     let stopped = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        requested.await;
         stop.cancel();
     };
     tokio::join!(serving, stopped);

@@ -10,6 +10,8 @@ use humantime::format_rfc3339_seconds;
 
 /// How long before its expiry a certificate is reported, as in the Prometheus alert.
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// A server that is back within this time was only restarted.
+const RESTART_GRACE: Duration = Duration::from_secs(5);
 const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it";
 
 /// A condition that is logged and shown at `/status`.
@@ -27,6 +29,10 @@ pub(crate) enum Warning {
         "none of the registry's nodes responds; using nodes that it listed earlier. Check whether it was restored from an old backup"
     )]
     RegistryStale,
+    #[error("cannot get the node list from the registry: {cause}; using the last known nodes")]
+    RegistryUnreachable { cause: String },
+    #[error("cannot call {node}: {cause}")]
+    NodeUnreachable { node: String, cause: String },
     #[error(
         "{node} runs another chain (genesis {genesis}) and gets no calls. Correct its address; {REPIN}"
     )]
@@ -50,10 +56,31 @@ impl Warning {
         }
     }
 
+    /// Whether this is about the same condition as another one, whatever its latest cause.
+    pub(crate) fn repeats(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::RegistryUnreachable { .. }, Self::RegistryUnreachable { .. }) => true,
+            (Self::NodeUnreachable { node, .. }, Self::NodeUnreachable { node: other, .. }) => {
+                node == other
+            }
+            _ => self == other,
+        }
+    }
+
+    /// Returns how long the condition must last before it is reported.
+    pub(crate) fn delay(&self) -> Duration {
+        match self {
+            Self::RegistryUnreachable { .. } | Self::NodeUnreachable { .. } => RESTART_GRACE,
+            _ => Duration::ZERO,
+        }
+    }
+
     pub(crate) fn code(&self) -> &'static str {
         match self {
             Self::RegistryEmpty => "registry_empty",
             Self::RegistryOfOtherChain(_) => "registry_of_other_chain",
+            Self::RegistryUnreachable { .. } => "registry_unreachable",
+            Self::NodeUnreachable { .. } => "node_unreachable",
             Self::RegistryStale => "registry_stale",
             Self::NodeOfOtherChain { .. } => "node_of_other_chain",
             Self::PinNotSaved(_) => "pin_not_saved",

@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use axolotl_service::{registry_urls::RegistryUrls, telemetry::LogThrottle, tls::Expiry};
+use axolotl_service::{registry_urls::RegistryUrls, tls::Expiry};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
-    client::{Probe, StatusError},
+    client::Probe,
     config::GatewayArgs,
     gateway::Gateway,
     nodes::{Node, Place},
@@ -44,7 +44,10 @@ pub(crate) struct Watch {
     /// Nodes from the registry; they stay while it is down.
     listed: Vec<Place>,
     saved: Option<Pin>,
-    registry_errors: LogThrottle,
+    /// Nodes that the registry does not count as healthy either: it reports those.
+    down: Vec<String>,
+    /// The conditions of the last poll, and since when each holds.
+    conditions: Vec<(Warning, Instant)>,
     reminded: Instant,
 }
 
@@ -71,7 +74,8 @@ impl Watch {
             named: named.collect(),
             listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),
             saved,
-            registry_errors: LogThrottle::default(),
+            down: Vec::new(),
+            conditions: Vec::new(),
             reminded: Instant::now(),
         }
     }
@@ -117,20 +121,20 @@ impl Watch {
         match status {
             None => {}
             Some(Ok(status)) => {
+                let down = status.nodes.values().filter(|node| !node.is_healthy);
+                self.down = down.map(|node| node.id.to_string()).collect();
                 let callable = relay.nodes.callable();
                 let answers = |place: &Place| callable.iter().any(|node| node.place == *place);
                 warnings.push(roster::update(&mut self.listed, pinned, &status, answers));
                 self.follow().await;
             }
-            // Usual while the registry starts.
-            Some(Err(error @ (StatusError::Http(_) | StatusError::Send(_)))) => {
-                tracing::debug!(%error, "the registry is unreachable");
+            Some(Err(error)) => {
+                let cause = error.explain("READ_TOKEN_FILE");
+                warnings.push(Some(Warning::RegistryUnreachable { cause }));
             }
-            Some(Err(error)) => self.registry_errors.log(
-                || tracing::warn!(%error, "the registry lists no nodes; the last list counts"),
-            ),
         }
-        warnings.into_iter().flatten().collect()
+        let is_news = |warning: &Warning| !matches!(warning, Warning::NodeUnreachable { node, .. } if self.down.contains(node));
+        warnings.into_iter().flatten().filter(is_news).collect()
     }
 
     async fn follow(&self) {
@@ -161,13 +165,32 @@ impl Watch {
         Ok(())
     }
 
-    fn report(&mut self, warnings: Vec<Warning>) {
+    fn report(&mut self, found: Vec<Warning>) {
+        let dated = found.into_iter().map(|warning| {
+            let known = self
+                .conditions
+                .iter()
+                .find(|(known, _)| warning.repeats(known));
+            (
+                warning,
+                known.map_or_else(Instant::now, |(_, since)| *since),
+            )
+        });
+        self.conditions = dated.collect();
+        let lasting = self
+            .conditions
+            .iter()
+            .filter(|(warning, since)| since.elapsed() >= warning.delay());
+        let warnings: Vec<Warning> = lasting.map(|(warning, _)| warning.clone()).collect();
         let mut logged = self.gateway.warnings.send_replace(warnings.clone());
         if self.reminded.elapsed() >= REMINDER_INTERVAL {
             self.reminded = Instant::now();
             logged.clear();
         }
-        for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
+        for warning in warnings
+            .iter()
+            .filter(|warning| !logged.iter().any(|old| warning.repeats(old)))
+        {
             tracing::warn!(code = warning.code(), "{warning}");
         }
         self.gateway
@@ -193,6 +216,11 @@ async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<Warning> {
         // probe, and serves reads from then on.
         Probe::Synced { .. } => relay.lose(node, CUT_OFF_TIME).await,
         Probe::Unavailable => relay.lose(node, GOSSIP_TIME).await,
+        Probe::Failed(error) => {
+            relay.lose(node, GOSSIP_TIME).await;
+            let (node, cause) = (node.place.name.clone(), error.explain("RPC_TOKEN_FILE"));
+            return Some(Warning::NodeUnreachable { node, cause });
+        }
         Probe::OtherChain(genesis) => {
             relay.lose(node, GOSSIP_TIME).await;
             let node = node.place.name.clone();

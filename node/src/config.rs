@@ -495,7 +495,10 @@ impl NodeArgs {
         if let Some(pinned) = genesis_hash {
             faults.add(checks::kept_genesis_is(&self.data_dir, pinned));
         }
-        let genesis_file = path(self.genesis_file);
+        // The data directory keeps the genesis, so the file may be gone by the next start.
+        let is_needed =
+            |file: &PathBuf| file.exists() || checks::kept_genesis(&self.data_dir).is_err();
+        let genesis_file = path(self.genesis_file).filter(is_needed);
         match &genesis_file {
             Some(path) => faults.add(checks::genesis_file(path, genesis_hash)),
             None if registry_url.is_none() => faults.add(checks::kept_genesis(&self.data_dir)),

@@ -56,6 +56,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Returns how long work may wait by design, because of the minimum interval between blocks.
+    pub(crate) fn block_pause(&self) -> Duration {
+        let params = self.chain.params_above(&self.chain.head());
+        Duration::from_millis(params.min_block_interval_ms)
+    }
+
     /// Returns the label.
     pub(crate) fn label(&self) -> NodeId {
         self.label.borrow().clone()
@@ -191,7 +197,9 @@ impl Node {
             highest_known: self.highest_known(),
             copied_accounts: copied.map_or(0, |copied| copied.accounts),
             missed_rounds,
-            work_waiting: waiting.map_or(Duration::ZERO, |since| since.elapsed()),
+            work_waiting: waiting.map_or(Duration::ZERO, |since| {
+                since.elapsed().saturating_sub(self.block_pause())
+            }),
             state_copied: match self.catching_up() {
                 Some(CatchUp::State { percent, .. }) => f64::from(percent) / 100.0,
                 _ => 1.0,

@@ -145,10 +145,12 @@ async fn a_pinned_genesis_is_the_only_one_that_is_taken() -> anyhow::Result<()> 
         fs::read(solo.data.join("genesis.json"))?,
         fs::read(&solo.genesis)?
     );
-    let kept = solo.start().env("GENESIS_FILE", "");
-    let node = kept.env("GENESIS_HASH", hash).spawn()?;
-    node.up().await?;
-    node.stop(&solo.data).await?;
+    for file in ["", "moved.json"] {
+        let kept = solo.start().env("GENESIS_FILE", file);
+        let node = kept.env("GENESIS_HASH", hash).spawn()?;
+        node.up().await?;
+        node.stop(&solo.data).await?;
+    }
     Ok(())
 }
 

@@ -28,6 +28,7 @@ use rustls::{
 use sha2::{Digest, Sha256};
 
 use crate::{
+    dns,
     tls::{CertificateFault, provider, read_pair},
     user_file,
 };
@@ -245,7 +246,9 @@ pub fn identified(trust: Trust, identity: Option<ClientIdentity>) -> ClientBuild
         Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
         None => config.with_no_client_auth(),
     };
-    reqwest::Client::builder().tls_backend_preconfigured(config)
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(config)
+        .dns_resolver(dns::Resolver)
 }
 
 /// A client certificate and its key in PEM files. Each handshake reads them, so a renewal needs no restart.
@@ -297,10 +300,19 @@ pub async fn read_body(
     Ok(Some(body))
 }
 
+/// Returns the cause of a failed call where the error itself hides it: a certificate, or a silent name server.
+pub fn diagnose(error: &reqwest::Error) -> Option<String> {
+    if let Some(fault) = ServerFault::behind(error) {
+        return Some(fault.to_string());
+    }
+    let url = error.url().filter(|_| error.is_timeout())?;
+    dns::unanswered(url.as_str()).map(|lookup| lookup.to_string())
+}
+
 /// Returns the innermost cause of a failed call, such as "Connection refused", or the advice for a [`ServerFault`].
 pub fn root_cause(error: &reqwest::Error) -> String {
-    if let Some(fault) = ServerFault::behind(error) {
-        return fault.to_string();
+    if let Some(cause) = diagnose(error) {
+        return cause;
     }
     let mut cause: &dyn Error = error;
     while let Some(inner) = cause.source() {

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | [`bearer`] | tokens that callers of HTTP show |
 //! | [`control_socket`] | calls by the user that runs a process, without a token |
+//! | [`dns`] | name lookups that pass over a slow name server |
 //! | [`duty_cycle`] | background work that keeps to a share of a core |
 //! | [`host_names`] | names by which browsers may call a server |
 //! | [`http_client`] | calls to other servers, and which of them are believed |
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
 //! | [`log_files`] | their rotation |
+//! | [`signals`] | which signals stop a service |
 //! | [`telemetry`] | log output |
 //! | [`panics`] | which panics abort the process |
 //! | [`password`] | passwords in files |
@@ -25,6 +27,7 @@
 
 pub mod bearer;
 pub mod control_socket;
+pub mod dns;
 pub mod duty_cycle;
 pub mod host_names;
 pub mod http_client;
@@ -37,6 +40,7 @@ pub mod proc_fs;
 pub mod registry_urls;
 pub mod request_id;
 pub mod rpc_access;
+pub mod signals;
 pub mod telemetry;
 pub mod tls;
 pub mod traces;

@@ -13,7 +13,10 @@ use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use serde::Deserialize;
 use tokio::{sync::watch, time::timeout};
 
-use crate::http_client::{read_body, root_cause};
+use crate::{
+    dns::{self, LookupError},
+    http_client::{read_body, root_cause},
+};
 
 /// What a command tells its user after [`SendError::NoReplica`].
 pub const NO_REPLICA_ADVICE: &str = "A failover takes a few seconds; try again. If this persists, check the replicas and etcd's quorum.";
@@ -48,11 +51,14 @@ pub enum Retry {
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// The only attempt failed.
-    #[error(transparent)]
+    #[error("{}", root_cause(.0))]
     Http(reqwest::Error),
     /// The only attempt timed out.
     #[error("request timed out")]
     Late,
+    /// The only attempt timed out before the host had an address.
+    #[error(transparent)]
+    Dns(LookupError),
     /// Every URL of a list was tried.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     NoReplica(Vec<ReplicaFault>),
@@ -77,7 +83,6 @@ impl ReplicaFault {
                 let detail = timeout(limit, problem_detail(response)).await;
                 detail.ok().flatten().unwrap_or_default()
             }
-            Err(SendError::Http(error)) => root_cause(&error),
             Err(error) => error.to_string(),
         };
         Self {
@@ -186,7 +191,7 @@ impl RegistryUrls {
             let url = self.urls[index].as_str();
             let outcome = match timeout(limit, request(url).send()).await {
                 Ok(outcome) => outcome.map_err(SendError::Http),
-                Err(_) => Err(SendError::Late),
+                Err(_) => Err(dns::unanswered(url).map_or(SendError::Late, SendError::Dns)),
             };
             if outcome.as_ref().is_ok_and(is_served) {
                 // Only success moves the choice: when all replicas are slow, an open stream is worth keeping.

@@ -1,5 +1,6 @@
 //! Log output.
 
+mod concise;
 #[cfg(test)]
 mod tests;
 
@@ -107,6 +108,15 @@ pub fn set_filter(filter: &str) -> Result<(), FilterError> {
 /// A panic anywhere is logged and ends the process: a server that lost one of its tasks must not continue as if all
 /// of them were running.
 pub fn init(format: LogFormat, quiet: &'static str, filter: &str) {
+    start(format, false, quiet, filter);
+}
+
+/// As [`init`]. At the default level, text has no spans, and no lines with the field `minor`; JSON has both.
+pub fn init_concise(format: LogFormat, filter: &str) {
+    start(format, true, "", filter);
+}
+
+fn start(format: LogFormat, is_concise: bool, quiet: &'static str, filter: &str) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(joined(quiet, filter)));
     // A second log would fail below.
     let _ = FILTER.set(Filter { handle, quiet });
@@ -114,13 +124,20 @@ pub fn init(format: LogFormat, quiet: &'static str, filter: &str) {
     let layer = fmt::layer()
         .with_writer(std::io::stderr)
         .log_internal_errors(false);
+    let (text, colours) = (
+        fmt::format().with_target(false),
+        std::io::stderr().is_terminal(),
+    );
     match format {
-        LogFormat::Text => registry
+        LogFormat::Text if is_concise => registry
             .with(
                 layer
-                    .with_ansi(std::io::stderr().is_terminal())
-                    .with_target(false),
+                    .with_ansi(colours)
+                    .event_format(concise::Concise(text)),
             )
+            .init(),
+        LogFormat::Text => registry
+            .with(layer.with_ansi(colours).event_format(text))
             .init(),
         LogFormat::Json => registry.with(layer.json().flatten_event(true)).init(),
     }

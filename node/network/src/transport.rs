@@ -97,6 +97,8 @@ fn resolver() -> (ResolverConfig, ResolverOpts) {
         )
     });
     options.cache_size = 0;
+    // A silent name server must not use up the timeout.
+    options.num_concurrent_reqs = config.name_servers().len();
     options.positive_max_ttl = Some(Duration::ZERO);
     options.negative_max_ttl = Some(Duration::ZERO);
     options.timeout = Duration::from_secs(2);

@@ -34,17 +34,12 @@ use axolotl_ledger::ChainSpec;
 use axolotl_metrics::{Catalog, spans::Spans};
 use axolotl_network::{Network, NetworkConfig};
 use axolotl_rpc::{RpcContext, RpcMetrics};
-use axolotl_service::{control_socket, http_server, password, watchdog::Watchdog};
+use axolotl_service::{control_socket, http_server, password, signals, watchdog::Watchdog};
 use axolotl_storage::{ConsensusLog, DataDir, data_dir::CONFLICT_RECORD, record_log::OpenReport};
 use axolotl_txpool::{JournalOptions, TxPool, TxPoolLimits};
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry as MetricsRegistry;
-use tokio::{
-    net::TcpListener,
-    runtime::Handle,
-    signal::unix::{SignalKind, signal},
-    sync::watch,
-};
+use tokio::{net::TcpListener, runtime::Handle, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use self::rpc_node::RpcNode;
@@ -93,22 +88,10 @@ pub fn run(config: Config) -> BoxFuture<'static, anyhow::Result<()>> {
     })
 }
 
-/// SIGTERM and SIGINT ask for an orderly end; SIGHUP does nothing, so that a node outlives the
-/// terminal it was started from.
 fn stop_on_signals(shutdown: CancellationToken) -> anyhow::Result<()> {
-    let mut terminate =
-        signal(SignalKind::terminate()).context("cannot install signal handlers")?;
-    let mut interrupt =
-        signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
-    let mut hangup = signal(SignalKind::hangup()).context("cannot install signal handlers")?;
+    let requested = signals::stop_requested().context("cannot install signal handlers")?;
     tokio::spawn(async move {
-        loop {
-            tokio::select! {
-                _ = terminate.recv() => break,
-                _ = interrupt.recv() => break,
-                _ = hangup.recv() => tracing::info!("SIGHUP is ignored"),
-            }
-        }
+        requested.await;
         tracing::info!("shutdown requested");
         shutdown.cancel();
     });

@@ -85,6 +85,11 @@ impl CallError {
         }
     }
 
+    /// Returns whether another key has the requested label, and has not failed yet.
+    pub fn label_taken(&self) -> bool {
+        matches!(self, Self::Refused(problem) if problem.kind == problem::LABEL_TAKEN)
+    }
+
     /// Returns whether the registry does not know this node (any more): it must register.
     pub fn unknown_node(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.kind == problem::UNKNOWN_NODE)
@@ -96,7 +101,7 @@ impl From<SendError> for CallError {
         match error {
             SendError::Http(error) => unreachable(&error),
             SendError::Late => Self::Late,
-            SendError::NoReplica(_) => Self::Unreachable {
+            SendError::Dns(_) | SendError::NoReplica(_) => Self::Unreachable {
                 detail: error.to_string(),
             },
         }

@@ -25,6 +25,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 const BACKOFF_MAX_WITH_REPLICAS: Duration = Duration::from_secs(1);
 /// Interval of registrations while the genesis forms.
 const FORMING_INTERVAL: Duration = Duration::from_millis(500);
+/// A rebuilt machine may be back before its earlier key counts as failed, which takes up to 25 s by default.
+const LABEL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval of retries after a permanent refusal.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(30);
 /// Time after which a process gives up when another one has its key. A dead process counts as alive for 10 s at
@@ -110,6 +112,7 @@ pub async fn register_until_genesis(
 ) -> Result<Option<RegisterOutcome>, CallError> {
     let mut backoff = Backoff::of(client);
     let mut last_text = String::new();
+    let mut taken_since = None;
     loop {
         let answer = tokio::select! {
             biased;
@@ -131,6 +134,12 @@ pub async fn register_until_genesis(
                 }
                 let text = format!("{}: {}", response.node_id, response.message);
                 (text, FORMING_INTERVAL)
+            }
+            Err(error)
+                if error.label_taken()
+                    && taken_since.get_or_insert_with(Instant::now).elapsed() < LABEL_TIMEOUT =>
+            {
+                (error.to_string(), backoff.next_delay())
             }
             Err(error) if !error.retryable() => return Err(error),
             Err(error) => (error.to_string(), backoff.next_delay()),

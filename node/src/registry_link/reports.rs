@@ -140,9 +140,9 @@ impl RegistryLink {
 /// occasionally a block behind its peers.
 const CAUGHT_UP_BLOCKS: u64 = 5;
 
-/// Returns whether the node is catching up, by more than the usual block or two.
+/// Returns whether the node has no state yet, or is catching up by more than the usual block or two.
 fn is_behind(node: &Node, syncing: bool, height: Height) -> bool {
-    syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS
+    node.chain.lacks_state() || (syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS)
 }
 
 fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
@@ -298,8 +298,8 @@ async fn watch_blocks(
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         let engine = node.engine.status().borrow().clone();
-        // A round that slow executions extend, in each of its three steps, is no failure.
-        let limit = limit + 3 * engine.stretch;
+        // A round that slow executions extend, in each of its three steps, is no failure, nor is the pause between blocks.
+        let limit = limit + 3 * engine.stretch + node.block_pause();
         let stalled = engine
             .work_since
             .map(|since| since.elapsed())

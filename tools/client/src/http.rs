@@ -5,7 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 use axolotl_common::error_chain;
 use axolotl_service::{
     bearer::BearerToken,
-    http_client::{ServerFault, Trust, trusting},
+    http_client::{Trust, trusting},
 };
 use reqwest::{
     Client, Response, StatusCode,
@@ -49,8 +49,5 @@ pub async fn ask_here(
 
 /// Formats a failed call in one line: reqwest's own text names only the outermost cause.
 pub fn cause(error: &reqwest::Error) -> String {
-    if let Some(fault) = ServerFault::behind(error) {
-        return fault.to_string();
-    }
-    error_chain(error)
+    axolotl_service::http_client::diagnose(error).unwrap_or_else(|| error_chain(error))
 }

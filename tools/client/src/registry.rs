@@ -87,9 +87,16 @@ async fn call(
     let (base, response) = sent.map_err(|error| {
         let cause = match &error {
             SendError::Http(error) => crate::http::cause(error),
-            SendError::Late => error.to_string(),
+            SendError::Dns(_) | SendError::Late => error.to_string(),
             SendError::NoReplica(_) => return anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}"),
         };
+        let may_have_arrived = match &error {
+            SendError::Http(error) => !error.is_connect(),
+            other => matches!(other, SendError::Late),
+        };
+        if body.is_some() && may_have_arrived {
+            return anyhow!("no response from {urls}: {cause}\nThe command may have taken effect; it is safe to repeat it.");
+        }
         anyhow!(
             "no registry is reachable at {urls}: {cause}\n\
                  Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another \

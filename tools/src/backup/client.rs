@@ -154,6 +154,7 @@ impl RegistryClient {
             SendError::Http(error) => {
                 anyhow!("no registry is reachable at {urls}: {}", cause(error))
             }
+            SendError::Dns(error) => anyhow!("no registry is reachable at {urls}: {error}"),
             SendError::Late => anyhow!("the registry at {urls} does not answer"),
             SendError::NoReplica(_) => {
                 anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}")

@@ -12,6 +12,8 @@ use axolotl_client::{
     options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
     output::{self, Colour, ColourArgs},
 };
+use axolotl_common::tokens::ca_hash_in;
+use axolotl_service::http_client::Trust;
 use clap::Args;
 use serde_json::json;
 
@@ -22,6 +24,9 @@ pub use self::judge::{Finding, Verdict};
 pub struct DoctorArgs {
     #[command(flatten)]
     registry: RegistryArgs,
+    /// Join token of the node, which names the registry's CA.
+    #[arg(long, env = "JOIN_TOKEN_FILE", value_name = "FILE")]
+    join_token_file: Option<std::ffi::OsString>,
     /// The node runs standalone: skip the registry checks.
     #[arg(long)]
     without_registry: bool,
@@ -63,7 +68,11 @@ pub struct DoctorArgs {
 ///
 /// # Errors
 /// When an address is invalid, or standard output cannot be written to.
-pub async fn run(args: DoctorArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(mut args: DoctorArgs) -> anyhow::Result<ExitCode> {
+    // Trust the registry as the node does.
+    let names_ca = |file: &std::ffi::OsString| Trust::from_file(file.as_ref(), ca_hash_in).is_ok();
+    let ca = args.registry.ca.take().filter(|file| !file.is_empty());
+    args.registry.ca = ca.or(args.join_token_file.take().filter(names_ca));
     args.registry.urls()?;
     let turning = output::spinner("looking");
     let facts = observe::observe(&args).await?;

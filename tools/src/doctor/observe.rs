@@ -23,7 +23,7 @@ use axolotl_genesis::read_served;
 use axolotl_service::{http_client::Trust, registry_urls::split};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
 use futures::future::join_all;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
 use super::DoctorArgs;
 use crate::nodes::{self, Membership};
@@ -294,14 +294,14 @@ fn ahead_ms(here: SystemTime, there: SystemTime) -> i64 {
 }
 
 async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Unseen> {
-    let found = tokio::time::timeout(timeout, lookup_host((host, 0))).await;
+    let found = tokio::time::timeout(timeout, axolotl_service::dns::lookup(host)).await;
     let addresses: Vec<IpAddr> = match found {
         Err(_) => {
             let limit = humantime::format_duration(timeout);
             return Err(Unseen::new(anyhow::anyhow!("no response within {limit}")));
         }
         Ok(Err(error)) => return Err(Unseen::new(error)),
-        Ok(Ok(addresses)) => addresses.map(|address| address.ip()).collect(),
+        Ok(Ok(addresses)) => addresses,
     };
     if addresses.is_empty() {
         return Err(Unseen::new(anyhow::anyhow!("it has no address")));

@@ -106,7 +106,13 @@ impl GatewayStatus {
                     Some(format!("{}: {line}", response.status())),
                 )
             }
-            Err(error) => (GatewayState::Unreachable, Some(cause(&error.without_url()))),
+            Err(error) => (
+                GatewayState::Unreachable,
+                Some(
+                    axolotl_service::http_client::diagnose(&error)
+                        .unwrap_or_else(|| cause(&error.without_url())),
+                ),
+            ),
         };
         let warnings = match state {
             GatewayState::Unreachable => Vec::new(),
