@@ -33,6 +33,7 @@ pub use self::{
     owners::{EndorsementRequest, OwnerChange, OwnerStatus},
     params::{ParamsStatus, PendingParams},
     problem::{Problem, RefusalProof, refusal_sign_bytes},
+    readiness::{AWAITING_HEARTBEATS, NodeLoss, Readiness, STORE_DEGRADED, ZONE_AT_RISK},
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
     runtime_info::RuntimeInfo,
@@ -74,6 +75,7 @@ mod operator;
 mod owners;
 mod params;
 pub mod problem;
+mod readiness;
 mod recovery;
 mod resources;
 mod runtime_info;
@@ -493,7 +495,10 @@ pub struct StatusResponse {
     /// Synced nodes that are kept to replace validators.
     #[serde(default)]
     pub spares: SpareStatus,
-    /// Zones; absent where no validator names one.
+    /// Whether the chain heals, now and after the next failure.
+    #[serde(default)]
+    pub readiness: Readiness,
+    /// Zones; absent where no validator has one. With `RUNTIME=none`, a node without `ZONE` has its host as its zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zones: Option<ZonesStatus>,
     /// Owners of the seats, by name; absent where the chain has none.
@@ -511,6 +516,14 @@ pub struct StatusResponse {
     /// Nodes by label.
     #[schema(value_type = BTreeMap<String, NodeStatus>)]
     pub nodes: BTreeMap<NodeId, NodeStatus>,
+}
+
+impl StatusResponse {
+    /// Whether the registry has just started, and does not know yet whether a quorum votes.
+    pub fn awaits_heartbeats(&self) -> bool {
+        let recovery = self.recovery.as_ref();
+        recovery.is_some_and(|recovery| recovery.summary.code == AWAITING_HEARTBEATS)
+    }
 }
 
 /// A replica of the registry.

@@ -305,6 +305,15 @@ impl TokenKey {
         }
     }
 
+    /// Returns the secret by which replicas recognise one another. No token has it: an id contains no space.
+    pub fn replica_secret(&self) -> String {
+        hex::encode(
+            hmac(self.key.as_slice(), b"replica secret")
+                .finalize()
+                .into_bytes(),
+        )
+    }
+
     /// Returns whether the signer of `request` has the token that `proof` names. Takes the same time for every wrong
     /// proof.
     pub fn accepts(&self, proof: &TokenProof, request: &RequestSignature) -> bool {

@@ -3,9 +3,11 @@
 //! [`book`] is pure: it compares the registry's status and events with the alerts that are open, and returns what is to be
 //! sent. A condition is one alert until it is over, however often it is seen; then it is sent once more, as resolved.
 //! [`sender`] repeats each alert until the receiver takes it; one that fails holds up no other. Between them is a bounded
-//! queue: a receiver that is away for long costs alerts, and never memory or the registry's work.
+//! queue: a receiver that is away for long costs alerts, and never memory or the registry's work. `journal` carries open
+//! alerts over to the next process.
 
 pub mod book;
+pub(crate) mod journal;
 pub mod message;
 pub mod sender;
 
@@ -14,7 +16,7 @@ use std::{fmt, time::Duration};
 use axolotl_common::registry_api::Event;
 use axolotl_service::{bearer::BearerToken, http_client::Trust};
 use tokio::{
-    sync::{mpsc, watch::Receiver},
+    sync::{broadcast, mpsc, watch::Receiver},
     time::sleep,
 };
 
@@ -48,6 +50,8 @@ pub struct AlertSettings {
     pub format: Format,
     /// The least severity that is sent.
     pub least: Severity,
+    /// Shortens the delays of alerts, for tests.
+    pub timer_divisor: u32,
 }
 
 impl fmt::Debug for AlertSettings {
@@ -63,7 +67,7 @@ impl fmt::Debug for AlertSettings {
 /// sent: it may say that the store is lost.
 pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
     let (queue, alerts) = mpsc::channel(QUEUE);
-    let book = AlertBook::new(settings.least);
+    let book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
     let sender = match Sender::new(settings) {
         Ok(sender) => sender,
         Err(error) => {
@@ -77,7 +81,7 @@ pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
         () = ending.cancelled() => {}
         () = sender.run(alerts, registry.metrics()) => {}
         () = report_failures(&registry, sender.failures()) => {}
-        watched = watch(&registry, book, started.saturating_sub(1), queue) => {
+        watched = watch(&registry, book, started.saturating_sub(1), queue, sender.deliveries()) => {
             if let Err(error) = watched {
                 tracing::debug!(%error, "alerts end with the registry");
             }
@@ -117,11 +121,14 @@ async fn watch(
     mut book: AlertBook,
     mut last: u64,
     queue: mpsc::Sender<Alert>,
+    mut deliveries: broadcast::Receiver<Alert>,
 ) -> Result<(), ServiceError> {
     let mut newest = registry.newest_event();
+    let (mut stored, known_at) = registry.open_alerts().await?;
+    book.resume(stored.firing(), known_at);
+    let (mut journal, mut alerts) = (stored.clone(), stored.undelivered());
     loop {
         newest.borrow_and_update();
-        let mut alerts = Vec::new();
         loop {
             let events: Vec<Event> = registry.events_after(last).await?;
             let Some(event) = events.last() else { break };
@@ -131,7 +138,12 @@ async fn watch(
         }
         let status = registry.status().await?;
         alerts.extend(book.compare(registry.now(), &status));
-        for alert in alerts {
+        alerts.iter().for_each(|alert| journal.queue(alert));
+        if journal != stored {
+            registry.store_open_alerts(journal.clone()).await?;
+            stored = journal.clone();
+        }
+        for alert in alerts.drain(..) {
             let code = alert.code.clone();
             if queue.try_send(alert).is_err() {
                 registry.metrics().alert(Delivery::Dropped);
@@ -143,6 +155,7 @@ async fn watch(
         }
         tokio::select! {
             changed = newest.changed() => if changed.is_err() { return Ok(()) },
+            Ok(alert) = deliveries.recv() => journal.deliver(&alert),
             () = sleep(LOOK_INTERVAL) => {}
         }
     }

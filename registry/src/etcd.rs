@@ -7,6 +7,9 @@
 //! make their transactions idempotent.
 
 mod address;
+pub mod members;
+#[cfg(test)]
+mod tests;
 mod wire;
 
 use std::{
@@ -275,39 +278,78 @@ impl Etcd {
     ) -> Result<T, EtcdError> {
         let endpoints = self.address.endpoints();
         let first = self.preferred.load(Ordering::Relaxed);
-        let mut causes = Vec::new();
+        let mut faults = Vec::new();
         for index in (first..endpoints.len()).chain(0..first) {
             let endpoint = &endpoints[index];
-            let url = format!("{}://{endpoint}/v3/{method}", self.address.scheme());
-            let post = self.http.post(url).json(request).timeout(timeout);
-            let response = async {
-                let response = post.send().await?;
-                Ok::<_, reqwest::Error>((response.status(), response.bytes().await?))
-            };
-            let cause = match response.await {
-                Err(error) => explain(&error),
-                Ok((status, body)) => match (status, serde_json::from_slice(&body)) {
-                    (StatusCode::OK, Ok(response)) => {
-                        self.preferred.store(index, Ordering::Relaxed);
-                        return Ok(response);
-                    }
-                    _ => match wire::failure(&body) {
-                        Some(failure) if failure.is_transient() => failure.message,
-                        Some(wire::Failure { message, .. }) => {
-                            let endpoint = endpoint.clone();
-                            return Err(EtcdError::Refused { endpoint, message });
-                        }
-                        None => format!(
-                            "status {status}, and no response of etcd; use the client port of etcd 3.4 or later, with \
-                             enable-grpc-gateway"
-                        ),
-                    },
-                },
-            };
-            causes.push(format!("{endpoint}: {cause}"));
+            match self
+                .call_at(&self.url_of(endpoint), method, request, timeout)
+                .await
+            {
+                Ok(response) => {
+                    self.preferred.store(index, Ordering::Relaxed);
+                    return Ok(response);
+                }
+                Err(fault) => faults.push((endpoint, fault)),
+            }
         }
-        Err(EtcdError::Unavailable { causes })
+        let all_refuse = faults
+            .iter()
+            .all(|(_, fault)| matches!(fault, EndpointError::Refused(_)));
+        let refusal = faults.iter().find(|(_, fault)| {
+            matches!(fault, EndpointError::Refused(failure) if all_refuse || !failure.may_concern_one_member())
+        });
+        Err(match refusal {
+            Some((endpoint, fault)) => EtcdError::Refused {
+                endpoint: (*endpoint).clone(),
+                message: fault.to_string(),
+            },
+            None => EtcdError::Unavailable {
+                causes: faults
+                    .iter()
+                    .map(|(endpoint, fault)| format!("{endpoint}: {fault}"))
+                    .collect(),
+            },
+        })
     }
+
+    fn url_of(&self, endpoint: &str) -> String {
+        format!("{}://{endpoint}", self.address.scheme())
+    }
+
+    async fn call_at<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        method: &str,
+        request: &Value,
+        timeout: Duration,
+    ) -> Result<T, EndpointError> {
+        let post = self.http.post(format!("{url}/v3/{method}"));
+        let response = post.json(request).timeout(timeout).send().await?;
+        let (status, body) = (response.status(), response.bytes().await?);
+        if let (StatusCode::OK, Ok(response)) = (status, serde_json::from_slice(&body)) {
+            return Ok(response);
+        }
+        Err(match wire::failure(&body) {
+            Some(failure) if failure.is_transient() => EndpointError::Transient(failure),
+            Some(failure) => EndpointError::Refused(failure),
+            None => EndpointError::NotEtcd(status),
+        })
+    }
+}
+
+/// Why one endpoint did not process a call.
+#[derive(Debug, thiserror::Error)]
+enum EndpointError {
+    #[error("{}", explain(.0))]
+    Http(#[from] reqwest::Error),
+    #[error("{}", .0.message)]
+    Transient(wire::Failure),
+    #[error("{}", .0.message)]
+    Refused(wire::Failure),
+    #[error(
+        "status {0}, and no response of etcd; use the client port of etcd 3.4 or later, with enable-grpc-gateway"
+    )]
+    NotEtcd(StatusCode),
 }
 
 /// Returns why a request got no response, in terms of the store's settings.
@@ -319,7 +361,9 @@ fn explain(error: &reqwest::Error) -> String {
             "it requires a client certificate from its own CA, in STORE_CERT_FILE and STORE_KEY_FILE"
         }
         Some(fault) => return fault.to_string(),
-        None if error.is_timeout() => "timed out",
+        None if error.is_timeout() => {
+            return http_client::diagnose(error).unwrap_or_else(|| "timed out".to_owned());
+        }
         None => {
             let cause = http_client::root_cause(error);
             return match error.is_connect() {

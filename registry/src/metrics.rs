@@ -125,6 +125,7 @@ struct Series {
     replacements: Histogram,
     recoveries: Histogram,
     warnings: Family<CodeLabel, Level>,
+    healing_blocked: Family<CodeLabel, Level>,
     zones: Family<ZoneLabels, Level>,
     disk_full_in: Family<NodeLabel, Level>,
     validators: Level,
@@ -158,6 +159,7 @@ impl Default for Series {
             replacements: Histogram::new(HEALING_BUCKETS),
             recoveries: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
+            healing_blocked: Family::default(),
             zones: Family::default(),
             disk_full_in: Family::default(),
             validators: Level::default(),
@@ -246,6 +248,12 @@ impl Series {
             &["code"],
             "1 for each of the warnings in GET /status",
             self.warnings.clone(),
+        );
+        catalog.gauge(
+            "axolotl_registry_healing_blocked",
+            &["code"],
+            "1 for each reason why healing is off or waits for a person",
+            self.healing_blocked.clone(),
         );
         catalog.gauge(
             "axolotl_registry_zone_validators",
@@ -356,10 +364,15 @@ impl Series {
     }
 
     fn set(&self, status: &StatusResponse, now: SystemTime) {
-        self.warnings.clear();
-        for warning in &status.warnings {
-            let code = warning.code.clone();
-            self.warnings.get_or_create(&CodeLabel { code }).set(1);
+        for (family, notices) in [
+            (&self.warnings, &status.warnings),
+            (&self.healing_blocked, &status.readiness.blocked),
+        ] {
+            family.clear();
+            for notice in notices {
+                let code = notice.code.clone();
+                family.get_or_create(&CodeLabel { code }).set(1);
+            }
         }
         self.zones.clear();
         for found in status.zones.iter().flat_map(|zones| &zones.zones) {

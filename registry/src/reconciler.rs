@@ -14,6 +14,7 @@ use axolotl_registry_core::{
     instance::{Command, Instance},
     plan::Action,
 };
+use axolotl_registry_runtime::retries::Retries;
 use tokio::{sync::mpsc, time::sleep};
 
 use crate::{
@@ -40,6 +41,8 @@ pub struct Reconciler {
     stale_check_due: Now,
     /// The last actions: repeating the same ones may wait.
     last: Vec<Action>,
+    stops: Retries,
+    removals: Retries,
 }
 
 /// Pause before the same actions are tried again.
@@ -61,6 +64,8 @@ impl Reconciler {
             looked: None,
             stale_check_due: Now::ZERO,
             last: Vec::new(),
+            stops: Retries::default(),
+            removals: Retries::default(),
         }
     }
 
@@ -177,6 +182,8 @@ impl Reconciler {
         let stopped = self.runtime.stop(instance).await;
         if let Err(error) = &stopped {
             self.count(error);
+        }
+        if let Some(error) = self.stops.lasting(&instance.node, &stopped) {
             tracing::warn!(node = %instance.node, %error, "cannot stop {}; will retry", instance.node);
         }
         stopped.is_ok()
@@ -188,11 +195,14 @@ impl Reconciler {
         {
             return Ok(());
         }
-        match self.runtime.remove(&label).await {
+        let removed = self.runtime.remove(&label).await;
+        if let Some(error) = self.removals.lasting(&label, &removed) {
+            tracing::warn!(node = %label, %error, "cannot remove {label}; will retry");
+        }
+        match removed {
             Ok(has_data) => self.registry.removed(label, has_data).await,
             Err(error) => {
                 self.count(&error);
-                tracing::warn!(node = %label, %error, "cannot remove {label}; will retry");
                 Ok(())
             }
         }

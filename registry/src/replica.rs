@@ -5,6 +5,8 @@ pub mod election;
 pub mod metrics;
 pub mod witness;
 
+use axolotl_common::tokens::TokenKey;
+use axolotl_service::bearer::BearerToken;
 use reqwest::Url;
 
 use crate::etcd::EtcdError;
@@ -20,4 +22,20 @@ pub enum Leadership {
     Vacant,
     /// etcd cannot be used, for this reason.
     Unknown(EtcdError),
+}
+
+/// Returns the secret that only holders of the authority key can derive.
+pub fn secret(tokens: &TokenKey) -> BearerToken {
+    tokens
+        .replica_secret()
+        .parse()
+        .expect("64 hexadecimal digits are a token")
+}
+
+/// Whether a replica's URL leads to this machine.
+pub fn is_loopback(url: &Url) -> bool {
+    url.host_str().is_some_and(|name| {
+        let address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+        name == "localhost" || address.is_ok_and(|address| address.is_loopback())
+    })
 }

@@ -14,6 +14,7 @@ mod operators;
 mod outside;
 mod replicas;
 mod signing;
+mod story;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +48,7 @@ use self::{
     outside::Outside,
 };
 use crate::{
+    alerts::journal::Journal,
     authority::SecretError,
     metrics::Metrics,
     signing::SigningCommand,
@@ -556,6 +558,22 @@ impl Registry {
     /// Records why the runtime could not start a new node now, or that it could.
     pub async fn runtime_checked(&self, fault: Option<Notice>) -> Result<(), ServiceError> {
         self.input(move |core, at| core.runtime_checked(at, fault))
+            .await
+    }
+
+    /// Returns the alerts that earlier processes left open, and when this one knows which nodes have failed.
+    pub(crate) async fn open_alerts(&self) -> Result<(Journal, Now), ServiceError> {
+        self.run(|owned, _| {
+            Ok((
+                owned.store.open_alerts()?,
+                owned.core.state().rules.timings.unhealthy_after,
+            ))
+        })
+        .await
+    }
+
+    pub(crate) async fn store_open_alerts(&self, journal: Journal) -> Result<(), ServiceError> {
+        self.run(move |owned, _| Ok(owned.store.set_open_alerts(&journal)?))
             .await
     }
 

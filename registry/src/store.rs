@@ -56,6 +56,7 @@ use self::{
     shared::SharedTables,
 };
 pub use self::{copy::StoreCopy, error::StoreError};
+use crate::alerts::journal::Journal;
 
 /// Events kept for `Last-Event-ID`; older ones are dropped.
 pub const MAX_EVENTS: usize = 1_000;
@@ -312,6 +313,15 @@ impl Store {
     /// Returns the id of the token with which any node may connect.
     pub fn join_token(&self) -> Result<Option<TokenId>, StoreError> {
         self.get_meta("join_token")
+    }
+
+    /// Returns the alerts that the receiver may take for open. Earlier releases ignore them.
+    pub(crate) fn open_alerts(&self) -> Result<Journal, StoreError> {
+        Ok(self.get_meta("open_alerts")?.unwrap_or_default())
+    }
+
+    pub(crate) fn set_open_alerts(&mut self, journal: &Journal) -> Result<(), StoreError> {
+        self.put_meta("open_alerts", journal)
     }
 
     /// Returns the last join token that was imported, even if it was rotated since.

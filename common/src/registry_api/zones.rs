@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::Notice;
 use crate::{ids::NodeId, zone::Zone};
 
 /// How the validators are spread over zones, and what the loss of a zone means, counted from the validators that vote now.
@@ -25,17 +26,20 @@ pub struct ZoneStatus {
     pub left: usize,
     /// What its loss means.
     pub loss: ZoneLoss,
+    /// Why a person would be needed, and what the registry cannot know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<Notice>,
 }
 
-/// What the loss of a whole zone means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// What the loss of a zone, or of some validators, means; the mildest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ZoneLoss {
-    /// Blocks are decided without a break, and its validators are replaced.
+    /// Blocks are decided without a break. The validators are replaced, unless a reason says otherwise.
     Replacement,
     /// No block is decided until the registry has recovered the quorum by itself.
     Recovery,
-    /// No block is decided until the zone is back, or an operator accepts a loss.
+    /// No block is decided until the validators are back, or an operator steps in.
     Stop,
 }
 

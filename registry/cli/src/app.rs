@@ -17,7 +17,7 @@ use axolotl_registry::{
     signing::AuthorityKey,
     store::Store,
 };
-use axolotl_registry_core::{AuthoritySigner, Settings, Warning};
+use axolotl_registry_core::{AuthoritySigner, Rules, Settings, Warning};
 use axolotl_service::{control_socket, password};
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
@@ -26,7 +26,7 @@ pub(crate) use self::listeners::Listeners;
 use crate::{
     adopt::{appointment_path, read_appointment},
     cluster_backup::open_store,
-    config::{Config, GenesisConfig, RuntimeKind},
+    config::{Config, GenesisConfig, Prepared, RuntimeKind},
 };
 
 /// A registry that runs.
@@ -61,7 +61,10 @@ impl App {
     async fn open(config: Config, mut store: Store) -> anyhow::Result<Self> {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
-        let template = {
+        let Prepared {
+            template,
+            differences,
+        } = {
             let (genesis, data_dir) = (config.genesis.clone(), config.data_dir.clone());
             let prepare = move || genesis.prepare(chain.as_ref(), &data_dir);
             tokio::task::spawn_blocking(prepare).await??
@@ -96,7 +99,10 @@ impl App {
         let shared = config.deprecated.join_token_file();
         let setup = Setup {
             core: Settings {
-                rules: config.rules.clone(),
+                rules: Rules {
+                    template_differences: differences,
+                    ..config.rules.clone()
+                },
                 genesis: template,
                 authority: match authority {
                     AuthorityKey::Here(key) => AuthoritySigner::Key(key),
@@ -108,7 +114,7 @@ impl App {
             signing: config.signing.clone(),
             join_token_file: own,
             shared_token_file: shared,
-            admin_token,
+            admin_token: admin_token.clone(),
             read_token,
         };
         let registry = {
@@ -151,8 +157,8 @@ impl App {
             config.backups.clone(),
         );
         tasks.spawn(api.publish_live());
-        let router = http::router(api.clone());
-        let own = http::operators_router(&api, router.clone());
+        let router = http::router(api);
+        let own = http::operators_router(&admin_token, router.clone());
         let ending = registry.ending().clone();
         tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
         if let Some(expiry) = listeners.expiry() {

@@ -53,7 +53,7 @@ pub use engines::EngineConfig;
 pub use environment::{unknown_variables, with_environment};
 pub use faults::Faults;
 pub use gateway::GatewayArgs;
-pub use genesis::{GenesisArgs, GenesisConfig};
+pub use genesis::{GenesisArgs, GenesisConfig, Prepared};
 pub use hosts::HostArgs;
 pub use kubernetes::{CheckArgs, KubernetesArgs, KubernetesCommand, KubernetesConfig};
 pub use limits::{LimitArgs, NodeLimits};
@@ -553,7 +553,9 @@ impl Config {
             .replica
             .read(ip.zip(port).map(SocketAddr::from), tls, f);
         let insecure = args.tls.read_insecure(f);
-        let formed = GenesisConfig::read(&args.genesis, args.test_timer_divisor, f);
+        let has_store =
+            replica.is_some() || axolotl_registry::store::directory(&args.data_dir).is_dir();
+        let formed = GenesisConfig::read(&args.genesis, args.test_timer_divisor, has_store, f);
         let keep_replaced = f.duration("KEEP_REPLACED", &args.keep_replaced, Duration::ZERO);
         let p2p = f.port("P2P_PORT_BASE", &args.p2p_port_base);
         let http = f.port("HTTP_PORT_BASE", &args.http_port_base);
@@ -615,6 +617,7 @@ impl Config {
                     },
                     trust: trust?,
                     open_registration: open?,
+                    template_differences: None,
                     plain_http: !ip?.is_loopback() && !insecure?,
                     approved_keys,
                     keep_replaced: keep_replaced?,
@@ -651,7 +654,10 @@ impl Config {
                 limits,
                 docker: docker?,
                 kubernetes: kubernetes?,
-                alerts,
+                alerts: alerts.map(|alerts| AlertSettings {
+                    timer_divisor: args.test_timer_divisor,
+                    ..alerts
+                }),
                 backups,
                 traces,
                 trace_share,

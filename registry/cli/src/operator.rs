@@ -47,7 +47,7 @@ struct Client {
 impl Client {
     async fn connect(args: &OperatorArgs) -> anyhow::Result<Self> {
         let builder = |trust| http_client::trusting(trust).timeout(TIMEOUT).no_proxy();
-        // A standby has no socket, a container publishes none, and another user may not use it.
+        // A container publishes no socket, and another user may not use it.
         if args.remote.registry.is_none()
             && let Ok(socket) = control_socket::find(&args.secrets.token.data_dir)
         {

@@ -7,12 +7,11 @@ use axolotl_common::{KeyPair, error_chain, tokens::TokenKey};
 use axolotl_registry::{alerts, authority::read_bearer_token, openapi};
 use axolotl_registry_kubernetes::{check as check_cluster, destroy_key};
 use axolotl_service::{
-    log_files, password,
+    log_files, password, signals,
     telemetry::{self, LogFormat},
     watchdog::Watchdog,
 };
 use rustix::thread::disable_transparent_huge_pages;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -140,9 +139,9 @@ pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
 fn filter_docker(args: &DockerFilterArgs) -> anyhow::Result<()> {
     telemetry::init(LogFormat::Text, "", "info");
     runtime()?.block_on(async {
-        let mut terminate = signal(SignalKind::terminate())?;
+        let requested = signals::stop_requested()?;
         tokio::select! {
-            _ = terminate.recv() => Ok(()),
+            () = requested => Ok(()),
             ended = docker_filter::run(args) => ended,
         }
     })
@@ -161,7 +160,7 @@ fn serve(args: &ServeArgs) -> ExitCode {
     // A huge page of which little is used stays resident as a whole. On a kernel without huge pages there is
     // nothing to turn off. Nodes that this process starts inherit the setting.
     let _ = disable_transparent_huge_pages(true);
-    telemetry::init(config.log_format, "", &config.rust_log);
+    telemetry::init_concise(config.log_format, &config.rust_log);
     for unknown in config::unknown_variables() {
         tracing::warn!("{unknown}");
     }
@@ -183,15 +182,8 @@ fn serve(args: &ServeArgs) -> ExitCode {
 }
 
 async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let signalled = signals::stop_requested()?;
     tokio::spawn(log_files::rotate_own());
-    let signalled = async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    };
     if let Some(settings) = config.replica.clone() {
         let stop = CancellationToken::new();
         let stopping = stop.clone();

@@ -172,7 +172,7 @@ impl Replica {
                 (_, Leadership::Own) => tracing::info!("this replica is the active registry"),
                 (_, Leadership::Other(url, _)) => tracing::info!("standing by for {url}"),
                 (_, Leadership::Unknown(cause)) => {
-                    tracing::error!("blocks continue, but healing is paused: {cause}");
+                    tracing::error!("this replica cannot heal the chain: {cause}");
                 }
             }
             *known = leadership;

@@ -18,6 +18,7 @@
 //! | `handlers` | change the state in response to an input |
 //! | `views` | render the state for the HTTP API |
 //! | `observe` | derive the inputs of the planner and of recoveries |
+//! | [`readiness`] | what an outage would cause |
 //! | [`planner`] | from desired and observed state to actions |
 //! | [`state`] | holds the parts; queries across them |
 //! | [`upgrade`], [`fleet`], [`membership`], [`recovery`], [`nodes`] | the parts, each with private state |
@@ -49,6 +50,7 @@ pub mod nodes;
 mod observe;
 mod owner;
 pub mod planner;
+pub mod readiness;
 pub mod recovery;
 mod samples;
 pub mod state;

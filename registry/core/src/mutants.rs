@@ -19,6 +19,8 @@ axolotl_common::mutants! {
     SpareBeforeValidator,
     /// The registry gives the seat of a voting validator to a spare although the zones are no better off.
     MovedInVain,
+    /// The status promises a recovery without counting the replacements that would be left.
+    SparesNotCounted,
     /// The registry adds nodes above the maximum.
     RoomIgnored,
     /// The registry assigns the number of a removed node to a new one.

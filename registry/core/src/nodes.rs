@@ -98,6 +98,20 @@ impl Nodes {
         self.nodes.get(self.keys.get(key)?)
     }
 
+    /// Returns the later keys that were started under the same label as this one.
+    pub(crate) fn namesakes<'a>(
+        &'a self,
+        earlier: &'a NodeRecord,
+    ) -> impl Iterator<Item = &'a NodeRecord> {
+        let is_its = |label: &NodeId| {
+            *label == earlier.label || Some(label) == earlier.requested_label.as_ref()
+        };
+        let records = self.nodes.values().map(|node| &node.record);
+        records.filter(move |later| {
+            later.number > earlier.number && later.requested_label.as_ref().is_some_and(is_its)
+        })
+    }
+
     /// Returns the registered node that a managed instance runs, if it registered.
     pub fn node_run_by(&self, managed: &NodeId) -> Option<&Node> {
         let runs = |node: &&Node| {
@@ -122,6 +136,12 @@ impl Nodes {
                     node.live.beat = None;
                     node.live.caught_up_since = None;
                     node.live.counter = record.counter;
+                }
+                if record.leaving.is_none() {
+                    // An order that was queued after a drained node had exited would stop its next process.
+                    node.live
+                        .orders
+                        .retain(|order| !matches!(order, Directive::Stop { .. }));
                 }
                 node.live.counter = node.live.counter.max(record.counter);
                 if heard.is_some() {

@@ -1,8 +1,10 @@
 //! Read-only judgements of the state, from which the planner, recoveries and views work.
 
 pub(crate) mod archives;
+mod brakes;
 pub(crate) mod budget;
 pub(crate) mod candidates;
+pub(crate) mod deployment;
 mod exits;
 pub(crate) mod expiry;
 pub(crate) mod fences;

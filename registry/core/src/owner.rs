@@ -9,8 +9,8 @@ use axolotl_common::{
         BackupSource, BackupSuccess, Coded, ConsensusFailure, ControlAnswer, DiscoverResponse,
         EndorsementRequest, Event, HealthResponse, Heartbeat, IncidentsResponse,
         MembershipResponse, Notice, OwnerChange, PlanResponse, RecoverRequest, RegisterRequest,
-        RegisterResponse, ReplicaStatus, SampleRange, SamplesResponse, SignedDirective,
-        StatusResponse, TokensResponse, UpgradeRequest, refusal_sign_bytes,
+        RegisterResponse, SampleRange, SamplesResponse, SignedDirective, StatusResponse,
+        TokensResponse, UpgradeRequest, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -33,8 +33,9 @@ use crate::{
         upgrading::Upgrader,
     },
     membership::disruption::Budget,
-    observe::{budget, fences, volumes},
-    planner::observed::KeptStep,
+    observe::{budget, deployment, fences, volumes},
+    planner::{observed::KeptStep, permits::Brake},
+    readiness::Deployment,
     recovery::Recovery,
     state::State,
     types::{
@@ -48,12 +49,13 @@ use crate::{
         plan::{Action, Plan, SeatChange, Waiting},
         reason::Fence,
         refusal::Refusal,
+        replicas::ControlPlane,
         rights::{Standing, ValidatorToken},
         settings::Settings,
         stored::{StartRecord, Stored, Write},
         upgrade::UpgradeChange,
     },
-    views::{backup_sources, discovery, disks, status, status::Overview, warnings},
+    views::{backup_sources, discovery, disks, readiness, status, status::Overview, warnings},
 };
 
 /// Events of one start of the registry are numbered `start << 32 | n`: the numbers grow across restarts without a
@@ -547,15 +549,45 @@ impl Core {
             warnings.extend(backups.iter().map(Notice::from));
             let plan = core.current_plan(at.now);
             warnings.extend(plan.alerts());
-            let overview = Overview {
+            let mut overview = Overview {
                 warnings,
-                replicas: core.reports.replicas.clone(),
+                replicas: core.reports.control.replicas.clone(),
                 plan: plan.shown(),
                 decisions,
                 recovery: healing::shown(&core.recovery, steps),
+                ..Overview::default()
             };
+            if let Some(deployment) = core.deployment(at.now) {
+                overview.readiness = readiness::readiness(&deployment, &plan);
+                overview.zones = readiness::zones(&deployment);
+                let zones = overview.zones.iter();
+                let found = zones.flat_map(|all| readiness::zone_warnings(&deployment, &all.zones));
+                overview
+                    .warnings
+                    .extend(found.map(|one| Notice::from(&one)));
+            }
             status::status(&core.state, at.now, overview)
         })
+    }
+
+    /// Returns what healing depends on, which can be asked about any outage; `None` before the genesis.
+    pub fn deployment(&self, now: Now) -> Option<Deployment<'_>> {
+        let runtime = self
+            .runtime_fault
+            .clone()
+            .map(|fault| Brake::RuntimeDown { fault });
+        let signer = self
+            .signing_fault
+            .clone()
+            .map(|fault| Brake::SignerDown { fault });
+        let faults = runtime.into_iter().chain(signer);
+        deployment::deployment(
+            &self.state,
+            &self.recovery,
+            &self.reports.control,
+            faults,
+            now,
+        )
     }
 
     /// `GET /discover`.
@@ -678,10 +710,12 @@ impl Core {
         self.reports.delivery_failure = failure;
     }
 
-    /// Records the replicas of the registry that are alive.
-    pub fn note_replicas(&mut self, mut replicas: Vec<ReplicaStatus>) {
-        replicas.sort_by(|one, other| one.url.cmp(&other.url));
-        self.reports.replicas = replicas;
+    /// Records the replicas of the registry and the members of their store.
+    pub fn note_control_plane(&mut self, mut control: ControlPlane) {
+        control
+            .replicas
+            .sort_by(|one, other| one.url.cmp(&other.url));
+        self.reports.control = control;
     }
 
     /// Records the running nodes that were started with other settings than the current ones.

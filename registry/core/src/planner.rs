@@ -1,5 +1,7 @@
 //! The planner: a pure function from [`Desired`] and [`Observed`] state to actions and reasons for waiting.
 //!
+//! [`permits`] says which operations are refused at present; rules 1, 2 and 17 to 19 are rows of that table.
+//!
 //! # Rules
 //! 1. A shutdown stops everything, followers first and newest first, and starts nothing.
 //! 2. A registry that is cut off, or whose store is older than the chain, only reports that.
@@ -38,6 +40,7 @@ pub mod lost_votes;
 pub mod observed;
 mod observers;
 mod owners;
+pub mod permits;
 pub mod placement;
 pub mod spares;
 mod upgrades;
@@ -52,6 +55,7 @@ use self::{
     observed::{
         Candidate, Condition, KeptStep, NEWS_GRACE, Observed, Place, SURPLUS_GRACE, Seat, Stage,
     },
+    permits::{Brake, Operation, Permits},
     placement::Occupancy,
 };
 use crate::{
@@ -59,44 +63,56 @@ use crate::{
     types::{
         instance::Origin,
         plan::{Action, Need, Plan, QuorumLack, SeatChange, Waiting},
-        reason::{Fence, Removal},
+        reason::Removal,
     },
 };
 
-/// Interval at which the planner checks whether an epoch that a recovery brought has finalised a block.
-const FIRST_BLOCK_LOOK: Now = Now::from_secs(1);
+/// Interval at which a brake without a timer is checked again.
+const BRAKE_INTERVAL: Now = Now::from_secs(1);
 
 /// Desired and observed state at one time.
 #[derive(Clone, Copy)]
 struct View<'a> {
     desired: &'a Desired,
     observed: &'a Observed,
+    permits: &'a Permits,
     now: Now,
+}
+
+impl View<'_> {
+    /// Returns whether an operation is permitted. If not, schedules the next plan for when it may be.
+    fn may(self, operation: Operation, plan: &mut Plan) -> bool {
+        let Some(brake) = self.permits.refusal(operation) else {
+            return true;
+        };
+        if brake.is_passing() || brake.until().is_some() {
+            plan.look_at(brake.until().unwrap_or(self.now + BRAKE_INTERVAL));
+        }
+        if matches!(brake, Brake::SpawnPause { .. }) && !plan.waiting.contains(&Waiting::SpawnPause)
+        {
+            plan.waiting.push(Waiting::SpawnPause);
+        }
+        false
+    }
 }
 
 /// Returns the plan. A pure function of its arguments.
 pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
+    let permits = &Permits::of(desired, observed, now);
     let view = View {
         desired,
         observed,
+        permits,
         now,
     };
     if desired.shutdown {
         shut_down(observed, &mut plan);
         return plan;
     }
-    if observed.only_starts {
-        plan.waiting.push(Waiting::Fenced(
-            observed.fence.clone().unwrap_or(Fence::TakeOverNeeded),
-        ));
-        if observed.runs_nodes {
-            start_down(view, &mut plan);
-        }
-        return plan;
-    }
-    if let Some(fence) = &observed.fence {
+    if let Some(fence) = permits.fence() {
         plan.waiting.push(Waiting::Fenced(fence.clone()));
+        start_down(view, &mut plan);
         return plan;
     }
     if let Some(forming) = &observed.forming {
@@ -111,14 +127,12 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
         }
         return plan;
     }
-    if observed.is_isolated(now) {
-        plan.waiting.push(Waiting::Fenced(Fence::CutOff));
-        return plan;
+    for brake in permits.brakes() {
+        if let Brake::Contact { have, needed } = *brake {
+            plan.waiting.push(Waiting::Contact { have, needed });
+        }
     }
-    plan.waiting.extend(observed.no_contact.clone());
-    if observed.runs_nodes {
-        start_down(view, &mut plan);
-    }
+    start_down(view, &mut plan);
     for label in &observed.dismissed {
         plan.actions.push(Action::Dismiss(label.clone()));
     }
@@ -128,11 +142,9 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
         plan.look_at(now + NEWS_GRACE);
     }
     membership(view, &mut plan);
-    if observed.runs_nodes {
-        spares::maintain(view, &mut plan);
-        clear(view, &mut plan);
-        observers::scale(view, &mut plan);
-    }
+    spares::maintain(view, &mut plan);
+    clear(view, &mut plan);
+    observers::scale(view, &mut plan);
     upgrades::roll_out(view, &mut plan);
     plan
 }
@@ -153,11 +165,18 @@ fn shut_down(observed: &Observed, plan: &mut Plan) {
 /// Starts instances that should run and do not, as soon as their back-off is over.
 fn start_down(view: View<'_>, plan: &mut Plan) {
     let View { observed, now, .. } = view;
+    let start = |place: &Place| {
+        if place.has_data {
+            Operation::Restart
+        } else {
+            Operation::Create
+        }
+    };
     let mut down: Vec<&Place> = observed
         .places
         .iter()
         .filter(|place| is_down(view.desired, place) && place.useless.is_none())
-        .filter(|place| place.has_data || (observed.no_contact.is_none() && !observed.only_starts))
+        .filter(|place| view.permits.allows(start(place)))
         .filter(|place| observed.forming.is_some() || !replaced(place))
         .filter(|place| !upgrades::has_failed(view, &place.label))
         .collect();
@@ -198,7 +217,7 @@ fn victims(observed: &Observed) -> Vec<&Seat> {
 }
 
 /// Whether the seat is to be given to another node.
-fn is_victim(seat: &Seat) -> bool {
+pub(crate) fn is_victim(seat: &Seat) -> bool {
     matches!(
         seat.condition,
         Condition::Failed { .. } | Condition::Leaving { .. }
@@ -220,6 +239,7 @@ fn membership(view: View<'_>, plan: &mut Plan) {
         desired,
         observed,
         now,
+        ..
     } = view;
     for seat in &observed.seats {
         if let Condition::Waiting { why, until } = &seat.condition {
@@ -254,8 +274,8 @@ fn membership(view: View<'_>, plan: &mut Plan) {
         plan.waiting.push(Waiting::AllStopped);
         return;
     }
-    if let Some(until) = observed.hands_off_until.filter(|until| *until > now) {
-        plan.look_at(until);
+    let may_change = view.may(Operation::ChangeValidators, plan);
+    if !may_change && observed.recovering.is_none() {
         return;
     }
     let needed = vacancies::newcomers(desired, observed, victims.len());
@@ -318,9 +338,7 @@ fn all_stopped(
 /// Adds nodes when the existing ones do not suffice.
 fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Plan) {
     let View {
-        desired,
-        observed,
-        now,
+        desired, observed, ..
     } = view;
     let there = match mutant!(ReplacementRepeated) {
         true => 0,
@@ -342,18 +360,12 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
         plan.waiting.push(Waiting::Others { missing });
         return;
     }
-    if observed.no_contact.is_some() || observed.is_refused {
+    if !view.may(Operation::AddValidator, plan) {
         return;
     }
-    if let Some(at) = observed.spawn_not_before.filter(|at| *at > now) {
-        plan.look_at(at);
-        plan.waiting.push(Waiting::SpawnPause);
-        return;
-    }
-    let max = observed.rules.max_living();
     let room = match mutant!(RoomIgnored) {
         true => missing,
-        false => (max + usize::from(!victims.is_empty())).saturating_sub(observed.living),
+        false => observed.room(!victims.is_empty()),
     };
     if room < missing {
         plan.waiting.push(Waiting::Room {
@@ -541,9 +553,9 @@ fn clear(view: View<'_>, plan: &mut Plan) {
         desired,
         observed,
         now,
+        ..
     } = view;
-    if observed.keeps_volumes {
-        plan.look_at(now + FIRST_BLOCK_LOOK);
+    if !view.may(Operation::Remove, plan) {
         return;
     }
     let made = |place: &&Place| place.origin == Origin::Registry || mutant!(GivenRemoved);
@@ -552,7 +564,7 @@ fn clear(view: View<'_>, plan: &mut Plan) {
     for place in places.filter(|place| !serves(place)) {
         let why = match (desired.of(&place.label), place.useless) {
             (Wish::Removed(why), _) => why,
-            _ if observed.spares.paused_until.is_some() => continue,
+            _ if !view.may(Operation::RemoveFailed, plan) => continue,
             (_, Some(why)) => why,
             (Wish::Stopped(stop), None) if !place.member && observed.pending.is_none() => {
                 Removal::Stopped(stop)
@@ -571,8 +583,7 @@ fn clear(view: View<'_>, plan: &mut Plan) {
             None => {}
         }
     }
-    if observed.recovering.is_some() {
-        // The draft of the new validators may name any of these nodes.
+    if !view.may(Operation::RemoveSurplus, plan) {
         return;
     }
     for candidate in &observed.candidates {

@@ -1,10 +1,12 @@
 //! The parts of the registry's state, and the read-only queries that span several of them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use axolotl_common::{
-    Height, Member, NodeId, ParamsSchedule, PublicKey, Zone, genesis::GenesisError,
-    params::PARAMS_VERSION, registry_api::Role,
+    Height, Member, NodeId, ParamsSchedule, PublicKey, Zone,
+    genesis::GenesisError,
+    params::PARAMS_VERSION,
+    registry_api::{NodeState, Role},
 };
 
 use crate::{
@@ -20,8 +22,14 @@ use crate::{
         tokens::Tokens,
     },
     types::{
-        ledger::Provenance, node::NodeRecord, plan::Recovering, reason::Fence, rights::Standing,
-        rules::Rules, stored::Stored,
+        instance::Origin,
+        ledger::Provenance,
+        node::{Leaving, NodeRecord},
+        plan::Recovering,
+        reason::{Fence, Reason, Stop},
+        rights::Standing,
+        rules::Rules,
+        stored::Stored,
     },
     upgrade::Upgrades,
 };
@@ -284,7 +292,39 @@ impl State {
         }
     }
 
-    /// Returns the verdict on every node and every managed instance that has not registered, by label.
+    /// Returns what is known of a node's process. Nobody reports the exit of a hand-started one, but after a drain it is intended.
+    fn runtime_fact(&self, record: &NodeRecord) -> RuntimeFact {
+        match self.fleet.managed_of(record) {
+            Some(managed) => managed.fact(),
+            None if record.leaving.is_some()
+                && !self.membership.has_or_gets_seat(&record.public_key) =>
+            {
+                RuntimeFact::Stopped(Reason::Stopped { how: Stop::Drained })
+            }
+            None => RuntimeFact::Unmanaged,
+        }
+    }
+
+    /// Whether nobody expects a silent node back: it has no seat, and was removed, revoked, or followed by an approved key.
+    fn has_departed(&self, record: &NodeRecord) -> bool {
+        let is_removed = record.leaving == Some(Leaving::Delete);
+        !self.membership.has_or_gets_seat(&record.public_key)
+            && match self.fleet.managed_of(record) {
+                // The registry's own nodes are forgotten when their removal is complete.
+                Some(managed) => is_removed && managed.record.origin == Origin::Given,
+                None => {
+                    is_removed
+                        || record.standing == Standing::Revoked
+                        || self
+                            .nodes
+                            .namesakes(record)
+                            .any(|later| self.is_trusted(later))
+                }
+            }
+    }
+
+    /// Returns the verdict on every node and every managed instance that has not registered, by label. Departed nodes have none, and
+    /// so appear in no status, metric or alert.
     pub fn verdicts(&self, now: Now) -> Verdicts {
         let reached = self.reached(now);
         let judge = |facts: &Facts| {
@@ -299,10 +339,7 @@ impl State {
         for (label, node) in self.nodes.all() {
             let facts = Facts {
                 superseded: node.record.superseded_by.clone(),
-                runtime: self
-                    .fleet
-                    .managed_of(&node.record)
-                    .map_or(RuntimeFact::Unmanaged, Managed::fact),
+                runtime: self.runtime_fact(&node.record),
                 heard: node.live.heard,
                 beat: node.live.beat.is_some(),
                 syncing: node
@@ -312,7 +349,12 @@ impl State {
                     .is_some_and(|(_, beat)| beat.syncing),
                 reached: reached.get(&node.record.public_key).copied(),
             };
-            verdicts.insert(label.clone(), judge(&facts));
+            let verdict = judge(&facts);
+            let is_silent = matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
+                || verdict.reason == Some(Reason::NotHeardYet);
+            if !is_silent || !self.has_departed(&node.record) {
+                verdicts.insert(label.clone(), verdict);
+            }
         }
         for (label, managed) in self.fleet.managed() {
             if self.nodes.node_run_by(label).is_none() && !self.nodes.all().contains_key(label) {
@@ -347,6 +389,19 @@ impl State {
             }
             _ => Role::Validator,
         }
+    }
+
+    /// Returns what a node fails together with: its zone, or else, where all nodes are started by hand, its host.
+    pub(crate) fn failure_domain(&self, record: &NodeRecord) -> Option<Zone> {
+        let zone = self.zone_of(record).cloned();
+        if zone.is_some() || self.fleet.runs_nodes() || record.instance.is_some() {
+            return zone;
+        }
+        let is_loopback = |host: &str| {
+            host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        let host = record.hosts().find(|host| !is_loopback(host))?;
+        host.replace(':', "-").parse().ok()
     }
 
     /// Returns the zone of a node: what its runtime says, or else what it says itself.

@@ -16,6 +16,7 @@ pub mod plan;
 pub mod rate;
 pub mod reason;
 pub mod refusal;
+pub mod replicas;
 pub mod rights;
 pub mod rules;
 pub mod settings;

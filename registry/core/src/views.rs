@@ -4,6 +4,6 @@ pub(crate) mod backup_sources;
 pub(crate) mod discovery;
 pub(crate) mod disks;
 mod params;
+pub(crate) mod readiness;
 pub(crate) mod status;
 pub(crate) mod warnings;
-pub(crate) mod zones;

@@ -41,7 +41,7 @@ use axolotl_registry_core::instance::{
     Capabilities, Change, Found, Instance, Machine, Origin, SpawnSpec,
 };
 use axolotl_registry_runtime::{
-    Attempt, NodeFile, Runtime, RuntimeError, RuntimeFault, disk, settings_digest,
+    Attempt, NodeFile, Runtime, RuntimeError, RuntimeFault, disk, retries::Retries, settings_digest,
 };
 use bollard::query_parameters::{
     InspectContainerOptions, KillContainerOptions, ListContainersOptions, RemoveContainerOptions,
@@ -115,6 +115,7 @@ struct Inner {
     lives: Mutex<Lives>,
     /// Containers that got their tokens from this process.
     served: Mutex<BTreeSet<String>>,
+    token_retries: Retries,
     /// Held while containers are created: two at a time would choose the same ports.
     making: tokio::sync::Mutex<()>,
     /// Whether this process knows the image that nodes run.
@@ -138,6 +139,7 @@ impl DockerRuntime {
             options,
             lives: Mutex::default(),
             served: Mutex::default(),
+            token_retries: Retries::default(),
             making: tokio::sync::Mutex::default(),
             knows_image: AtomicBool::new(false),
             is_broken: AtomicBool::new(false),

@@ -83,7 +83,7 @@ impl Inner {
         }
     }
 
-    /// Hands a token to a container that others started; a failure is logged, and the next listing tries again.
+    /// Hands a token to a container that others started; after a failure, the next listing tries again.
     pub(super) async fn try_hand_token(&self, container: &Container) {
         let Container { id, node, name, .. } = container;
         let network = &self.options.network;
@@ -92,8 +92,9 @@ impl Inner {
             tracing::warn!(%node, "container {name}: not in network {network}, so it gets no token; connect it if it is a node");
             return;
         }
-        if let Err(error) = self.hand_token(id, node).await {
-            tracing::warn!(%node, %error, "{node} got no token: it cannot join if it is new; tried again");
+        let handed = self.hand_token(id, node).await;
+        if let Some(error) = self.token_retries.lasting(node, &handed) {
+            tracing::warn!(%node, %error, "{node} got no token: it cannot join if it is new; retrying");
         }
     }
 }

@@ -5,6 +5,7 @@
 
 pub mod disk;
 mod node;
+pub mod retries;
 
 use std::{
     error::Error,

@@ -7,10 +7,13 @@ use std::{
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{Coded, Event, EventKind, NodeState, NodeStatus, StatusResponse, SymptomCode},
+    registry_api::{
+        Coded, Event, EventKind, NodeState, NodeStatus, STORE_DEGRADED, StatusResponse,
+        SymptomCode, ZONE_AT_RISK,
+    },
 };
 use axolotl_registry_core::{Now, Warning, reason::Fence};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use strum::VariantNames;
 
 use crate::margin::QuorumMargin;
@@ -24,7 +27,7 @@ const RESOLVED_AFTER: Duration = Duration::from_secs(10);
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
 /// Open conditions, and recent events, that are remembered: more than the largest network has nodes. Further ones are
 /// not sent, since so many alerts help nobody.
-const REMEMBERED: usize = 2_048;
+pub(super) const REMEMBERED: usize = 2_048;
 /// Warnings under which the next failure or restart may halt the chain for good.
 const CRITICAL_WARNINGS: [&str; 2] = ["cannot_heal", "data_lost"];
 /// The warning about the receiver itself. It is never sent: each failure to send it would raise it again.
@@ -35,7 +38,7 @@ const SPARES_WARNING: &str = "spares_missing";
 const SEAT_WARNING: &str = "seat_waits";
 
 /// How much a person is needed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Good to know.
@@ -47,7 +50,7 @@ pub enum Severity {
 }
 
 /// What an alert says about its subject.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AlertStatus {
     /// It began, and lasts.
@@ -59,7 +62,7 @@ pub enum AlertStatus {
 }
 
 /// One alert, as it is sent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
     /// What it says.
     pub status: AlertStatus,
@@ -109,6 +112,7 @@ struct Open {
 /// The alerts that are open, and the events that were sent lately.
 #[derive(Clone, Debug)]
 pub struct AlertBook {
+    timer_divisor: u32,
     least: Severity,
     open: BTreeMap<Subject, Open>,
     events: BTreeMap<Subject, Now>,
@@ -119,8 +123,32 @@ impl AlertBook {
     pub fn new(least: Severity) -> Self {
         Self {
             least,
+            timer_divisor: 1,
             open: BTreeMap::new(),
             events: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the book with its delays shortened like the registry's other timers, for tests.
+    #[must_use]
+    pub fn divided_by(self, timer_divisor: u32) -> Self {
+        Self {
+            timer_divisor,
+            ..self
+        }
+    }
+
+    /// Takes over the alerts that an earlier process fired. They count as seen until `known_at`, when this one knows which nodes
+    /// have failed.
+    pub(super) fn resume(&mut self, firing: impl Iterator<Item = Alert>, known_at: Now) {
+        for alert in firing {
+            let open = Open {
+                alert,
+                first_seen: Now::ZERO,
+                last_seen: known_at,
+                is_sent: true,
+            };
+            self.open.insert(open.alert.subject(), open);
         }
     }
 
@@ -141,7 +169,13 @@ impl AlertBook {
             }
             let has_room = self.open.len() < REMEMBERED;
             match self.open.entry(alert.subject()) {
-                Entry::Occupied(mut open) => open.get_mut().last_seen = now,
+                Entry::Occupied(open) => {
+                    let open = open.into_mut();
+                    open.last_seen = open.last_seen.max(now);
+                    if !open.is_sent {
+                        open.alert = alert;
+                    }
+                }
                 Entry::Vacant(place) if has_room => {
                     place.insert(Open {
                         alert,
@@ -155,8 +189,9 @@ impl AlertBook {
         }
         let mut alerts = Vec::new();
         self.open.retain(|_, open| {
-            let is_over = now.saturating_sub(open.last_seen) >= RESOLVED_AFTER;
-            let lasts = open.last_seen.saturating_sub(open.first_seen) >= FIRING_AFTER;
+            let is_over = now.saturating_sub(open.last_seen) >= RESOLVED_AFTER / self.timer_divisor;
+            let lasts =
+                open.last_seen.saturating_sub(open.first_seen) >= FIRING_AFTER / self.timer_divisor;
             if is_over && open.is_sent {
                 let status = AlertStatus::Resolved;
                 let alert = open.alert.clone();
@@ -208,6 +243,8 @@ fn severity_of_warning(code: &str) -> Severity {
     } else if [
         UNDELIVERED_WARNING,
         SPARES_WARNING,
+        STORE_DEGRADED,
+        ZONE_AT_RISK,
         Warning::NoStandby.code(),
     ]
     .contains(&code)
@@ -226,7 +263,7 @@ fn severity_of_warning(code: &str) -> Severity {
 /// Returns the conditions that hold now.
 pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
     let mut found = Vec::new();
-    if let Some(margin) = QuorumMargin::of(status) {
+    if let Some(margin) = QuorumMargin::of(status).filter(|_| !status.awaits_heartbeats()) {
         let QuorumMargin {
             validators,
             voting,
@@ -251,6 +288,21 @@ pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
             node: seat.and_then(|data| data["node"].as_str()?.parse().ok()),
             ..Alert::firing(severity, &warning.code, warning.message.clone())
         });
+    }
+    // A cause with an alert of its own needs no second one.
+    let has_alert = |code: &str| {
+        found
+            .iter()
+            .any(|alert| alert.code == code && alert.severity > Severity::Info)
+    };
+    if let Some(why) = status
+        .readiness
+        .blocked
+        .iter()
+        .find(|why| !has_alert(&why.code))
+    {
+        let text = format!("healing is blocked: {why}");
+        found.push(Alert::firing(Severity::Critical, "healing_blocked", text));
     }
     let lost = lost_zones(status);
     for (zone, nodes) in &lost {

@@ -14,7 +14,7 @@ use reqwest::{
     redirect,
 };
 use tokio::{
-    sync::{mpsc, watch},
+    sync::{broadcast, mpsc, watch},
     time::{Instant, sleep_until},
 };
 
@@ -89,6 +89,7 @@ pub struct Sender {
     settings: AlertSettings,
     http: reqwest::Client,
     failure: watch::Sender<Option<String>>,
+    delivered: broadcast::Sender<Alert>,
 }
 
 impl Sender {
@@ -109,12 +110,18 @@ impl Sender {
             settings,
             http: http.build()?,
             failure: watch::Sender::new(None),
+            delivered: broadcast::Sender::new(QUEUE),
         })
     }
 
     /// Returns a watch on why the last attempt failed.
     pub fn failures(&self) -> watch::Receiver<Option<String>> {
         self.failure.subscribe()
+    }
+
+    /// Returns the alerts that the receiver accepts from now on.
+    pub(super) fn deliveries(&self) -> broadcast::Receiver<Alert> {
+        self.delivered.subscribe()
     }
 
     /// Returns the body of an alert, with a new id.
@@ -189,7 +196,8 @@ impl Sender {
         self.failure
             .send_replace(posted.as_ref().err().map(ToString::to_string));
         let Err(error) = posted else {
-            waiting.remove(index);
+            // Nobody need listen.
+            let _ = self.delivered.send(waiting.remove(index).alert);
             metrics.alert(Delivery::Sent);
             return;
         };
@@ -197,7 +205,9 @@ impl Sender {
         let pause = one.pauses.next().filter(|_| error.is_retryable());
         if let Some(pause) = pause {
             metrics.alert(Delivery::Failed);
-            tracing::warn!(code, %error, "an alert was not delivered; retrying in {pause:.1?}");
+            if one.is_repeated {
+                tracing::warn!(code, %error, "an alert was not delivered; retrying in {pause:.1?}");
+            }
             one.is_repeated = true;
             one.due = Instant::now() + pause;
         } else {

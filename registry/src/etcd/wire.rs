@@ -143,6 +143,41 @@ pub(super) struct KeepAlive {
     pub(super) result: Lease,
 }
 
+#[derive(Debug, Deserialize)]
+pub(super) struct MemberList {
+    pub(super) members: Vec<Member>,
+}
+
+/// A member that was added and has never started has no name and no client URL.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Member {
+    #[serde(rename = "ID", deserialize_with = "number")]
+    pub(super) id: u64,
+    pub(super) name: String,
+    #[serde(rename = "peerURLs")]
+    pub(super) peer_urls: Vec<String>,
+    #[serde(rename = "clientURLs")]
+    pub(super) client_urls: Vec<String>,
+    #[serde(rename = "isLearner")]
+    pub(super) is_learner: bool,
+}
+
+/// What one member reports about itself.
+#[derive(Debug, Deserialize)]
+pub(super) struct MemberStatus {
+    pub(super) header: Responder,
+    /// 0 while it knows none.
+    #[serde(default, deserialize_with = "number")]
+    pub(super) leader: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Responder {
+    #[serde(deserialize_with = "number")]
+    pub(super) member_id: u64,
+}
+
 /// A gRPC status.
 #[derive(Debug, Deserialize)]
 pub(super) struct Failure {
@@ -152,6 +187,11 @@ pub(super) struct Failure {
 }
 
 impl Failure {
+    /// Whether the code is `RESOURCE_EXHAUSTED` or `FAILED_PRECONDITION`, as from a member that lags or is a learner.
+    pub(super) fn may_concern_one_member(&self) -> bool {
+        [8, 9].contains(&self.code)
+    }
+
     /// Whether the code is `CANCELLED`, `UNKNOWN`, `DEADLINE_EXCEEDED` or `UNAVAILABLE`, as during an election.
     pub(super) fn is_transient(&self) -> bool {
         [1, 2, 4, 14].contains(&self.code)

@@ -331,6 +331,7 @@ impl From<Refusal> for ApiError {
             }
             Refusal::StillForming => (StatusCode::CONFLICT, problem::FORMING),
             Refusal::HasSeat { .. }
+            | Refusal::EarlierKey { .. }
             | Refusal::Equivocated { .. }
             | Refusal::DataNeeded { .. }
             | Refusal::RealChain { .. }

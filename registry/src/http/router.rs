@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use axolotl_service::http_server::Connection;
+use axolotl_service::{bearer::BearerToken, http_server::Connection};
 use axum::{
     Router,
     body::Bytes,
@@ -110,8 +110,8 @@ pub fn router(api: Api) -> Router {
 }
 
 /// Returns the [`router`] for callers who are operators by the way on which they call: their requests get the admin token here.
-pub fn operators_router(api: &Api, router: Router) -> Router {
-    let token = api.registry.admin_token().header();
+pub fn operators_router(admin_token: &BearerToken, router: Router) -> Router {
+    let token = admin_token.header();
     router.layer(middleware::map_request(move |mut request: Request| {
         let headers = request.headers_mut();
         headers.insert(header::AUTHORIZATION, token.clone());
@@ -141,6 +141,11 @@ async fn around(State(api): State<Api>, mut request: Request, next: Next) -> Res
     let connection = request.extensions().get::<Connection>().cloned();
     let signer = Signer::default();
     request.extensions_mut().insert(signer.clone());
+    let vouched = request.headers().get(super::standby::ON_SOCKET);
+    let secret = vouched.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    if secret.is_some_and(|shown| api.registry.replica_secret().matches(shown)) {
+        request.extensions_mut().insert(OnControlSocket);
+    }
     let foreign = host::own_host(request.headers(), &api.hosts);
     let work = async {
         if let Err(fault) = foreign {

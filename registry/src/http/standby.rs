@@ -1,12 +1,14 @@
 //! The routes of a standby replica: its own probes and metrics, and everything else from the active replica.
 //!
-//! The standby adds no authority: the active replica checks signatures and tokens as if it had been called directly.
+//! The standby adds no authority: the active replica checks signatures and tokens as if it had been called directly. Only
+//! for a caller on its control socket, who could read its key files anyway, it adds the admin token and vouches for the socket.
 
 use std::time::Duration;
 
 use axolotl_common::registry_api::MAX_ANSWER_BYTES;
 use axolotl_service::{
     bearer::BearerToken,
+    http_client::root_cause,
     http_server::{BodyBudget, Connection},
 };
 use axum::{
@@ -23,14 +25,16 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{
     REQUEST_TIMEOUT, admission,
-    call::read_body,
+    call::{OnControlSocket, read_body},
     error::{ApiError, RequestFault},
     probes,
 };
-use crate::replica::{Leadership, metrics::ReplicaMetrics};
+use crate::replica::{Leadership, is_loopback, metrics::ReplicaMetrics};
 
 /// Marks a forwarded request, which is never forwarded again.
 const FORWARDED: HeaderName = HeaderName::from_static("axolotl-forwarded");
+/// Carries the replicas' secret, on a request that came through a standby's control socket.
+pub(super) const ON_SOCKET: HeaderName = HeaderName::from_static("axolotl-control-socket");
 /// Headers about one connection (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
@@ -56,6 +60,8 @@ pub struct Forwarder {
     pub admin_token: BearerToken,
     /// What readers of the metrics must show, if anything.
     pub read_token: Option<BearerToken>,
+    /// See [`crate::replica::secret`].
+    pub secret: BearerToken,
 }
 
 /// Returns the routes of a standby.
@@ -126,6 +132,12 @@ async fn forward(
     target.set_query(parts.uri.query());
     let mut headers = end_to_end(parts.headers);
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
+    // With the secret, an eavesdropper could ask for a backup of the authority key.
+    if parts.extensions.get::<OnControlSocket>().is_some()
+        && (url.scheme() == "https" || is_loopback(&url))
+    {
+        headers.insert(ON_SOCKET, forwarder.secret.header());
+    }
     let is_heartbeat = parts.method == Method::POST && parts.uri.path() == "/health";
     let is_of_node = is_heartbeat || parts.uri.path() == "/control";
     let request = forwarder.http.request(parts.method, target);
@@ -141,7 +153,10 @@ async fn forward(
     let response = match sent {
         Some(Ok(response)) => response,
         Some(Err(error)) if error.is_connect() => {
-            let cause = format!("the active one, {url}, is unreachable");
+            let cause = format!(
+                "the active one, {url}, is unreachable: {}",
+                root_cause(&error)
+            );
             return Err(RequestFault::NoActiveRegistry { cause }.into());
         }
         _ => return Err(RequestFault::ActiveRegistryLost.into()),

@@ -21,7 +21,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
 pub async fn run(settings: AlertSettings, leadership: watch::Receiver<Leadership>) {
-    let mut book = AlertBook::new(settings.least);
+    let mut book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
     let sender = match Sender::new(settings) {
         Ok(sender) => sender,
         Err(error) => {

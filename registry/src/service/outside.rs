@@ -7,18 +7,14 @@ use std::{
     time::Instant,
 };
 
-use axolotl_common::{
-    PublicKey,
-    registry_api::{Event, EventKind},
-    tokens::TokenKey,
-};
+use axolotl_common::{PublicKey, tokens::TokenKey};
 use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
 use axolotl_service::bearer::BearerToken;
 use axolotl_storage::genesis_file::staged;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::{Setup, signing::SIGNATURES_AT_ONCE, wall_ms};
+use super::{Setup, signing::SIGNATURES_AT_ONCE, story, wall_ms};
 use crate::{
     authority::SecretError,
     join_token,
@@ -95,6 +91,7 @@ impl Outside {
         store: &mut Store,
         effects: Vec<Effect>,
     ) -> Result<(), StoreError> {
+        let mut previous = None;
         for effect in effects {
             match effect {
                 Effect::Persist(write) => {
@@ -106,9 +103,11 @@ impl Outside {
                     }
                 }
                 Effect::Event(event) => {
-                    self.log(&event);
+                    story::log(&event, previous.as_ref());
+                    self.metrics.event(&event);
                     store.put_event(&event)?;
                     self.newest_event.send_replace(event.id);
+                    previous = Some(event);
                 }
                 Effect::NotifyStreams => self.streams.send_modify(|version| *version += 1),
                 Effect::Replan => self.replan.notify_one(),
@@ -124,20 +123,6 @@ impl Outside {
             }
         }
         Ok(())
-    }
-
-    fn log(&self, event: &Event) {
-        let (kind, code, message) = (event.kind.as_str(), &event.code, &event.message);
-        // Under this number GET /events and the dashboard have it.
-        let number = event.id;
-        match event.kind {
-            EventKind::Unhealthy
-            | EventKind::Failure
-            | EventKind::Recovery
-            | EventKind::Warning => tracing::warn!(event = kind, number, code, "{message}"),
-            _ => tracing::info!(event = kind, number, code, "{message}"),
-        }
-        self.metrics.event(event);
     }
 
     /// Writes the join token into the file from which an operator copies it to other machines.

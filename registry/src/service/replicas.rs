@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use axolotl_common::{recovery::RegistryStart, registry_api::ReplicaStatus};
-use axolotl_registry_core::Now;
+use axolotl_common::recovery::RegistryStart;
+use axolotl_registry_core::{Now, types::replicas::ControlPlane};
+use axolotl_service::bearer::BearerToken;
 use tokio::time::sleep;
 
 use super::{Registry, ServiceError};
+use crate::replica;
 
 /// Interval at which the core is asked for a newer ballot.
 const LEASE_INTERVAL: Duration = Duration::from_millis(200);
@@ -23,9 +25,15 @@ impl Registry {
         self.run(|owned, _| Ok(owned.store.touch()?)).await
     }
 
-    /// Records the replicas that are alive.
-    pub async fn report_replicas(&self, replicas: Vec<ReplicaStatus>) {
-        self.note(move |core| core.note_replicas(replicas)).await;
+    /// Records the replicas that are alive, and the members of their store.
+    pub async fn report_control_plane(&self, control: ControlPlane) {
+        self.note(move |core| core.note_control_plane(control))
+            .await;
+    }
+
+    /// Returns the secret by which a standby vouches for a call on its control socket.
+    pub(crate) fn replica_secret(&self) -> BearerToken {
+        replica::secret(&self.0.outside.token_key)
     }
 
     /// Returns the starts on this store. All but the last can no longer write to it.

@@ -16,6 +16,10 @@ pub(crate) fn refusals() -> Vec<Notice> {
         },
         Refusal::JoinToken,
         Refusal::HasSeat { node: node.clone() },
+        Refusal::EarlierKey {
+            node: node.clone(),
+            now: NodeId::numbered(7),
+        },
         Refusal::NoSuchToken { id: token() },
         Refusal::TooManyTokens,
         Refusal::UnknownKey,

@@ -257,6 +257,17 @@ pub(crate) fn warnings() -> Vec<Notice> {
             n: 5,
         },
         Warning::NoStandby,
+        Warning::StoreDegraded {
+            member: "m2".to_owned(),
+            cause: "timed out".to_owned(),
+        },
+        Warning::ZoneAtRisk {
+            zone: "eu-1".parse().ok(),
+            why: (&Risk::StoreQuorumLost).into(),
+        },
+        Warning::TemplateIgnored {
+            differences: "config.chainId".to_owned(),
+        },
         Warning::StaleSettings {
             nodes: vec![node(1), node(2)],
         },

@@ -2,6 +2,7 @@
 
 mod calls;
 mod cluster;
+mod readiness;
 mod recovery;
 mod upgrades;
 
@@ -21,6 +22,7 @@ use axolotl_registry_core::{
     instance::Crash,
     occurrence::Occurrence,
     plan::{Need, QuorumLack, Recovering, SeatChange, Waiting},
+    readiness::Risk,
     reason::{Fence, Reason, Removal, Stop},
     recovery::{Advice, Lack, Objection, Summary},
     types::{
@@ -47,6 +49,21 @@ struct Table {
     others: &'static [&'static str],
     /// One of each at least.
     samples: Vec<Notice>,
+}
+
+fn table(
+    title: &'static str,
+    about: &'static str,
+    codes: &'static [&'static str],
+    samples: Vec<Notice>,
+) -> Table {
+    Table {
+        title,
+        about,
+        codes,
+        others: &[],
+        samples,
+    }
 }
 
 fn notices<T>(reasons: impl IntoIterator<Item = T>) -> Vec<Notice>
@@ -90,13 +107,6 @@ fn staging() -> Staging {
 }
 
 fn tables() -> Vec<Table> {
-    let table = |title, about, codes, samples| Table {
-        title,
-        about,
-        codes,
-        others: &[],
-        samples,
-    };
     vec![
         table(
             "Why a node is in its state",
@@ -132,6 +142,8 @@ fn tables() -> Vec<Table> {
             Warning::VARIANTS,
             warnings(),
         ),
+        readiness::brakes(),
+        readiness::risks(),
         table(
             "Warnings about parameters",
             "`params.warnings` in `GET /status`.",
@@ -289,7 +301,12 @@ fn tables() -> Vec<Table> {
             "What an operator might do about a recovery",
             "`recovery.advice` in `GET /status`.",
             Advice::VARIANTS,
-            notices([Advice::BringBack, Advice::OneRegistry, Advice::KeepEvidence]),
+            notices([
+                Advice::BringBack,
+                Advice::AddNodes,
+                Advice::OneRegistry,
+                Advice::KeepEvidence,
+            ]),
         ),
         Table {
             others: &["recovery"],

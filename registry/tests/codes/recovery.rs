@@ -58,6 +58,7 @@ pub(crate) fn milestones() -> Vec<Notice> {
 pub(crate) fn summaries() -> Vec<Notice> {
     let objection = |node, why| Objection { node, why };
     notices([
+        Summary::AwaitingHeartbeats,
         Summary::QuorumMissing,
         Summary::NoBlocks,
         Summary::UnknownBallot {

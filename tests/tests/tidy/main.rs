@@ -404,6 +404,7 @@ fn layers_of_the_registry_core_import_downwards() {
         "incidents",
         "state",
         "planner",
+        "readiness",
         "observe",
         "views",
         "handlers",

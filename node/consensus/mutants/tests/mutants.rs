@@ -21,8 +21,9 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    budgets, byzantine::ActorKind, failovers, failovers::Witnesses, fleets, losses::random_loss,
-    lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes, world::Setup,
+    budgets, byzantine::ActorKind, failovers, failovers::Witnesses, fleets, forecasts,
+    losses::random_loss, lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes,
+    world::Setup,
 };
 
 /// A rule that is switched off.
@@ -512,6 +513,16 @@ fn validators_come_before_spares() {
 fn a_seat_moves_only_to_even_out_the_zones() {
     let setup = |seed| fleets::stopped_beside_spares(seed, 1);
     finds(OfRegistry::MovedInVain, "moves", 4, setup);
+}
+
+#[test]
+fn readiness_counts_the_spares_that_would_be_left() {
+    finds(
+        OfRegistry::SparesNotCounted,
+        "progress",
+        20,
+        forecasts::random_outage,
+    );
 }
 
 #[test]

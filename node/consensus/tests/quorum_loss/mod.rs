@@ -13,6 +13,7 @@ use std::{
 use crate::{
     SEEDS,
     sim::{
+        forecasts,
         losses::random_loss,
         rate, run,
         schedules::{
@@ -291,6 +292,18 @@ fn a_survivor_that_lies_forks_nothing() {
         assert!(
             (runs as u64) < LIARS / 2 || missing.is_empty(),
             "{missing:?}"
+        );
+    }
+}
+
+#[test]
+fn an_outage_causes_what_readiness_said() {
+    let (runs, tally) = run_all(100, forecasts::random_outage);
+    println!("{tally:#?}");
+    for loss in ["replacement", "recovery", "stop"] {
+        assert!(
+            runs < 50 || tally.contains_key(&format!("forecast: {loss}")),
+            "no {loss}"
         );
     }
 }

@@ -21,6 +21,8 @@ const SECOND: Micros = 1_000_000;
 pub(crate) enum LossFault {
     /// These nodes are gone until the end.
     Lose(Vec<usize>),
+    /// The same, after the registry was asked what that would cause. Its answer is what the run expects.
+    LoseAsForecast(Vec<usize>),
     /// A node that was gone comes back with its volume and its old votes.
     Return(usize),
     /// Power and volume are lost; the key is kept.

@@ -11,6 +11,7 @@ pub(crate) mod execution;
 pub(crate) mod failovers;
 pub(crate) mod faults;
 pub(crate) mod fleets;
+pub(crate) mod forecasts;
 pub(crate) mod invariants;
 pub(crate) mod ledger;
 pub(crate) mod losses;

@@ -102,6 +102,7 @@ impl AlertArgs {
         let url = self.alert_webhook_url.as_deref().map(str::trim);
         let url = url.filter(|url| !url.is_empty())?;
         Some(AlertSettings {
+            timer_divisor: 1,
             url: address(url, faults)?,
             secret,
             proxy: self.proxy(faults),

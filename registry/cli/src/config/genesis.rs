@@ -2,19 +2,25 @@
 
 use std::{
     ffi::OsString,
-    io,
+    fs, io,
+    os::unix::fs::FileTypeExt,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, ensure};
 use axolotl_common::genesis::{
-    Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES, Timing,
+    DEV_CHAIN_ID, Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
+    MAX_TEMPLATE_BYTES, Timing,
 };
 use axolotl_ledger::{Finding, TemplateError, TemplateFile, findings_in, standard_contracts};
 use axolotl_registry::service::wall_ms;
+use axolotl_registry_core::Warning;
 use axolotl_service::user_file;
-use axolotl_storage::genesis_file::{is_large, staged};
+use axolotl_storage::{
+    files::{copy_text, remove_if_there},
+    genesis_file::{is_large, staged},
+};
 use clap::Args;
 
 use super::Faults;
@@ -59,6 +65,17 @@ enum Source {
     Template(PathBuf, Box<TemplateFile>),
     /// A file that is read only for a new chain: reading takes long, and needs the data directory.
     LargeTemplate(PathBuf),
+    /// A pipe, or a file that cannot be used. That matters only if the store holds no chain.
+    Deferred(PathBuf),
+}
+
+/// The result of [`GenesisConfig::prepare`].
+#[derive(Debug)]
+pub struct Prepared {
+    /// What a genesis is formed from, if the store has none.
+    pub template: GenesisTemplate,
+    /// Where the template that is named differs from the genesis in the store.
+    pub differences: Option<String>,
 }
 
 /// Why a file holds no template.
@@ -86,6 +103,7 @@ impl GenesisConfig {
     pub(super) fn read(
         args: &GenesisArgs,
         timer_divisor: u32,
+        has_store: bool,
         faults: &mut Faults,
     ) -> Option<Self> {
         let timing = timing(args, timer_divisor, faults);
@@ -96,9 +114,11 @@ impl GenesisConfig {
         let source = match file.filter(|name| !name.is_empty()).map(PathBuf::from) {
             None => Source::Development(timing?),
             Some(path) if is_large(&path) => Source::LargeTemplate(path),
+            Some(path) if is_pipe(&path) => Source::Deferred(path),
             Some(path) => match read_template(&path) {
                 Ok(None) => Source::Development(timing?),
                 Ok(Some(file)) => Source::Template(path, Box::new(file)),
+                Err(_) if has_store => Source::Deferred(path),
                 Err(fault) => {
                     faults.add(format!("{}: {fault}", setting(&path)));
                     return None;
@@ -115,50 +135,95 @@ impl GenesisConfig {
     /// Returns what a genesis is formed from; the accounts of a large template go to `data_dir`.
     ///
     /// # Errors
-    /// When the chain was made from another template, or no chain may be made from this one.
+    /// When no chain may be made from the template, or it was named for a development chain.
     pub fn prepare(
         &self,
         chain: Option<&GenesisDocument>,
         data_dir: &Path,
-    ) -> anyhow::Result<GenesisTemplate> {
+    ) -> anyhow::Result<Prepared> {
         let Some(chain) = chain else {
-            return self.for_new_chain(data_dir);
+            let template = self.for_new_chain(data_dir)?;
+            return Ok(Prepared {
+                template,
+                differences: None,
+            });
         };
         staged::complete(data_dir, chain)?;
-        let other = |path: &Path, differences: String| {
-            anyhow!(
-                "{}: the chain in DATA_DIR was created from a different genesis ({differences}); specify its original \
-                 template or none, or start a new chain in another directory",
-                setting(path)
-            )
-        };
-        let template = match &self.source {
-            Source::Development(timing) => GenesisTemplate::development(timing),
-            Source::Template(path, file) => {
-                let differences = file.differences(chain);
-                ensure!(
-                    differences.is_empty(),
-                    other(path, Difference::summary(&differences))
-                );
-                file.template.clone()
-            }
-            // Comparing the accounts would delay each restart and failover; `axolotl doctor` does it.
-            Source::LargeTemplate(path) => {
-                ensure!(
-                    !chain.has_alloc(),
-                    other(path, "it has fewer accounts".to_owned())
-                );
-                // No second genesis is ever formed.
-                GenesisTemplate::development(&Timing::default())
-            }
-        };
+        let differences = self.compare(chain)?;
         ensure!(
             !self.standard_contracts || !standard_contracts::are_missing_in(chain.value()),
             "STANDARD_CONTRACTS=true: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
              another directory"
         );
         warn_of(&findings_in(chain.value()));
-        Ok(template)
+        // No second genesis is ever formed.
+        let template = GenesisTemplate::development(&Timing::default());
+        Ok(Prepared {
+            template,
+            differences,
+        })
+    }
+
+    /// Returns where the template differs from a formed chain. A file that was moved or edited must not keep the registry from
+    /// restarting, but nobody who names a template wants a chain whose keys are public.
+    fn compare(&self, chain: &GenesisDocument) -> anyhow::Result<Option<String>> {
+        let is_development = chain.chain().id.0 == DEV_CHAIN_ID;
+        let summary = |file: &TemplateFile| {
+            let found = file.differences(chain);
+            (!found.is_empty()).then(|| Difference::summary(&found))
+        };
+        let (path, differences) = match &self.source {
+            Source::Development(_) => return Ok(None),
+            Source::Template(path, file) => (path, summary(file)),
+            // Comparing the accounts would delay each restart and failover; `axolotl doctor` does it.
+            Source::LargeTemplate(path) => (
+                path,
+                chain
+                    .has_alloc()
+                    .then(|| "it has fewer accounts".to_owned()),
+            ),
+            Source::Deferred(path) if is_development && is_pipe(path) => (
+                path,
+                read_template(path)
+                    .with_context(|| setting(path))?
+                    .as_ref()
+                    .and_then(summary),
+            ),
+            Source::Deferred(path) => {
+                tracing::info!(
+                    "{} is not read: the store has the genesis of chain {}",
+                    setting(path),
+                    chain.chain().id
+                );
+                return Ok(None);
+            }
+        };
+        if let Some(differences) = differences.clone() {
+            ensure!(
+                !is_development,
+                "{}: the chain in DATA_DIR was created from a different genesis ({differences}); specify its original \
+                 template or none, or start a new chain in another directory",
+                setting(path)
+            );
+            tracing::warn!("{}", Warning::TemplateIgnored { differences });
+        }
+        Ok(differences)
+    }
+
+    /// Reads a template through a copy, since a pipe has no size and cannot be read twice.
+    fn by_copy(&self, path: &Path, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
+        let copy = data_dir.join("genesis.piped");
+        copy_text(path, &copy)?;
+        let source = if is_large(&copy) {
+            Source::LargeTemplate(copy.clone())
+        } else {
+            let file = read_template(&copy)?
+                .context("it is empty; for a development chain, name no template")?;
+            Source::Template(path.to_owned(), Box::new(file))
+        };
+        let template = Self { source, ..*self }.for_new_chain(data_dir);
+        remove_if_there(&copy)?;
+        template
     }
 
     fn for_new_chain(&self, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
@@ -169,6 +234,9 @@ impl GenesisConfig {
         let mut template = match &self.source {
             Source::Development(timing) => GenesisTemplate::development(timing),
             Source::Template(path, file) => checked(path, file)?,
+            Source::Deferred(path) => {
+                return self.by_copy(path, data_dir).with_context(|| setting(path));
+            }
             Source::LargeTemplate(path) => {
                 tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
                 let file = staged::stage(path, data_dir, wall_ms() / 1_000);
@@ -186,6 +254,10 @@ impl GenesisConfig {
         }
         Ok(template)
     }
+}
+
+fn is_pipe(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|found| found.file_type().is_fifo())
 }
 
 fn setting(path: &Path) -> String {

@@ -5,16 +5,23 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, ensure};
 use axolotl_registry::{
     etcd::EtcdError,
-    http::standby::{self, Forwarder},
+    http::{
+        operators_router,
+        standby::{self, Forwarder},
+    },
     replica::{
         Leadership,
         election::{Candidacy, LEASE_TTL, Member, POLL_INTERVAL, Roster},
+        is_loopback, secret,
     },
     service::wall_ms,
     store::{Store, StoreError, shared::SharedTables},
 };
 use axolotl_registry_core::failover::{Revision, Witness};
-use axolotl_service::http_client::{self, Trust};
+use axolotl_service::{
+    control_socket,
+    http_client::{self, Trust},
+};
 use reqwest::{Url, redirect};
 use tokio::{
     sync::watch,
@@ -50,8 +57,15 @@ pub(super) async fn run(
         metrics: replica.metrics.clone(),
         admin_token: replica.admin_token.clone(),
         read_token: replica.read_token.clone(),
+        secret: secret(&replica.derived.tokens),
     });
     let (mut tasks, closing) = (JoinSet::new(), CancellationToken::new());
+    let own = operators_router(&replica.admin_token, router.clone());
+    tasks.spawn(control_socket::serve(
+        replica.config.data_dir.clone(),
+        own,
+        closing.clone(),
+    ));
     Listeners::bind(&replica.config, &replica.derived.ca)?.serve(&mut tasks, router, &closing);
     let changes = watch::Sender::new(0);
     tasks.spawn(files::follow(
@@ -136,8 +150,10 @@ impl Standby<'_> {
         {
             self.namesake_since = None;
         }
+        // Published only after the writes: while etcd refuses those, the replica must not seem to recover at every poll.
+        let mut leadership = Leadership::Vacant;
         if let Some(leader) = &other {
-            self.follow(leader)?;
+            leadership = self.follow(leader)?;
             let seen = roster.head.changes;
             self.changes
                 .send_if_modified(|known| std::mem::replace(known, seen) != seen);
@@ -147,22 +163,24 @@ impl Standby<'_> {
             _ => Candidacy::announce(&replica.etcd, &replica.own).await?,
         };
         self.candidacy = Some(candidacy.clone());
-        if other.is_some() {
-            self.vacant_since = None;
-            return Ok(None);
+        self.vacant_since = other
+            .is_none()
+            .then(|| self.vacant_since.unwrap_or_else(Instant::now));
+        let delay = self.handicap.max(replica.witness.get().campaign_delay());
+        let mut elected = None;
+        if self
+            .vacant_since
+            .is_some_and(|since| since.elapsed() >= delay)
+        {
+            elected = candidacy.campaign().await?.map(|since| (candidacy, since));
         }
-        replica.publish(Leadership::Vacant);
-        let vacant_for = self.vacant_since.get_or_insert_with(Instant::now).elapsed();
-        if vacant_for < self.handicap.max(replica.witness.get().campaign_delay()) {
-            return Ok(None);
-        }
-        let elected = candidacy.campaign().await?.map(|since| (candidacy, since));
+        replica.publish(leadership);
         self.candidacy.take_if(|_| elected.is_some());
         Ok(elected)
     }
 
-    /// Checks that this replica could take the active one's place, and forwards calls to it.
-    fn follow(&mut self, leader: &Member) -> anyhow::Result<()> {
+    /// Checks that this replica could take the active one's place. Returns where calls are forwarded.
+    fn follow(&mut self, leader: &Member) -> anyhow::Result<Leadership> {
         let (own, other) = (&self.replica.own, &leader.announcement);
         // A command of the operator; or this replica before a restart or a reboot, until that lease expires.
         if other.url.is_empty() || other.url == own.url {
@@ -172,13 +190,12 @@ impl Standby<'_> {
                 "the active replica announces {} too; give each one its own REPLICA_URL",
                 own.url
             );
-            self.replica.publish(Leadership::Vacant);
-            return Ok(());
+            return Ok(Leadership::Vacant);
         }
         let url = Url::parse(&other.url).context("the REPLICA_URL of the active replica")?;
         let following = Leadership::Other(url.clone(), leader.since);
         if *self.replica.leadership.borrow() == following {
-            return Ok(());
+            return Ok(following);
         }
         ensure!(
             own.runtime == other.runtime,
@@ -196,16 +213,8 @@ impl Standby<'_> {
                 "the admin or read token differs from that of {url}, so calls will fail after a failover; copy the token files"
             );
         }
-        self.replica.publish(following);
-        Ok(())
+        Ok(following)
     }
-}
-
-fn is_loopback(url: &Url) -> bool {
-    url.host_str().is_some_and(|name| {
-        let address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-        name == "localhost" || address.is_ok_and(|address| address.is_loopback())
-    })
 }
 
 fn etcd_error(error: &anyhow::Error) -> Option<&EtcdError> {

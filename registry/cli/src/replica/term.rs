@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::registry_api::ReplicaStatus;
 use axolotl_registry::{
-    etcd::LeaseId,
+    etcd::{self, LeaseId},
     replica::{
         Leadership,
         election::{Candidacy, LEASE_TTL, Member, POLL_INTERVAL, Roster},
@@ -15,7 +15,10 @@ use axolotl_registry::{
         shared::{SharedTables, Writer},
     },
 };
-use axolotl_registry_core::failover::{Revision, WRITE_INTERVAL};
+use axolotl_registry_core::{
+    failover::{Revision, WRITE_INTERVAL},
+    types::replicas::{ControlPlane, MemberHealth, StoreMember},
+};
 use tokio::{
     runtime::Handle,
     sync::watch,
@@ -32,6 +35,8 @@ use crate::{app::App, process};
 const STEP_DOWN_AFTER: Duration = LEASE_TTL.saturating_add(Duration::from_secs(2));
 /// A registry that takes no input for this long is hung, and makes room for a standby.
 const HUNG_AFTER: Duration = Duration::from_secs(60);
+/// Interval at which the members of etcd are probed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for blocking work to end after the term.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -48,7 +53,9 @@ pub(super) async fn run(
     let ended = CancellationToken::new();
     let members = watch::Sender::new(Vec::new());
     let responsive = watch::Sender::new(Instant::now());
+    let store_members = watch::Sender::new(Vec::new());
     let term = Term {
+        store_members: store_members.subscribe(),
         replica: Arc::clone(replica),
         lease: candidacy.lease(),
         ended: ended.clone(),
@@ -67,6 +74,7 @@ pub(super) async fn run(
     let outcome = tokio::select! {
         outcome = term.serve(since) => outcome,
         never = holding => never,
+        never = probe_store(replica, &store_members) => never,
     };
     match outcome {
         Err(error) if ended.is_cancelled() => {
@@ -109,12 +117,35 @@ async fn hold(
     }
 }
 
+/// Publishes the health of etcd's members, and logs each change.
+async fn probe_store(replica: &Replica, members: &watch::Sender<Vec<StoreMember>>) -> ! {
+    let is_down = |member: &StoreMember| matches!(member.health, MemberHealth::Down { .. });
+    loop {
+        // If no member responds, the term ends for that reason.
+        if let Ok(found) = etcd::members::probe(&replica.etcd).await {
+            let before = members.send_replace(found.clone());
+            for StoreMember { name, health, .. } in found {
+                let was_down = before.iter().any(|old| old.name == name && is_down(old));
+                match health {
+                    MemberHealth::Down { cause } if !was_down => {
+                        tracing::warn!("etcd member {name} is down: {cause}");
+                    }
+                    MemberHealth::Up if was_down => tracing::info!("etcd member {name} is back"),
+                    _ => {}
+                }
+            }
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
 struct Term {
     replica: Arc<Replica>,
     lease: LeaseId,
     ended: CancellationToken,
     stop: CancellationToken,
     members: watch::Receiver<Vec<Member>>,
+    store_members: watch::Receiver<Vec<StoreMember>>,
     /// When the registry last took an input.
     responsive: watch::Sender<Instant>,
 }
@@ -184,7 +215,13 @@ impl Term {
                 url: member.announcement.url.clone(),
                 active: member.lease == self.lease,
             });
-            registry.report_replicas(shown.collect()).await;
+            let store = self.store_members.borrow().clone();
+            registry
+                .report_control_plane(ControlPlane {
+                    replicas: shown.collect(),
+                    store,
+                })
+                .await;
             self.responsive.send_replace(Instant::now());
             known = members;
         }

@@ -66,9 +66,11 @@ impl Announcer<'_> {
                     self.out.event(&Occurrence::Unreachable { node, why });
                 }
                 (state, Some(why)) => {
-                    tracing::info!(%node, ?state, reason = why.code(), "{node}: {why}");
+                    tracing::info!(%node, ?state, reason = why.code(), minor = true, "{node}: {why}");
                 }
-                (state, None) => tracing::info!(%node, ?state, "{node} is sending heartbeats"),
+                (state, None) => {
+                    tracing::info!(%node, ?state, minor = true, "{node} is sending heartbeats");
+                }
             }
         }
         if self.last.counts.as_ref() != Some(&counts) {

@@ -7,8 +7,8 @@ use axolotl_common::{
     Appointment, NodeId, PublicKey, SignedRecord,
     recovery::{RegistryStart, StartId},
     registry_api::{
-        ConsensusFailure, Directive, Event, Notice, RecoverRequest, RecoveryAnswer, RecoveryPhase,
-        RecoveryStatus,
+        AWAITING_HEARTBEATS, ConsensusFailure, Directive, Event, Notice, RecoverRequest,
+        RecoveryAnswer, RecoveryPhase, RecoveryStatus,
     },
 };
 use serde::Serialize;
@@ -41,6 +41,7 @@ const STEPS_PER_TURN: usize = 300;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
     phase: RecoveryPhase,
+    reason: String,
     ballot: Option<String>,
     survivors: usize,
 }
@@ -117,16 +118,25 @@ impl Healing<'_> {
         }
         let progress = shown.map(|shown| Progress {
             phase: shown.phase,
+            reason: shown.summary.code.clone(),
             ballot: shown.ballot.clone(),
             survivors: shown.survivors,
         });
         if let Some(shown) = shown.filter(|_| progress != *self.logged) {
-            tracing::info!(
-                phase = shown.phase.as_str(),
-                reason = shown.summary.code,
-                "recovery: {}",
-                shown.summary
-            );
+            let (phase, reason, summary) =
+                (shown.phase.as_str(), &shown.summary.code, &shown.summary);
+            // The other phases have milestones, which are events.
+            let is_step = matches!(shown.phase, RecoveryPhase::Probing | RecoveryPhase::Waiting)
+                && reason != AWAITING_HEARTBEATS
+                && self
+                    .logged
+                    .as_ref()
+                    .is_none_or(|last| last.phase != shown.phase || last.reason != *reason);
+            if is_step {
+                tracing::info!(phase, reason, "recovery: {summary}");
+            } else {
+                tracing::info!(phase, reason, minor = true, "recovery: {summary}");
+            }
         }
         *self.logged = progress;
     }

@@ -3,7 +3,7 @@
 use axolotl_common::{
     NodeId,
     genesis::DEV_CHAIN_ID,
-    registry_api::{Coded, Notice, PlanResponse, UpgradeRequest},
+    registry_api::{Coded, NodeState, Notice, PlanResponse, UpgradeRequest},
 };
 
 use super::{planning, scaling, upgrading::Upgrader};
@@ -250,8 +250,15 @@ impl Operator<'_> {
             let node = label.clone();
             return Err(Refusal::HasSeat { node }.into());
         }
+        let mut leaving = node.record.leaving;
+        if standing == Standing::Approved {
+            self.check_is_current(&node.record)?;
+            // This cancels a drain that is under way. After that, starting the node brings it back.
+            leaving.take_if(|_| is_member);
+        }
         let record = NodeRecord {
             standing,
+            leaving,
             ..node.record.clone()
         };
         self.state.nodes.put(record, self.out);
@@ -262,6 +269,37 @@ impl Operator<'_> {
             Standing::Revoked => Occurrence::Revoked { node },
             _ => Occurrence::Approved { node },
         }))
+    }
+
+    /// Fails if the operator cannot mean this key: it is down, and was removed or has a successor under another label.
+    fn check_is_current(&self, record: &NodeRecord) -> Result<(), Refusal> {
+        let node = record.label.clone();
+        let health = self
+            .state
+            .verdicts(self.out.at.now)
+            .get(&node)
+            .map(|verdict| verdict.state);
+        if matches!(
+            health,
+            Some(NodeState::Healthy | NodeState::Syncing | NodeState::Unreachable)
+        ) {
+            return Ok(());
+        }
+        match self
+            .state
+            .nodes
+            .namesakes(record)
+            .max_by_key(|later| later.number)
+        {
+            Some(later) => Err(Refusal::EarlierKey {
+                node,
+                now: later.label.clone(),
+            }),
+            None if health.is_none() && record.leaving == Some(Leaving::Delete) => {
+                Err(Refusal::NoSuchNode { node })
+            }
+            None => Ok(()),
+        }
     }
 
     /// Releases the data of a removed node.

@@ -103,6 +103,7 @@ pub(crate) fn register(
             _ => Standing::Undecided,
         },
         leaving: None,
+        requested_label: known.and_then(|node| node.record.requested_label.clone()),
         archive: known.is_some_and(|node| node.record.archive),
         full_copy: known.is_some_and(|node| node.record.full_copy),
         full_copy_bytes: known.map_or(0, |node| node.record.full_copy_bytes),
@@ -130,8 +131,10 @@ pub(crate) fn register(
             if old.standing != Standing::Undecided {
                 record.standing = old.standing;
             }
-            // A node that was drained and is started again comes back.
-            if request.incarnation == old.incarnation {
+            // A node that was drained and is started again comes back. A restart before it has left cancels nothing.
+            if request.incarnation == old.incarnation
+                || state.membership.has_or_gets_seat(&caller.key)
+            {
                 record.leaving = old.leaving;
             }
             let wished = request.node_id.as_ref();
@@ -307,6 +310,11 @@ fn admit(
                 return Err(Refusal::LabelTaken { node });
             }
             Some(wished) if is_reserved(state, wished) => {
+                record.requested_label = state
+                    .nodes
+                    .all()
+                    .contains_key(wished)
+                    .then(|| wished.clone());
                 let (label, wished) = (assigned.clone(), wished.clone());
                 (assigned, Welcome::NumberTaken { label, wished })
             }

@@ -52,7 +52,7 @@ pub(crate) fn reserve_seat(state: &State, observed: &mut Observed) {
     let qualifies = |candidate: &Candidate| is_archive(state, &candidate.label);
     let can_add = observed.runs_nodes && observed.living <= observed.rules.max_living();
     if is_inherited(state, observed, &seat.member.node_id)
-        && !observed.is_refused
+        && !observed.is_refused()
         && observed.owners.is_none()
         && (can_add || observed.candidates.iter().any(qualifies))
     {

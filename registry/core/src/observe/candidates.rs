@@ -58,7 +58,7 @@ pub(crate) fn candidates(state: &State, verdicts: &Verdicts, now: Now) -> Vec<Ca
             label: label.clone(),
             number: record.number,
             member: Some(record.as_member()),
-            zone: state.zone_of(record).cloned(),
+            zone: state.failure_domain(record),
             stage: if loops.is_some_and(|until| now < until) {
                 // Such a node would be replaced again at once.
                 Stage::Coming(Reason::CrashLoop)

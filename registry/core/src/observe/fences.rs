@@ -3,12 +3,8 @@
 use axolotl_common::{Member, NodeId};
 
 use crate::{
-    Now,
-    membership::chain::ChainReport,
-    mutant,
-    recovery::Recovery,
-    state::State,
-    types::{plan::Waiting, reason::Fence},
+    Now, membership::chain::ChainReport, mutant, planner::permits::Brake, recovery::Recovery,
+    state::State, types::reason::Fence,
 };
 
 /// Returns the heads and epochs of nodes that report in time.
@@ -39,7 +35,7 @@ pub(crate) fn outdated(state: &State, now: Now) -> Option<Fence> {
 
 /// Returns a reason to create no node when too few validators have called this process. On a copy of the store all
 /// nodes on record seem to be gone: they run elsewhere, and call the registry that they know.
-pub(crate) fn no_contact(state: &State) -> Option<Waiting> {
+pub(crate) fn no_contact(state: &State) -> Option<Brake> {
     let set = &state.membership.chain()?.validators;
     let has_called = |member: &&Member| {
         let node = state.nodes.by_key(&member.public_key);
@@ -51,7 +47,7 @@ pub(crate) fn no_contact(state: &State) -> Option<Waiting> {
         Some(_) => 1,
         None => set.rule().byzantine_faults(set.len()) + 1,
     };
-    (have < needed).then_some(Waiting::Contact { have, needed })
+    (have < needed).then_some(Brake::Contact { have, needed })
 }
 
 /// Returns why the registry must not act on nodes or validators, if so: its store is older than the

@@ -64,7 +64,7 @@ pub(crate) fn seat(
             || member.node_id.number().unwrap_or_default(),
             |node| node.record.number,
         ),
-        zone: node.and_then(|node| state.zone_of(&node.record)).cloned(),
+        zone: node.and_then(|node| state.failure_domain(&node.record)),
         condition,
         leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
         heard,

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use axolotl_common::{Height, NodeId, QuorumRule, Zone, registry_api::NodeState};
+use axolotl_common::{NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, candidates, candidates::stage, exits, expiry, fences, forming, history, load, owners,
-    places, refusals, rollout, rule_changes, seats, spares,
+    archives, brakes, candidates, candidates::stage, exits, expiry, forming, history, load, owners,
+    places, rollout, rule_changes, seats, spares,
 };
 use crate::{
     Now,
     fleet::lifecycle::Managed,
     planner::{
         desired::{Desired, Wish},
-        observed::{Forming, Observed, PendingChange, Place, Seat, Stage},
+        observed::{Condition, Forming, Observed, PendingChange, Place, Seat, Stage},
         placement,
         placement::order,
     },
@@ -21,7 +21,7 @@ use crate::{
     state::State,
     types::{
         node::Leaving,
-        reason::{Fence, Removal, Stop},
+        reason::{Fence, Reason, Removal, Stop},
         rights::Standing,
     },
 };
@@ -68,15 +68,14 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
     let mut candidates = candidates::candidates(state, &verdicts, now);
     let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
     placement::sort(&mut candidates, &seats, rule, state.membership.target());
-    let spares = spares::limits(state, &seats, &candidates, now);
+    let spares = spares::limits(state, &seats, &candidates);
     let dismissed = places::dismissed(state, &verdicts).into_iter();
     let (serving, dismissed) =
         dismissed.partition(|label| history::serves_history(state, label, &verdicts));
 
-    let no_contact = fences::no_contact(state).filter(|_| state.fleet.runs_nodes());
     let mut observed = Observed {
         runs_nodes: state.fleet.runs_nodes(),
-        fence: fence.or_else(|| fences::other_chain(state)),
+        brakes: brakes::brakes(state, fence, now),
         forming: chain.is_none().then(|| forming(state)),
         quorum: rule,
         seats,
@@ -108,23 +107,13 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
         }),
         dismissed,
         serving,
-        hands_off_until: state.fleet.hands_off_until(),
         living: candidates::living(state, &verdicts),
-        keeps_volumes: no_contact.is_some()
-            || chain.is_some_and(|chain| {
-                let head = state.head(now);
-                head == Height(0) || chain.awaits_first_block(head)
-            }),
-        no_contact,
-        spawn_not_before: state.fleet.spawn_not_before(),
         observers: load::observers(state, &verdicts),
         spares,
         rollout: rollout::rollout(state, now),
         rules: state.rules.clone(),
         kept: expiry::kept_places(state, &verdicts, now),
         silent: None,
-        is_refused: refusals::of_new_nodes(state).is_some(),
-        only_starts: state.provenance.is_unconfirmed() && state.holds_lease(now),
     };
     observed.review_silence(state.conduct.last_swap(), now);
     archives::reserve_seat(state, &mut observed);
@@ -133,14 +122,23 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
 
 /// Returns the cluster as a recovery sees it; `None` before the genesis.
 pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen<'_>> {
+    seen_with(state, &observe(state, now, None), now, fence)
+}
+
+/// As [`seen`], from a state that was observed already.
+pub(crate) fn seen_with<'a>(
+    state: &'a State,
+    observed: &Observed,
+    now: Now,
+    fence: Option<Fence>,
+) -> Option<Seen<'a>> {
     let chain = state.membership.chain()?;
-    let observed = observe(state, now, fence);
     let fence = if state.fleet.is_shut_down() {
         Some(Fence::ShuttingDown)
     } else if observed.is_isolated(now) {
         Some(Fence::CutOff)
     } else {
-        observed.fence.clone()
+        fence
     };
     let candidate = |label: &NodeId| observed.candidates.iter().find(|c| c.label == *label);
     let verdicts = state.verdicts(now);
@@ -177,8 +175,39 @@ pub(crate) fn seen(state: &State, now: Now, fence: Option<Fence>) -> Option<Seen
         endorsements: state.endorsements.clone(),
         exits_proven: exits::are_proven(state, now),
         awaits_restarts: exits::awaits_restarts(state, &observed.seats, now),
+        awaits_heartbeats: awaits_heartbeats(state, observed, now),
+        expects_nodes: can_add_nodes(observed)
+            || observed
+                .candidates
+                .iter()
+                .any(|one| one.stage != Stage::Ready),
         fence,
     })
+}
+
+/// Whether this process or the chain has just started, and the validators that have yet to report would complete a quorum.
+fn awaits_heartbeats(state: &State, observed: &Observed, now: Now) -> bool {
+    let count = |reasons: &[Reason]| {
+        let waits = |seat: &&Seat| matches!(&seat.condition, Condition::Waiting { why, .. } if reasons.contains(why));
+        observed.seats.iter().filter(waits).count()
+    };
+    let unheard = count(&[
+        Reason::NotHeardYet,
+        Reason::NotRegisteredYet,
+        Reason::NoHeartbeatYet,
+    ]);
+    let heard = observed.voting() + count(&[Reason::NotVotingYet, Reason::Syncing]);
+    let is_early = now < observed.rules.timings.unhealthy_after
+        || state.nodes.all().values().all(|node| node.live.head.0 == 0);
+    is_early && (1..=unheard).contains(&observed.quorum_now().saturating_sub(heard))
+}
+
+/// Whether the planner adds nodes for empty seats, now or after a back-off.
+fn can_add_nodes(observed: &Observed) -> bool {
+    observed.runs_nodes
+        && observed.owners.is_none()
+        && observed.room(true) > 0
+        && !observed.is_refused()
 }
 
 fn forming(state: &State) -> Forming {

@@ -1,7 +1,5 @@
 //! What the planner and `/status` need to know about spares.
 
-use std::time::Duration;
-
 use axolotl_common::registry_api::CatchUp;
 
 use super::{candidates, rollout};
@@ -14,26 +12,11 @@ use crate::{
     types::reason::Reason,
 };
 
-/// Time in which a node that was stopped can return as a spare, with its data. Its successor would have to copy the state.
-const RETURN_GRACE: Duration = Duration::from_secs(5);
-
 /// Returns what restricts changes of the spares.
-pub(crate) fn limits(
-    state: &State,
-    seats: &[Seat],
-    candidates: &[Candidate],
-    now: Now,
-) -> SpareLimits {
-    if state.rules.spare_nodes == 0 {
-        return SpareLimits::default();
-    }
-    let returns_until = state.fleet.last_stop().map(|at| at + RETURN_GRACE);
-    // Hands-off also follows a partition or a suspend, after which a spare has not had the time to report.
-    let paused_until = returns_until.max(state.fleet.hands_off_until());
+pub(crate) fn limits(state: &State, seats: &[Seat], candidates: &[Candidate]) -> SpareLimits {
     let nodes = state.nodes.all().iter();
     let archives = nodes.filter(|(_, node)| node.record.archive);
     SpareLimits {
-        paused_until: paused_until.filter(|until| now < *until),
         disk_room: disk_room(state, seats, candidates),
         archives: archives.map(|(label, _)| label.clone()).collect(),
     }
@@ -42,7 +25,7 @@ pub(crate) fn limits(
 /// Returns how many more spares fit on a shared disk, by the report of the validator with the median data size. The space of one
 /// more node stays free: a spare that filled the disk would stop every validator.
 fn disk_room(state: &State, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
-    if !state.rules.shares_disk {
+    if !state.rules.shares_disk || state.rules.spare_nodes == 0 {
         return None;
     }
     let managed = seats.iter().filter(|seat| seat.instance.is_some());

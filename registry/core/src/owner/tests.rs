@@ -1,10 +1,13 @@
 //! The core on a simulated store that is cut off at every write in turn.
 
 mod cluster;
+mod departures;
 mod engine;
+mod hand_started;
 mod late_calls;
 mod monitoring;
 mod owners;
+mod readiness;
 mod signing;
 mod stops;
 

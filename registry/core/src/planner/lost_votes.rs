@@ -60,11 +60,7 @@ impl Observed {
             matches!(condition, Condition::Failed { .. }) && !mutant!(SilentBeforeGone)
         };
         // A seat whose owner has no spare may wait for days.
-        let has_spare = |seat: &&Seat| {
-            self.owners
-                .as_ref()
-                .is_none_or(|owned| spares(self, owned, seat).next().is_some())
-        };
+        let has_spare = |seat: &&Seat| self.owners.is_none() || spares(self, seat).next().is_some();
         let another = self
             .seats
             .iter()

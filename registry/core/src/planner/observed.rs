@@ -11,6 +11,7 @@ use axolotl_common::{
     registry_api::UpgradePhase,
 };
 
+use super::permits::Brake;
 pub use crate::types::kept::KeptStep;
 use crate::{
     Now,
@@ -18,7 +19,7 @@ use crate::{
     types::{
         instance::Origin,
         plan::{Recovering, Waiting},
-        reason::{Fence, Reason, Removal},
+        reason::{Reason, Removal},
         rules::Rules,
         upgrade::Setback,
     },
@@ -196,8 +197,8 @@ pub struct Observed {
     pub rules: Rules,
     /// Whether the registry starts and stops nodes.
     pub runs_nodes: bool,
-    /// Why the registry must not act at all, if so.
-    pub fence: Option<Fence>,
+    /// What restricts the registry; read through [`super::permits::Permits`].
+    pub brakes: Vec<Brake>,
     /// The genesis, while it forms.
     pub forming: Option<Forming>,
     /// The quorum rule of the chain.
@@ -218,8 +219,6 @@ pub struct Observed {
     pub places: Vec<Place>,
     /// Data of removed nodes.
     pub kept: Vec<KeptPlace>,
-    /// Why no node is created now, if too few validators have called this process.
-    pub no_contact: Option<Waiting>,
     /// Why a validator whose votes are lost is not replaced now.
     pub silent: Option<Waiting>,
     /// Nodes that have caught up and wait for an operator's approval.
@@ -228,31 +227,40 @@ pub struct Observed {
     pub dismissed: Vec<NodeId>,
     /// Nodes that operators removed, and that run on until others have fetched the older blocks from them.
     pub serving: Vec<NodeId>,
-    /// Until when an operator is assumed to be working on the nodes: nobody is replaced before.
-    pub hands_off_until: Option<Now>,
     /// Living nodes that are validators or may become such: no observers.
     pub living: usize,
-    /// Whether the epoch in force came by a recovery and has not finalised a block, or too few validators have called:
-    /// nothing is removed, since the volumes may still be needed.
-    pub keeps_volumes: bool,
-    /// No node is added before this time, since the last ones never joined.
-    pub spawn_not_before: Option<Now>,
     /// Observers that the registry started, and how many there are to be.
     pub observers: ObserverFleet,
     /// What restricts changes of the spares.
     pub spares: SpareLimits,
     /// The upgrade under way.
     pub rollout: Option<Rollout>,
-    /// Whether the runtime cannot start a new node.
-    pub is_refused: bool,
-    /// Whether the store was restored or adopted: nodes with data are started, and nothing else is done.
-    pub only_starts: bool,
 }
 
 impl Observed {
     /// Returns how many votes finalise a block in the epoch in force.
     pub fn quorum_now(&self) -> usize {
         self.quorum.quorum(self.seats.len())
+    }
+
+    /// Whether a candidate may take a seat: on a chain with owners, only one of the owner who endorsed it.
+    pub fn may_take(&self, candidate: &Candidate, seat: &Seat) -> bool {
+        self.owners.as_ref().is_none_or(|owners| {
+            let owner = owners.by_key.get(&seat.member.public_key);
+            owner.is_some() && owners.of(candidate) == owner
+        })
+    }
+
+    /// Whether the runtime cannot start a new node.
+    pub fn is_refused(&self) -> bool {
+        self.brakes
+            .iter()
+            .any(|brake| matches!(brake, Brake::CannotHeal { .. }))
+    }
+
+    /// Returns how many nodes may be added for seats. A replacement may exceed `MAX_NODES` by one.
+    pub fn room(&self, replaces: bool) -> usize {
+        (self.rules.max_living() + usize::from(replaces)).saturating_sub(self.living)
     }
 
     /// Returns how many validators are expected to vote.
@@ -316,11 +324,9 @@ impl NodeOwners {
     }
 }
 
-/// What restricts changes of the spares; nothing where none are kept.
+/// What restricts changes of the spares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SpareLimits {
-    /// Set while a node that is down or silent may be about to return: until then no spare is added, and no such node removed.
-    pub paused_until: Option<Now>,
     /// How many more spares fit on the disk, where the nodes share one.
     pub disk_room: Option<usize>,
     /// Nodes that keep the state of every block.

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use super::{View, failed, observed::Observer, upgrades};
+use super::{View, failed, observed::Observer, permits::Operation, upgrades};
 use crate::types::{
     plan::{Action, Need, Plan},
     reason::Removal,
@@ -13,12 +13,8 @@ use crate::types::{
 
 /// Adds the observers that are missing, or removes those that nobody needs.
 pub(super) fn scale(view: View<'_>, plan: &mut Plan) {
-    let View { observed, now, .. } = view;
-    let is_calm = observed.recovering.is_none()
-        && !observed.keeps_volumes
-        && !upgrades::has_turn(view)
-        && !observed.seats.iter().any(failed);
-    if !is_calm {
+    let observed = view.observed;
+    if upgrades::has_turn(view) || observed.seats.iter().any(failed) {
         return;
     }
     // What is useless is removed for that reason, and a node with a seat is none of these, whatever it was started as.
@@ -31,17 +27,16 @@ pub(super) fn scale(view: View<'_>, plan: &mut Plan) {
     let mut present: Vec<&Observer> = fleet.present.iter().filter(is_of_use).collect();
     let (have, wanted) = (present.len(), fleet.wanted);
     if have < wanted {
-        if observed.is_refused {
-            return;
-        }
-        if let Some(at) = observed.spawn_not_before.filter(|at| *at > now) {
-            plan.look_at(at);
+        if !view.may(Operation::AddObserver, plan) {
             return;
         }
         for have in have..wanted {
             let why = Need::Observers { have, wanted };
             plan.actions.push(Action::Spawn { why });
         }
+        return;
+    }
+    if !view.permits.allows(Operation::RemoveSurplus) {
         return;
     }
     // Those that do not answer yet first, then those that answer least, of these the newest.

@@ -10,12 +10,10 @@ use crate::types::plan::{Action, Plan, SeatChange, Waiting};
 /// Returns the candidates that a seat's owner has endorsed, those that have caught up first.
 pub(super) fn spares<'a>(
     observed: &'a Observed,
-    owners: &'a NodeOwners,
-    seat: &Seat,
-) -> impl Iterator<Item = &'a Candidate> + use<'a> {
-    let owner = owners.by_key.get(&seat.member.public_key);
+    seat: &'a Seat,
+) -> impl Iterator<Item = &'a Candidate> {
     let all = observed.candidates.iter();
-    all.filter(move |candidate| owner.is_some() && owners.of(candidate) == owner)
+    all.filter(move |candidate| observed.may_take(candidate, seat))
 }
 
 /// Reports the seats whose owner has no spare, and the spares that are still catching up.
@@ -26,7 +24,7 @@ pub(super) fn report(observed: &Observed, owners: &NodeOwners, victims: &[&Seat]
         };
         let is_same = |other: &&&Seat| owners.by_key.get(&other.member.public_key) == Some(owner);
         let taken = victims[..place].iter().filter(is_same).count();
-        match spares(observed, owners, seat).nth(taken) {
+        match spares(observed, seat).nth(taken) {
             None => plan.waiting.push(Waiting::SeatWaits {
                 node: seat.member.node_id.clone(),
                 owner: owner.clone(),
@@ -47,7 +45,7 @@ pub(super) fn report(observed: &Observed, owners: &NodeOwners, victims: &[&Seat]
 /// Plans the one change that is due. A seat that waits does not hold up the others.
 pub(super) fn change(observed: &Observed, owners: &NodeOwners, victims: &[&Seat], plan: &mut Plan) {
     let found = victims.iter().find_map(|seat| {
-        let newcomer = spares(observed, owners, seat).find_map(ready_member)?;
+        let newcomer = spares(observed, seat).find_map(ready_member)?;
         Some((*seat, newcomer))
     });
     if let Some((seat, newcomer)) = found {

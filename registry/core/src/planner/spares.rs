@@ -5,7 +5,7 @@
 //! while a seat is to be filled.
 //!
 //! A spare takes a seat in whichever zone it runs. If that zone then holds more validators than may fail, the next spare, which
-//! is started in the emptiest zone, takes a seat back there.
+//! is started in the emptiest zone, takes a seat back there. So does a hand-started node that returns after a reboot.
 
 use axolotl_common::NodeId;
 
@@ -14,6 +14,7 @@ use super::{
     desired::Desired,
     is_victim,
     observed::{Candidate, Condition, Observed, Seat, Stage},
+    permits::Operation,
     placement::Occupancy,
     propose, ready_member, swapped, upgrades, vacancies, victims,
 };
@@ -44,7 +45,7 @@ pub fn kept<'a>(desired: &Desired, observed: &'a Observed) -> impl Iterator<Item
 /// Whether an instance runs a spare that is still syncing, which may take longer than its turn of an upgrade.
 pub(super) fn is_syncing(view: View<'_>, label: &NodeId) -> bool {
     // The upgrade may be the remedy for a release that the runtime cannot start.
-    !view.observed.is_refused
+    !view.observed.is_refused()
         && kept(view.desired, view.observed).any(|spare| {
             let syncs = matches!(
                 spare.stage,
@@ -63,9 +64,7 @@ pub(super) fn maintain(view: View<'_>, plan: &mut Plan) {
             plan.waiting.push(Waiting::SpareNotReady { node, why });
         }
     }
-    if let Some(until) = observed.spares.paused_until {
-        plan.look_at(until);
-    } else if is_calm(view) || mutant!(SpareBeforeValidator) {
+    if is_calm(view) || mutant!(SpareBeforeValidator) {
         replenish(view, plan);
         rebalance(view, plan);
     }
@@ -73,34 +72,25 @@ pub(super) fn maintain(view: View<'_>, plan: &mut Plan) {
 
 fn is_calm(view: View<'_>) -> bool {
     let observed = view.observed;
-    observed.no_contact.is_none()
-        && observed.recovering.is_none()
-        && observed.voting() >= observed.quorum_now()
+    observed.voting() >= observed.quorum_now()
         && (observed.owners.is_some() || !observed.seats.iter().any(is_victim))
         && !upgrades::has_turn(view)
 }
 
 fn replenish(view: View<'_>, plan: &mut Plan) {
     let View {
-        desired,
-        observed,
-        now,
+        desired, observed, ..
     } = view;
     let (there, wanted) = (observed.candidates.len(), observed.rules.spare_nodes);
     // With fewer candidates than the seats need, this plan adds those, and the next one the spares.
     let Some(have) = there.checked_sub(for_seats(desired, observed)) else {
         return;
     };
-    if have >= wanted || observed.is_refused {
-        return;
-    }
-    if let Some(at) = observed.spawn_not_before.filter(|at| *at > now) {
-        plan.look_at(at);
-        plan.waiting.push(Waiting::SpawnPause);
+    if have >= wanted || !view.may(Operation::AddSpare, plan) {
         return;
     }
     let missing = wanted - have;
-    let room = observed.rules.max_living().saturating_sub(observed.living);
+    let room = observed.room(false);
     let disk_room = observed.spares.disk_room.unwrap_or(missing);
     if disk_room < missing {
         let missing = missing - disk_room;
@@ -126,7 +116,8 @@ fn rebalance(view: View<'_>, plan: &mut Plan) {
     } = view;
     let votes = |seat: &Seat| seat.lately && seat.condition == Condition::Live;
     let is_at_rest = observed.pending.is_none()
-        && observed.owners.is_none()
+        // Any record would void the approvals of a proposal.
+        && observed.owners.as_ref().is_none_or(|owners| !owners.awaits_approval)
         && observed.rollout.is_none()
         && plan
             .actions
@@ -138,36 +129,48 @@ fn rebalance(view: View<'_>, plan: &mut Plan) {
         return;
     }
     let occupancy = Occupancy::of(&observed.seats, observed.quorum, desired.validators);
-    let mut spares = kept(desired, observed);
+    // Hand-started nodes are never removed, so they stand by whatever `SPARE_NODES` says.
+    let by_hand = observed
+        .candidates
+        .iter()
+        .filter(|one| one.instance.is_none());
+    let mut spares = kept(desired, observed).chain(by_hand);
     let found = spares.find_map(|spare| {
         let newcomer = ready_member(spare)?;
         Some((displaced_by(spare, observed, &occupancy)?, newcomer))
     });
-    if let Some((seat, newcomer)) = found {
+    if let Some((seat, newcomer)) = found
+        && view.may(Operation::Rebalance, plan)
+    {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
         let members = swapped(observed, seat, newcomer);
         propose(observed, members, SeatChange::Moved { node, by }, plan);
     }
 }
 
-/// Returns the validator whose seat is better off with this spare: in the fullest zone, a follower, the newest. Nodes that others
-/// run are left alone, and an archive gives way only to another archive.
+/// Returns the validator whose seat is better off with this spare: in the fullest zone, a managed one, a follower, the newest.
+/// An archive gives way only to another archive.
 fn displaced_by<'a>(
     spare: &Candidate,
     observed: &'a Observed,
     occupancy: &Occupancy<'_>,
 ) -> Option<&'a Seat> {
-    let to = spare.zone.as_ref().filter(|_| spare.instance.is_some())?;
+    let to = spare.zone.as_ref()?;
     let archives = &observed.spares.archives;
     let gives_way = |seat: &&Seat| {
         let is_relieved = |from| occupancy.is_relieved(from, to) || mutant!(MovedInVain);
-        seat.instance.is_some()
+        observed.may_take(spare, seat)
             && seat.zone.as_ref().is_some_and(is_relieved)
             && (archives.contains(&spare.label) || !archives.contains(&seat.member.node_id))
     };
     let seats = observed.seats.iter().filter(gives_way);
     seats.max_by_key(|seat| {
         let neighbours = occupancy.staying(seat.zone.as_ref());
-        (neighbours, !seat.leads, seat.number)
+        (
+            neighbours,
+            seat.instance.is_some(),
+            !seat.leads,
+            seat.number,
+        )
     })
 }

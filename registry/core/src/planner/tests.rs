@@ -311,7 +311,7 @@ fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
     (place.origin, place.member) = (Origin::Registry, false);
     place.useless = Some(Removal::Silent);
     for keeps_volumes in [true, false] {
-        observed.keeps_volumes = keeps_volumes;
+        observed.brakes = Vec::from_iter(keeps_volumes.then_some(Brake::FirstBlock));
         let plan = plan(&world.desired(), &observed, world.now);
         let removes = |action: &Action| matches!(action, Action::Remove { .. });
         assert_eq!(plan.actions.iter().any(removes), !keeps_volumes, "{plan:?}");

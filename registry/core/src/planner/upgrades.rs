@@ -13,6 +13,7 @@ use axolotl_common::NodeId;
 use super::{
     View, failed,
     observed::{NEWS_GRACE, Place, Rollout, Seat, Turn, TurnStage},
+    permits::Operation,
     spares,
 };
 use crate::{
@@ -118,12 +119,10 @@ fn hold(view: View<'_>, rollout: &Rollout, place: &Place, plan: &Plan) -> Option
         // It did not vote with its release, and goes back.
         return None;
     }
-    let hands_off = observed.hands_off_until.filter(|until| *until > view.now);
     // A node without a seat may ignore that it is to stop, and the order is repeated for ever.
     let changes = |action: &Action| !matches!(action, Action::Probe | Action::Dismiss(_));
     let is_busy = observed.pending.is_some()
-        || observed.recovering.is_some()
-        || hands_off.is_some()
+        || !view.permits.allows(Operation::Upgrade)
         || spares::is_syncing(view, &place.label)
         || plan.actions.iter().any(changes);
     if is_busy && !mutant!(UpgradeBesideChange) {

@@ -76,11 +76,40 @@ pub(super) fn prospect(
         })
         .map(|s| s.author)
         .collect();
-    let (members, living, staying) = new_set(seen, old, &sealed, reached)?;
     let enough_old = match intent.forced {
         true => 1,
         false => fewest_survivors(old),
     };
+    let (members, living) = successors(seen, old, &sealed, reached, enough_old)?;
+    let survivors = finding.survivors.len();
+    let arithmetic = Arithmetic {
+        epoch: finding.governing,
+        validators: governing.len(),
+        quorum: governing.quorum(),
+        survivors,
+        shared: condition_margin(survivors, governing) + 1,
+        margin: finding.margin,
+        new_validators: members.len(),
+        new_voting: living,
+        new_quorum: old.rule().quorum(members.len()),
+    };
+    Ok(Prospect {
+        authors: used.iter().map(|s| s.author).collect(),
+        finding,
+        members,
+        arithmetic,
+    })
+}
+
+/// Returns the new set and how many of its members vote at once, if those are a quorum and include `enough_old` old members.
+pub(super) fn successors(
+    seen: &Seen<'_>,
+    old: &ValidatorSet,
+    sealed: &BTreeSet<PublicKey>,
+    reached: &Reached,
+    enough_old: usize,
+) -> Result<(Vec<Member>, usize), Lack> {
+    let (members, living, staying) = new_set(seen, old, sealed, reached)?;
     if staying < enough_old {
         return Err(Lack::Acknowledgements {
             reachable: staying,
@@ -95,24 +124,7 @@ pub(super) fn prospect(
             quorum,
         });
     }
-    let survivors = finding.survivors.len();
-    let arithmetic = Arithmetic {
-        epoch: finding.governing,
-        validators: governing.len(),
-        quorum: governing.quorum(),
-        survivors,
-        shared: condition_margin(survivors, governing) + 1,
-        margin: finding.margin,
-        new_validators: members.len(),
-        new_voting: living,
-        new_quorum: quorum,
-    };
-    Ok(Prospect {
-        authors: used.iter().map(|s| s.author).collect(),
-        finding,
-        members,
-        arithmetic,
-    })
+    Ok((members, living))
 }
 
 /// Judges the statements, without those whose chain or block no reachable node could serve.

@@ -13,6 +13,7 @@ use axolotl_common::{
 use super::{
     Change, Epochs, MEET_AGAIN, REPORT_SHOWN, Seen, Step,
     answers::{AnswerFault, Answers},
+    draft::{self, Reached},
     lease::Lease,
     report::Summary,
     shown::Shown,
@@ -226,6 +227,10 @@ impl Recovery {
             Some(locked) => self.advance_locked(seen, locked, now),
             None => self.advance(seen, now),
         };
+        // Until the validators have had the time to report, whatever seems to be missing may be there.
+        if seen.awaits_heartbeats && self.lost_since.is_some() && !self.is_open() {
+            self.show(seen, RecoveryPhase::Probing, &Summary::AwaitingHeartbeats);
+        }
         let due = match step {
             Step::Write { .. } => return step,
             Step::Send(orders) => orders,
@@ -508,6 +513,23 @@ impl Recovery {
             take_over: false,
         };
         self.open(intent, start, Opening::QuorumLost)
+    }
+
+    /// Returns what would keep an automatic recovery from completing, if every reachable validator sealed. It changes nothing, so
+    /// `seen` may be hypothetical.
+    pub fn rehearse(&self, seen: &Seen<'_>) -> Option<Summary> {
+        let (set, start) = seen.epochs.governing().zip(self.start())?;
+        let reachable = seen.nodes.iter().filter(|(_, facts)| facts.is_reachable());
+        let reached: Reached = reachable.map(|(key, _)| *key).collect();
+        let lacking = || {
+            let lack =
+                draft::successors(seen, set, &reached, &reached, fewest_survivors(set)).err()?;
+            let vetoes = Vec::new();
+            (!mutant!(SparesNotCounted)).then_some(Summary::Lacking { lack, vetoes })
+        };
+        self.too_few(seen, set)
+            .or_else(|| self.is_unmet(set, start))
+            .or_else(lacking)
     }
 
     /// Returns who is missing before a recovery can proceed.

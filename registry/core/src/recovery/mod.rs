@@ -158,6 +158,10 @@ pub struct Seen<'a> {
     pub exits_proven: bool,
     /// Whether validators that are being restarted would complete a quorum: then the probe goes on.
     pub awaits_restarts: bool,
+    /// Whether this process is too young to know that a quorum is missing. It changes only what is shown.
+    pub awaits_heartbeats: bool,
+    /// Whether more replacements will be ready without a person. It changes only what is shown.
+    pub expects_nodes: bool,
     /// Why the registry must not act at all: cut off, an older store, a shutdown.
     pub fence: Option<Fence>,
 }

@@ -33,6 +33,8 @@ fn object(f: &mut fmt::Formatter<'_>, objections: &[Objection]) -> fmt::Result {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Summary {
+    /// The registry has just started, and too few validators have reported.
+    AwaitingHeartbeats,
     /// A quorum has been missing for a moment.
     QuorumMissing,
     /// A quorum answers, and no block comes.
@@ -119,6 +121,7 @@ pub enum Summary {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::AwaitingHeartbeats => f.write_str("the registry has just started, and is waiting for heartbeats"),
             Self::QuorumMissing => f.write_str(
                 "quorum lost; restarting crashed nodes and preparing replacements",
             ),
@@ -348,6 +351,8 @@ impl fmt::Display for Lack {
 pub enum Advice {
     /// Bring validators back, or accept a loss.
     BringBack,
+    /// Bring validators back, or provide replacements.
+    AddNodes,
     /// Make sure that only one registry is left.
     OneRegistry,
     /// Keep the evidence.
@@ -361,6 +366,10 @@ impl fmt::Display for Advice {
                 "start the missing validators with their data: `axolotl registry nodes start NODE`, or on their own \
                  machines; as a last resort, POST /recover {\"epoch\":…,\"accept_data_loss\":true} continues without \
                  them, and may lose final blocks"
+            }
+            Self::AddNodes => {
+                "start the missing validators with their data, or start more nodes and approve them (on a chain with owners: \
+                 endorse them); `plan` in GET /status says why the registry adds none"
             }
             Self::OneRegistry => {
                 "stop the other registry if there is one, or start this one on the newest store; if that is lost for \

@@ -106,6 +106,13 @@ impl Recovery {
             Some(Objection { node, why })
         });
         let vetoes = vetoes.collect();
-        self.show(seen, phase, &Summary::Lacking { lack, vetoes });
+        let lacks_nodes = matches!(lack, Lack::Replacements { .. } | Lack::Voting { .. });
+        let why = Summary::Lacking { lack, vetoes };
+        if lacks_nodes && !seen.expects_nodes {
+            self.show(seen, RecoveryPhase::Waiting, &why);
+            self.advise(Advice::AddNodes);
+        } else {
+            self.show(seen, phase, &why);
+        }
     }
 }

@@ -69,11 +69,19 @@ impl NodeRecord {
             instance: Some(member.node_id.clone()),
             standing: Standing::Undecided,
             leaving: None,
+            requested_label: None,
             archive: false,
             full_copy: false,
             full_copy_bytes: 0,
             growth: None,
         }
+    }
+
+    /// Returns the host of each address.
+    pub fn hosts(&self) -> impl Iterator<Item = String> {
+        self.addresses
+            .iter()
+            .filter_map(|address| Some(parse_address(address)?.0))
     }
 
     /// Returns the full libp2p addresses, with `/p2p/…`.
@@ -158,6 +166,10 @@ pub struct NodeRecord {
     /// Set when the operator removes the node from the validators, and then stops it.
     #[serde(default)]
     pub leaving: Option<Leaving>,
+    /// The label that the node first asked for, if an earlier key had it: its machine was rebuilt, or its key rotated. It confers
+    /// no right.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_label: Option<NodeId>,
     /// Whether the node last reported that it is an archive.
     #[serde(default)]
     pub archive: bool,
@@ -178,7 +190,8 @@ pub struct NodeRecord {
 pub enum Leaving {
     /// The node is stopped, and its data is kept.
     Drain,
-    /// The node is stopped and forgotten, with its data if a registry made it.
+    /// The node is stopped and forgotten, with its data if a registry made it. The record of any other node stays as a
+    /// tombstone, with its standing and its count of starts.
     Delete,
 }
 

@@ -37,6 +37,17 @@ pub enum Refusal {
         /// Label of the node.
         node: NodeId,
     },
+    /// The label belongs to a key that is down, and another key was started under it.
+    #[error(
+        "{node} is down; the node that was started with that label has a new key, and is registered as {now}. Check that it is \
+         yours, and approve {now}"
+    )]
+    EarlierKey {
+        /// Label of the earlier key.
+        node: NodeId,
+        /// Label of the new key.
+        now: NodeId,
+    },
     /// No token has this id.
     #[error("there is no token {id}; `axolotl registry tokens list` shows all tokens")]
     NoSuchToken {
@@ -349,7 +360,7 @@ pub enum Refusal {
     TooMany,
     /// The registry cannot start the node.
     #[error(
-        "{node} is not managed by this registry, or is being removed; start it where it was created, for example with `docker compose up -d`"
+        "{node} is not managed by this registry, or is being removed; start it where it was created, for example with `systemctl start axolotl-node` or `docker compose up -d`"
     )]
     NotStartable {
         /// Label of the node.

@@ -34,6 +34,8 @@ pub struct Rules {
     pub open_registration: bool,
     /// Whether other machines can call by plain HTTP although no operator has said that they are meant to.
     pub plain_http: bool,
+    /// Where the template in the settings differs from the genesis in the store.
+    pub template_differences: Option<String>,
     /// Keys that may become validators although the registry does not run their nodes.
     pub approved_keys: BTreeSet<PublicKey>,
     /// For how long the data of a replaced validator is kept.
@@ -71,6 +73,7 @@ impl Rules {
             trust: Trust::Crash,
             open_registration: false,
             plain_http: false,
+            template_differences: None,
             approved_keys: BTreeSet::new(),
             keep_replaced: Duration::from_secs(3_600),
             backups: BackupRules::DEFAULT,

@@ -6,11 +6,12 @@ use axolotl_common::{
     Fork, Height, NodeId, PublicKey, Versions,
     registry_api::{
         Coded, Event, NodeState, NodeStatus, Notice, ProposalFaultReport, ProposalFaults,
-        RecoveryStatus, ReplicaStatus, Role, SpareStatus, StatusResponse, UpgradeStatus,
+        Readiness, RecoveryStatus, ReplicaStatus, Role, SpareStatus, StatusResponse, UpgradeStatus,
+        ZonesStatus,
     },
 };
 
-use super::{discovery::first_address, params::params, zones};
+use super::{discovery::first_address, params::params};
 use crate::{
     Now,
     fleet::lifecycle::Managed,
@@ -56,6 +57,10 @@ pub(crate) struct Overview {
     pub decisions: Vec<Event>,
     /// A lost quorum, and the state of its recovery.
     pub recovery: Option<RecoveryStatus>,
+    /// Whether the chain heals.
+    pub(crate) readiness: Readiness,
+    /// What the loss of each zone means.
+    pub(crate) zones: Option<ZonesStatus>,
 }
 
 /// Formats a reason for people. For an unfit node, which its state already shows, that is the node's own
@@ -243,7 +248,6 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
     let present =
         |node: &&NodeStatus| !matches!(node.state, NodeState::Stopped | NodeState::Failed);
     let healthy_voters = healthy_voters(state, &nodes);
-    let votes = |node: &NodeStatus| node.is_healthy && node.symptom.is_none();
     let validators = state.membership.chain().map(|chain| &chain.validators);
     let quorum = validators.map_or_else(
         || axolotl_common::QuorumRule::default().quorum(state.genesis_size()),
@@ -291,7 +295,8 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         kept_data: expiry::kept_shown(state, now),
         observers,
         spares,
-        zones: zones::zones(state, |label| nodes.get(label).is_some_and(votes)),
+        readiness: overview.readiness,
+        zones: overview.zones,
         owners,
         upgrade: upgrade_shown(state),
         replicas: overview.replicas,

@@ -5,18 +5,21 @@ use std::fmt;
 use axolotl_common::{
     NodeId, QuorumRule, Zone,
     owners::OwnerName,
-    registry_api::{Notice, ReplicaStatus, ZoneLoss},
+    registry_api::{Notice, ZoneLoss},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::zones;
 use crate::{
     Now,
     observe::{fences, refusals, spares},
     recovery::Recovery,
     state::State,
-    types::{rules::Trust, text::names},
+    types::{
+        replicas::{ControlPlane, MemberHealth},
+        rules::Trust,
+        text::names,
+    },
 };
 
 /// A warning for the operator that does not keep the registry from working.
@@ -46,6 +49,20 @@ pub enum Warning {
         /// What the loss of the zone means.
         loss: ZoneLoss,
     },
+    /// The loss of one of several zones would need an operator.
+    ZoneAtRisk {
+        /// The zone; `None`: the validators that name none, and may share it.
+        zone: Option<Zone>,
+        /// Why the chain would not recover by itself.
+        why: Notice,
+    },
+    /// A member of etcd is down.
+    StoreDegraded {
+        /// Its name in etcd.
+        member: String,
+        /// Why it counts as down.
+        cause: String,
+    },
     /// Fewer nodes than `SPARE_NODES` stand by, and the registry is not syncing the rest.
     SparesMissing {
         /// Nodes that could replace a validator now.
@@ -63,6 +80,11 @@ pub enum Warning {
         seats: usize,
         /// All seats.
         n: usize,
+    },
+    /// The template in the settings is not the one that the chain was formed from.
+    TemplateIgnored {
+        /// The fields that differ.
+        differences: String,
     },
     /// The operator stopped everything.
     ShutDown,
@@ -111,6 +133,23 @@ impl fmt::Display for Warning {
                  SIGKILL or `kubectl delete pod`, or restart the chain with `axolotl down` and `up`",
                 names(nodes, ", ")
             ),
+            Self::ZoneAtRisk { zone, why } => {
+                match zone {
+                    Some(zone) => write!(f, "if zone {zone} fails")?,
+                    None => f.write_str("if the validators without a zone fail together")?,
+                }
+                write!(f, ", the chain halts until an operator steps in ({why}); see docs/readiness.md")
+            }
+            Self::StoreDegraded { member, cause } => write!(
+                f,
+                "etcd member {member} is down ({cause}), and healing stops if etcd loses its quorum; start the member, or \
+                 replace it (docs/replicas.md)"
+            ),
+            Self::TemplateIgnored { differences } => write!(
+                f,
+                "GENESIS_TEMPLATE_FILE has no effect: this chain was created from a different genesis ({differences}); unset it, \
+                 or start a new chain in another directory"
+            ),
             Self::NoStandby => f.write_str(
                 "no standby replica is running, so nothing takes over if this registry fails; start another one with the same STORE_URL",
             ),
@@ -145,7 +184,7 @@ impl fmt::Display for Warning {
                         "the chain halts until the registry has recovered the quorum"
                     }
                     ZoneLoss::Stop => {
-                        "the chain halts until the zone is back, or an operator accepts data loss"
+                        "the chain halts until the zone is back, or an operator steps in"
                     }
                 })?;
                 match n - quorum {
@@ -183,8 +222,8 @@ pub(crate) struct ShellReports {
     pub(crate) delivery_failure: Option<String>,
     /// Running nodes that were started with other settings than the current ones.
     pub(crate) stale_nodes: Vec<NodeId>,
-    /// The replicas that are alive; none without a shared store.
-    pub(crate) replicas: Vec<ReplicaStatus>,
+    /// The replicas and their store.
+    pub(crate) control: ControlPlane,
 }
 
 impl ShellReports {
@@ -193,8 +232,23 @@ impl ShellReports {
         let (cause, nodes) = (self.delivery_failure.clone(), self.stale_nodes.clone());
         let undelivered = cause.map(|cause| Warning::AlertsUndelivered { cause });
         let stale = (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes });
-        let alone = (self.replicas.len() == 1).then_some(Warning::NoStandby);
-        undelivered.into_iter().chain(stale).chain(alone)
+        let alone = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
+        let down = self
+            .control
+            .store
+            .iter()
+            .filter_map(|member| match &member.health {
+                MemberHealth::Down { cause } => Some(Warning::StoreDegraded {
+                    member: member.name.clone(),
+                    cause: cause.clone(),
+                }),
+                MemberHealth::Up | MemberHealth::Unknown => None,
+            });
+        undelivered
+            .into_iter()
+            .chain(stale)
+            .chain(alone)
+            .chain(down)
     }
 }
 
@@ -245,7 +299,11 @@ pub(crate) fn warnings(state: &State) -> Vec<Warning> {
         open.then_some(Warning::OpenRegistration),
         state.rules.plain_http.then_some(Warning::PlainHttp),
         trust_warning(state),
-        zone_warning(state),
+        state
+            .rules
+            .template_differences
+            .clone()
+            .map(|differences| Warning::TemplateIgnored { differences }),
         state.fleet.is_shut_down().then_some(Warning::ShutDown),
     ];
     let warnings = warnings.into_iter().flatten();
@@ -278,24 +336,5 @@ pub(crate) fn spare_warning(state: &State, now: Now) -> Option<Warning> {
         ready,
         wanted,
         managed,
-    })
-}
-
-/// Returns a warning about the fullest zone, if the chain stands still without it although all others vote. A single
-/// zone is no choice of a place.
-pub(crate) fn zone_warning(state: &State) -> Option<Warning> {
-    let found = zones::zones(state, |_| true)?;
-    let fullest = found.zones.iter().min_by_key(|zone| zone.left)?;
-    let n = fullest.left + fullest.validators.len();
-    let warns = found.zones.len() > 1 && fullest.loss != ZoneLoss::Replacement;
-    warns.then(|| Warning::FullZone {
-        zone: fullest.zone.clone(),
-        validators: fullest.validators.len(),
-        n,
-        quorum: state
-            .membership
-            .chain()
-            .map_or(n, |chain| chain.validators.quorum()),
-        loss: fullest.loss,
     })
 }

@@ -85,6 +85,7 @@ fn status(failed: u64) -> StatusResponse {
         kept_data: Vec::new(),
         observers: ObserverStatus::default(),
         spares: SpareStatus::default(),
+        readiness: Default::default(),
         zones: None,
         upgrade: None,
         replicas: Vec::new(),
@@ -132,6 +133,18 @@ fn a_condition_is_one_alert_until_it_is_over() {
     assert_eq!(watch(&mut book, 40..45, 0), []);
     assert_eq!(watch(&mut book, 45..60, 1), []);
     assert_eq!(watch(&mut book, 60..100, 0), all(69, Resolved));
+}
+
+#[test]
+fn an_alert_of_an_earlier_process_is_not_repeated_and_is_resolved() {
+    let mut book = AlertBook::new(Severity::Warning);
+    book.resume(conditions(&status(1)).into_iter(), Now::from_secs(15));
+    // A new process takes that long to find out that the node is still down.
+    assert_eq!(watch(&mut book, 0..15, 0), []);
+    assert_eq!(watch(&mut book, 15..60, 1), []);
+    let resolved =
+        ["margin_used_up", "node_failed"].map(|code| (69, AlertStatus::Resolved, code.to_owned()));
+    assert_eq!(watch(&mut book, 60..100, 0), resolved);
 }
 
 #[test]

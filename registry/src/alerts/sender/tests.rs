@@ -63,6 +63,7 @@ async fn sent(answers: &[StatusCode], alerts: Vec<Alert>) -> Vec<Value> {
         proxy: None,
         format: Format::Json,
         least: Severity::Info,
+        timer_divisor: 1,
     };
     let (queue, queued) = mpsc::channel(8);
     for alert in alerts {
@@ -138,6 +139,7 @@ async fn the_least_severe_is_dropped_when_too_many_wait() {
         proxy: None,
         format: Format::Json,
         least: Severity::Info,
+        timer_divisor: 1,
     });
     let (sender, metrics, mut waiting) = (sender.unwrap(), Metrics::new(), Vec::new());
     let critical = alert("quorum_lost", AlertStatus::Firing, Severity::Critical);
@@ -166,6 +168,7 @@ async fn an_error_does_not_show_the_address() {
         proxy: None,
         format: Format::Slack,
         least: Severity::Info,
+        timer_divisor: 1,
     });
     let error = sender.unwrap().post(Vec::new()).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");

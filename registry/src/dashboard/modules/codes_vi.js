@@ -19,6 +19,8 @@ export const codes = {
   gone_first: "phiếu của {node} không đến được các nút khác; {gone} được thay trước", swap_pause: "phiếu của {node} bị mất; nút tiếp theo được thay sau {minutes} phút",
   record: "kỷ nguyên {epoch} đã ký và chờ được đưa vào khối", raise: "{have} trên {wanted} validator mong muốn: sẽ thêm khi không còn nút hỏng",
   cut_off: "không nghe thấy validator nào dù chúng đang chạy: registry có vẻ bị cắt khỏi mạng nên không làm gì", shutting_down: "mọi thứ đang được dừng lại",
+  zone_at_risk: "nếu vùng {zone} hỏng, chuỗi đứng yên cho đến khi người vận hành can thiệp",
+  store_degraded: "thành viên etcd {member} không hoạt động: {cause}",
   full_zone: "{validators} trên {n} validator nằm trong vùng {zone}, mà cần {quorum} để quyết định một khối: nếu vùng này hỏng, chuỗi đứng yên",
   alerts_undelivered: "webhook không nhận cảnh báo: {cause}; hãy kiểm tra bằng axolotl registry alerts test",
   backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",

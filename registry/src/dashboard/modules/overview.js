@@ -177,6 +177,9 @@ export function showNotices(status, connection, since) {
   if (connection === "cut") notices.push({ key: "cut", kind: "bad", text: t("cut_notice", { time: since }) });
   if (connection === "locked") notices.push({ key: "locked", kind: "", text: t("locked_notice") });
   const ofRegistry = [...(status?.warnings ?? []), status?.forming].filter(Boolean);
+  // What blocks healing, unless a warning says it already.
+  const blocked = status?.readiness?.blocked.find((why) => ofRegistry.every((shown) => shown.code !== why.code));
+  if (blocked) notices.push({ key: "healing_blocked", kind: "bad", text: t("healing_blocked", { cause: explain(blocked) }) });
   ofRegistry.forEach((found, at) => {
     // One code may be raised for several nodes or owners.
     const repeats = ofRegistry.slice(0, at).filter((other) => other.code === found.code).length;

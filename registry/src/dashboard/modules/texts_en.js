@@ -46,6 +46,7 @@ export const texts = {
   starting: "starting", syncing: "syncing", healthy: "healthy", unreachable: "unreachable", failed: "failed", unfit: "unfit", sealed: "sealed", draining: "draining", stopped: "stopped",
   validator: "validator", learner: "learner", standby: "standby", observer: "observer",
   votes: "voting", does_not_vote: "not voting", leads: "leader", unreached: "cannot reach {nodes}",
+  healing_blocked: "Healing is blocked: {cause}",
   zone: "Zone {zone}", zone_unknown: "Zone unknown", zone_validators: "validators: {count}",
   loss_replacement: "if it fails, the chain keeps running", loss_recovery: "if it fails, the chain halts until it is recovered", loss_stop: "if it fails, the chain halts",
   network_picture: "{count} nodes around height {height}",

@@ -46,6 +46,7 @@ export const texts = {
   starting: "đang khởi động", syncing: "đang đồng bộ", healthy: "khỏe", unreachable: "không liên lạc được", failed: "hỏng", unfit: "không đủ điều kiện", sealed: "đã niêm phong", draining: "đang rút", stopped: "đã dừng",
   validator: "validator", learner: "đang học", standby: "dự phòng", observer: "quan sát",
   votes: "có bỏ phiếu", does_not_vote: "không bỏ phiếu", leads: "dẫn đầu", unreached: "không kết nối được với {nodes}",
+  healing_blocked: "Tự phục hồi đang bị chặn: {cause}",
   zone: "Vùng {zone}", zone_unknown: "Không rõ vùng", zone_validators: "validator: {count}",
   loss_replacement: "nếu hỏng, các khối vẫn tiếp tục", loss_recovery: "nếu hỏng, chuỗi đứng yên cho đến khi được khôi phục", loss_stop: "nếu hỏng, chuỗi dừng lại",
   network_picture: "{count} nút quanh độ cao {height}",

@@ -65,6 +65,8 @@ impl World {
             origin: Origin::Given,
             ended: match machine.contains_key(&node.number) {
                 true => None,
+                // A forecast is about nodes that vanish. After a crash the registry counts on a restart.
+                false if self.forecast.is_some() => Some(Exit::Clean),
                 false => Some(Exit::Crash(Crash::Signal { signal: 9 })),
             },
         });

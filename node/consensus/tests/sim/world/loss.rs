@@ -108,6 +108,10 @@ impl World {
                     self.lost.insert(node);
                 }
             }
+            LossFault::LoseAsForecast(nodes) => {
+                self.expect_forecast(&nodes);
+                return self.loss_fault(LossFault::Lose(nodes));
+            }
             LossFault::Return(node) => {
                 self.lost.remove(&node);
                 self.note_return(node);

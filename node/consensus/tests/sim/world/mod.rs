@@ -13,6 +13,7 @@ mod disruptions;
 mod effects;
 pub(crate) mod executors;
 mod fleet;
+mod forecasts;
 mod forks;
 mod late_calls;
 mod lives;
@@ -350,6 +351,8 @@ pub(crate) struct World {
     meter: Meter,
     phase: Phase,
     healed_at: Micros,
+    /// What the registry said that the last outage would cause.
+    forecast: Option<axolotl_common::registry_api::ZoneLoss>,
     healed: bool,
     goal: Option<Height>,
     trace: String,
@@ -412,6 +415,7 @@ impl World {
             meter: Meter::default(),
             phase: Phase::Faults,
             healed_at: 0,
+            forecast: None,
             healed: false,
             goal: None,
             trace: String::new(),

@@ -128,7 +128,8 @@ impl World {
                     match loss.expect {
                         Expect::Nothing => self.check_nothing_done()?,
                         Expect::Blocks if loss.forced => self.check_one_chain()?,
-                        _ => {}
+                        Expect::Blocks => self.check_forecast()?,
+                        Expect::Either => {}
                     }
                     self.log(format_args!("all return"));
                     self.whole()?;
@@ -184,6 +185,9 @@ impl World {
         }
         let shown = process.core.recovery().shown();
         let says = shown.is_some_and(|shown| {
+            if self.forecast.is_some() {
+                return shown.phase == RecoveryPhase::Waiting;
+            }
             match self.setup.owned {
                 // The survivors suffice, and their spares do not.
                 true => shown

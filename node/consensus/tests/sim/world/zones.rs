@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::Zone;
-use axolotl_registry_core::instance::{Machine, SpawnSpec};
+use axolotl_registry_core::{
+    instance::{Machine, SpawnSpec},
+    readiness::Outage,
+};
 
 use super::World;
 use crate::sim::{invariants::Violation, ledger::number_of, machine::zone};
@@ -37,6 +40,7 @@ impl World {
 
     pub(super) fn lose_zone(&mut self, number: usize) {
         let lost = zone(number);
+        self.forecast(Outage::Zone(Some(&lost)));
         let zones = &self.machine.zones;
         let hosted = self.machine.hosted.keys().copied();
         let there: Vec<usize> = hosted
@@ -55,6 +59,7 @@ impl World {
         let Some(dark) = self.machine.dark.take() else {
             return Ok(());
         };
+        self.check_forecast()?;
         let sets = self.nodes.iter().map(|node| &node.disk.chain.set);
         let set = sets.max_by_key(|set| set.epoch());
         let set = set.expect("there are nodes");

@@ -409,7 +409,12 @@ fn a_removed_node_that_this_process_never_heard_may_hold_every_block() {
     let learner = NodeId::numbered(5);
     let node = state.nodes.all_mut().get_mut(&learner).unwrap();
     node.record.instance = Some(learner.clone());
-    let keeps = |state: &State| snapshot::observe(state, AT, None).keeps_volumes;
+    let keeps = |state: &State| {
+        snapshot::observe(state, AT, None)
+            .brakes
+            .iter()
+            .any(|brake| brake.refuses(crate::planner::permits::Operation::Remove))
+    };
     assert!(keeps(&state), "nobody has reported how long the chain is");
     for i in 1..=4 {
         beat(&mut state, AT, i, 100);

@@ -104,13 +104,29 @@ fn spares_are_added_when_nothing_is_in_the_way() {
         ("a small disk", |o| o.spares.disk_room = Some(1), 1),
         ("a full disk", |o| o.spares.disk_room = Some(0), 0),
         ("another node", |o| o.living += 1, 1),
-        ("a refusal", |o| o.is_refused = true, 0),
+        (
+            "a refusal",
+            |o| {
+                o.brakes.push(Brake::CannotHeal {
+                    fault: Default::default(),
+                });
+            },
+            0,
+        ),
         ("no runtime", |o| o.runs_nodes = false, 0),
-        ("a back-off", |o| o.spawn_not_before = Some(Now::MAX), 0),
-        ("a pause", |o| o.spares.paused_until = Some(Now::MAX), 0),
+        (
+            "a back-off",
+            |o| o.brakes.push(Brake::SpawnPause { until: Now::MAX }),
+            0,
+        ),
+        (
+            "a pause",
+            |o| o.brakes.push(Brake::SpareMayReturn { until: Now::MAX }),
+            0,
+        ),
         (
             "no contact",
-            |o| o.no_contact = Some(Waiting::Contact { have: 0, needed: 2 }),
+            |o| o.brakes.push(Brake::Contact { have: 0, needed: 2 }),
             0,
         ),
     ];
@@ -131,7 +147,9 @@ fn a_stopped_spare_may_return_before_it_is_replaced() {
     let replaced = [spawn(0, 1), Action::Remove { label, why }];
     assert_eq!(actions(&world, &observed), replaced);
     let until = Some(world.now + STOP_GRACE);
-    observed.spares.paused_until = until;
+    observed
+        .brakes
+        .extend(until.map(|until| Brake::SpareMayReturn { until }));
     let planned = plan(&world.desired(), &observed, world.now);
     assert_eq!((planned.actions, planned.next), (vec![], until));
 }

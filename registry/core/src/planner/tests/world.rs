@@ -297,7 +297,9 @@ impl World {
             unapproved: Vec::new(),
             rules: self.rules.clone(),
             runs_nodes: true,
-            fence: None,
+            brakes: Vec::from_iter(self.last_stop.map(|at| Brake::GracePeriod {
+                until: at + STOP_GRACE,
+            })),
             forming: None,
             quorum: rule,
             seats,
@@ -312,19 +314,13 @@ impl World {
             places: places.collect(),
             dismissed: Vec::new(),
             serving: Vec::new(),
-            hands_off_until: self.last_stop.map(|at| at + STOP_GRACE),
             living: self
                 .nodes
                 .values()
                 .filter(|node| !matches!(node.life, Life::Stopped { .. }))
                 .count(),
-            keeps_volumes: false,
-            is_refused: false,
-            only_starts: false,
             kept: Vec::new(),
-            no_contact: None,
             silent: None,
-            spawn_not_before: None,
             observers: ObserverFleet::default(),
             spares: SpareLimits::default(),
             rollout: None,

@@ -218,6 +218,8 @@ impl World {
             endorsements: crate::endorsements::Endorsements::default(),
             exits_proven: false,
             awaits_restarts: false,
+            awaits_heartbeats: false,
+            expects_nodes: true,
             fence: None,
         }
     }

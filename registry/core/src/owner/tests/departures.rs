@@ -1,0 +1,118 @@
+//! Hand-started nodes that are drained, removed or rebuilt.
+
+use axolotl_common::registry_api::{Directive, NodeState};
+
+use super::{
+    cluster::disk,
+    hand_started::{Site, label},
+    *,
+};
+
+/// Four validators, and node5 as a spare.
+fn five(disk: &mut Disk) -> Site<'_> {
+    Site::start(disk, Rules::for_validators(4), &[1, 2, 3, 4, 5])
+}
+
+fn state_of(site: &mut Site<'_>, node: u8) -> Option<NodeState> {
+    site.status().nodes.get(&label(node)).map(|node| node.state)
+}
+
+fn fail(site: &mut Site<'_>, node: u8) {
+    site.running.remove(&node);
+    site.pass(20);
+}
+
+#[test]
+fn a_removed_node_leaves_the_status_and_keeps_its_standing() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    fail(&mut site, 5);
+    assert_eq!(state_of(&mut site, 5), Some(NodeState::Failed));
+    site.input(|core, at| core.leave(at, &label(5), Leaving::Delete))
+        .unwrap();
+    assert_eq!(state_of(&mut site, 5), None);
+    assert!(
+        site.input(|core, at| core.decide(at, &label(5), Standing::Approved))
+            .is_err()
+    );
+    site.input(|core, at| core.decide(at, &label(5), Standing::Revoked))
+        .unwrap();
+
+    let mut site = site.restart_registry();
+    assert_eq!(state_of(&mut site, 5), None);
+    site.pass(5);
+    assert!(
+        site.register(5, 5, 5, 1).is_err(),
+        "a copy of its disk is refused"
+    );
+    site.register(5, 5, 5, 2).unwrap();
+    assert!(!site.status().nodes[&label(5)].approved);
+}
+
+#[test]
+fn a_removed_validator_is_shown_while_it_has_its_seat() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    site.input(|core, at| core.leave(at, &label(4), Leaving::Delete))
+        .unwrap();
+    fail(&mut site, 4);
+    assert_eq!(state_of(&mut site, 4), Some(NodeState::Failed));
+    site.register(4, 4, 4, 2).unwrap();
+    let is_leaving = |site: &mut Site<'_>| {
+        site.status()
+            .plan
+            .iter()
+            .any(|step| step.code == "departure")
+    };
+    assert!(is_leaving(&mut site), "a restart cancels nothing");
+    site.input(|core, at| core.decide(at, &label(4), Standing::Approved))
+        .unwrap();
+    assert!(!is_leaving(&mut site));
+}
+
+#[test]
+fn a_drained_node_is_stopped_and_returns_with_its_next_start() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    site.input(|core, at| core.leave(at, &label(5), Leaving::Drain))
+        .unwrap();
+    site.input(|core, at| core.begin(at, Action::Dismiss(label(5))));
+    fail(&mut site, 5);
+    assert_eq!(state_of(&mut site, 5), Some(NodeState::Stopped));
+    site.register(5, 5, 5, 2).unwrap();
+    assert!(
+        !site
+            .connect(5)
+            .iter()
+            .any(|order| matches!(order, Directive::Stop { .. }))
+    );
+    site.pass(10);
+    assert_eq!(site.status().spares.ready, 1);
+}
+
+#[test]
+fn a_rebuilt_node_needs_its_own_approval_and_then_retires_the_earlier_key() {
+    let mut disk = disk();
+    let mut site = five(&mut disk);
+    for (earlier, later) in [(5, 6), (6, 7)] {
+        fail(&mut site, earlier);
+        assert_eq!(site.register(later, 5, 5, 1).unwrap().node_id, label(later));
+        assert_eq!(
+            state_of(&mut site, earlier),
+            Some(NodeState::Failed),
+            "a stranger hides no failure"
+        );
+        let refused = site.input(|core, at| core.decide(at, &label(5), Standing::Approved));
+        assert_eq!(
+            refused.unwrap_err().to_string(),
+            Refusal::EarlierKey {
+                node: label(5),
+                now: label(later)
+            }
+            .to_string()
+        );
+        site.input(|core, at| core.decide(at, &label(later), Standing::Approved))
+            .unwrap();
+        assert_eq!(state_of(&mut site, earlier), None);
+    }
+}

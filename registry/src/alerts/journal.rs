@@ -1,0 +1,81 @@
+//! The conditions that the receiver may take for open. They are kept in the store, so that the next process, after a restart or a
+//! failover, resolves them and repeats only what was not delivered. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use super::book::{Alert, AlertStatus, REMEMBERED};
+
+/// The newest message about each condition, until its resolution is delivered.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Journal(Vec<Entry>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    alert: Alert,
+    delivered: bool,
+}
+
+impl Journal {
+    /// Records an alert that is about to be queued. When the journal is full, the oldest entry goes.
+    pub(super) fn queue(&mut self, alert: &Alert) {
+        if alert.status == AlertStatus::Event {
+            return;
+        }
+        self.0.retain(|entry| !alert.replaces(&entry.alert));
+        if self.0.len() >= REMEMBERED {
+            self.0.remove(0);
+        }
+        self.0.push(Entry {
+            alert: alert.clone(),
+            delivered: false,
+        });
+    }
+
+    /// Records that the receiver accepted an alert.
+    pub(super) fn deliver(&mut self, alert: &Alert) {
+        self.0.retain_mut(|entry| {
+            entry.delivered |= entry.alert == *alert;
+            !entry.delivered || entry.alert.status == AlertStatus::Firing
+        });
+    }
+
+    pub(super) fn firing(&self) -> impl Iterator<Item = Alert> {
+        let alerts = self.0.iter().map(|entry| &entry.alert);
+        alerts
+            .filter(|alert| alert.status == AlertStatus::Firing)
+            .cloned()
+    }
+
+    pub(super) fn undelivered(&self) -> Vec<Alert> {
+        let entries = self.0.iter().filter(|entry| !entry.delivered);
+        entries.map(|entry| entry.alert.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::book::Severity, *};
+
+    /// The first format, as the store holds it.
+    const STORED: &str = r#"[{"alert":{"status":"firing","severity":"warning","code":"no_standby","message":"alone"},"delivered":true}]"#;
+
+    #[test]
+    fn a_condition_is_kept_until_its_resolution_is_delivered() {
+        let firing = Alert::firing(Severity::Warning, "no_standby", "alone".to_owned());
+        let resolved = Alert {
+            status: AlertStatus::Resolved,
+            ..firing.clone()
+        };
+        let counts = |journal: &Journal| (journal.firing().count(), journal.undelivered().len());
+        let mut journal = Journal::default();
+        journal.queue(&firing);
+        assert_eq!(counts(&journal), (1, 1));
+        journal.deliver(&firing);
+        assert_eq!(journal, serde_json::from_str(STORED).unwrap());
+        journal.queue(&resolved);
+        journal.deliver(&firing);
+        assert_eq!(counts(&journal), (0, 1));
+        journal.deliver(&resolved);
+        assert_eq!(journal, Journal::default());
+    }
+}

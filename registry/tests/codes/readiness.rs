@@ -1,0 +1,56 @@
+//! Samples of what readiness says.
+
+use std::time::Duration;
+
+use axolotl_registry_core::planner::permits::Brake;
+
+use super::*;
+
+pub(super) fn brakes() -> Table {
+    let (fault, until) = (|text| Notice::new("failed", text), Duration::ZERO);
+    let samples = notices([
+        Brake::ShutDown,
+        Brake::RuntimeDown {
+            fault: fault("connection refused"),
+        },
+        Brake::SignerDown {
+            fault: fault("AUTHORITY_COMMAND timed out"),
+        },
+        Brake::NoRuntime,
+        Brake::Contact { have: 1, needed: 2 },
+        Brake::CannotHeal {
+            fault: fault("no such image"),
+        },
+        Brake::SpawnPause { until },
+        Brake::GracePeriod { until },
+        Brake::SpareMayReturn { until },
+        Brake::Recovering,
+        Brake::FirstBlock,
+    ]);
+    let about = "`readiness.refused` and `readiness.blocked` in `GET /status`, beside what keeps the registry from doing its job.";
+    Table {
+        others: &["unconfirmed", "fenced"],
+        ..table(
+            "Why an operation is refused",
+            about,
+            Brake::VARIANTS,
+            samples,
+        )
+    }
+}
+
+pub(super) fn risks() -> Table {
+    let samples = notices([
+        Risk::SeatsUnfilled { seats: 1 },
+        Risk::RegistryLost,
+        Risk::StoreQuorumLost,
+        Risk::RegistryZoneUnknown,
+        Risk::StoreZoneUnknown,
+        Risk::FullCopiesLost,
+    ]);
+    let about = "`reasons` of a zone and of `readiness.losses` in `GET /status`, beside refusals and the summaries of a recovery.";
+    Table {
+        others: &["refused", "recovery"],
+        ..table("What a failure would lack", about, Risk::VARIANTS, samples)
+    }
+}
