@@ -1,6 +1,7 @@
 //! `axolotl status`: shows the state of the network, as the registry sees it, and of its gateway.
 
 pub(crate) mod gateway;
+mod readiness;
 
 use std::{
     process::ExitCode,
@@ -13,9 +14,8 @@ use axolotl_client::{
     registry::{self, url_of},
     table::{self, Cell, plain},
 };
-use axolotl_common::{
-    NodeId, Zone,
-    registry_api::{NodeState, NodeStatus, Resources, Role, SpareStatus, StatusResponse, ZoneLoss},
+use axolotl_common::registry_api::{
+    NodeState, NodeStatus, Notice, Resources, Role, SpareStatus, StatusResponse,
 };
 use clap::Args;
 
@@ -29,10 +29,14 @@ pub struct StatusArgs {
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
-    /// Exit with 1 if the gateway is not ready, the quorum is lost, fewer nodes than the target are healthy, or a spare
-    /// is not ready.
+    /// Exit with 1 if the gateway is not ready, the quorum is lost, fewer nodes than the target are healthy, a spare
+    /// is not ready, or healing is off or blocked.
     #[arg(long)]
     check: bool,
+    /// With --check: also exit with 1 if an etcd member or the last standby replica is missing, or if the loss of one of several
+    /// zones would need an operator.
+    #[arg(long, requires = "check")]
+    strict: bool,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -55,6 +59,7 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     }
     let fetched = registry::get(&args.registry, "/status", args.timeout).await?;
     let mut value = fetched.json()?;
+    note_supervisor(&mut value)?;
     let gateway = match &args.gateway {
         Some(url) => Some(GatewayStatus::at(url, args.timeout).await?),
         None => GatewayStatus::of(&args.registry, &fetched.url, args.timeout).await?,
@@ -80,21 +85,46 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     }
     if args.check {
         let status = registry::read_status(value)?;
-        let is_whole = status.consensus_possible
-            && has_target_nodes(&status)
-            && status.spares.ready >= status.spares.target;
-        if !is_whole || gateway.is_some_and(|gateway| !gateway.is_ready()) {
+        let mut faults = readiness::faults(&status, args.strict);
+        faults.extend(
+            gateway
+                .filter(|gateway| !gateway.is_ready())
+                .map(|gateway| gateway.to_string()),
+        );
+        for fault in &faults {
+            output::note(&format!("check failed: {fault}"));
+        }
+        if !faults.is_empty() {
             return Ok(ExitCode::FAILURE);
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether as many nodes as the target are healthy, not counting the spares.
+/// Adds what only this machine can see: nothing would restart the registry.
+fn note_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
+    let known = registry::read_status(status.clone()).ok();
+    if let Some(home) = known.as_ref().and_then(crate::up::unsupervised_home)
+        && let Some(serde_json::Value::Array(blocked)) = status.pointer_mut("/readiness/blocked")
+    {
+        let text = format!(
+            "the supervisor is gone, so a crashed registry would stay down; run `axolotl up --detach --home {home}`"
+        );
+        blocked.push(serde_json::to_value(Notice::new("no_supervisor", text))?);
+    }
+    Ok(())
+}
+
+/// Whether as many nodes as the target are healthy, not counting spares and observers.
 pub(crate) fn has_target_nodes(status: &StatusResponse) -> bool {
     let nodes = status.nodes.values().filter(|node| node.is_healthy);
+    let observers = nodes
+        .clone()
+        .filter(|node| node.role == Role::Observer)
+        .count();
     let unseated = nodes.filter(|node| matches!(node.role, Role::Learner | Role::Standby));
-    status.healthy_nodes >= status.target_nodes + unseated.count().min(status.spares.target)
+    status.healthy_nodes
+        >= status.target_nodes + observers + unseated.count().min(status.spares.target)
 }
 
 /// Returns how many spares are ready, if any are desired.
@@ -153,7 +183,12 @@ pub(crate) fn render(
         &format!(
             "{} of {} nodes healthy; target {} (from {} to {})",
             status.healthy_nodes,
-            status.total_nodes,
+            status.total_nodes
+                + status
+                    .nodes
+                    .values()
+                    .filter(|node| node.state == NodeState::Failed)
+                    .count(),
             status.target_nodes,
             status.min_nodes,
             status.max_nodes
@@ -198,16 +233,7 @@ pub(crate) fn render(
         ),
     };
     line(&mut text, &colour.paint(&words, colours));
-    for zone in status.zones.iter().flat_map(|zones| &zones.zones) {
-        let name = zone.zone.as_ref().map_or("unknown", Zone::as_str);
-        let labels: Vec<&str> = zone.validators.iter().map(NodeId::as_str).collect();
-        let (colour, loss) = match zone.loss {
-            ZoneLoss::Replacement => (Colour::Green, "the chain stays available"),
-            ZoneLoss::Recovery => (Colour::Yellow, "the quorum is lost until it is recovered"),
-            ZoneLoss::Stop => (Colour::Red, "the chain stops"),
-        };
-        let loss = colour.paint(loss, colours);
-        let words = format!("Zone {name}: {}; if it fails, {loss}", labels.join(", "));
+    for words in readiness::lines(status, colours) {
         line(&mut text, &words);
     }
     for owner in &status.owners {
@@ -228,10 +254,17 @@ pub(crate) fn render(
             ),
         );
     }
-    if let Some(recovery) = &status.recovery {
+    if let Some(recovery) = status
+        .recovery
+        .as_ref()
+        .filter(|_| !status.awaits_heartbeats())
+    {
         let words = format!("{}: {}", recovery.phase.as_str(), recovery.summary);
         let words = Colour::Yellow.paint(&words, colours);
         line(&mut text, &format!("Recovery: {words}"));
+        if let Some(advice) = &recovery.advice {
+            line(&mut text, &format!("What to do: {advice}"));
+        }
     }
     if let Some(upgrade) = status.upgrade.as_ref().filter(|u| u.phase.is_shown()) {
         line(&mut text, &format!("Upgrade {upgrade}"));
@@ -318,7 +351,9 @@ fn disks(status: &StatusResponse) -> impl Iterator<Item = String> {
         .min();
     let first =
         first.map(|(seconds, node)| format!("First disk full in {} ({node})", time_left(seconds)));
-    let copies = nodes.iter().filter(|node| node.full_copy);
+    let copies = nodes.iter().filter(|node| {
+        node.full_copy && !matches!(node.state, NodeState::Failed | NodeState::Stopped)
+    });
     let copies: Vec<&str> = copies.map(|node| node.id.as_str()).collect();
     let copies = (!copies.is_empty()).then(|| format!("Full copies: {}", copies.join(", ")));
     first.into_iter().chain(copies)
@@ -384,6 +419,9 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
 /// Returns how many validators are healthy, when that is too few: all nodes may be healthy, for learners are
 /// nodes too.
 pub(super) fn too_few(status: &StatusResponse) -> String {
+    if status.awaits_heartbeats() {
+        return "unknown; the registry has just started, and is waiting for heartbeats".to_owned();
+    }
     let all = status.nodes.values();
     let validators: Vec<_> = all.filter(|node| node.role == Role::Validator).collect();
     let healthy = validators
@@ -480,7 +518,10 @@ fn seen(time: &str, now: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use axolotl_common::registry_api::{KeptDataStatus, Notice, RecoveryStatus};
+    use axolotl_common::{
+        NodeId,
+        registry_api::{KeptDataStatus, RecoveryStatus},
+    };
     use serde_json::{Value, json};
 
     fn node(number: u64, leader: bool) -> Value {
@@ -560,6 +601,8 @@ node10  -      -       -          -      -        -             -       -       
             let lines =
                 format!("\nFirst disk full in {shown} ({first})\nFull copies: node2, node10\n");
             assert!(text.contains(&lines), "{text}");
+            status.nodes.get_mut(&NodeId::numbered(2)).unwrap().state = NodeState::Failed;
+            assert_eq!(disks(&status).last().unwrap(), "Full copies: node10");
         }
     }
 

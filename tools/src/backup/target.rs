@@ -37,7 +37,7 @@ pub(super) enum TargetError {
     #[error(transparent)]
     File(#[from] FileError),
     #[error(
-        "{}: the disk is nearly full: {} are left, and a backup leaves {} free. Free some space, lower --keep, or use --state-only",
+        "{}: the disk is nearly full: {} are left, and a backup leaves {} free. Free some space, delete older backups there, or use --state-only. --keep N needs room for N + 1 backups, since it removes one only after the next is verified",
         path.display(), DecimalBytes(*free), DecimalBytes(*reserved)
     )]
     NoSpace {

@@ -44,6 +44,14 @@ use crate::{
 /// Name of the restart record in the staging directory.
 const RECORD: &str = "restart.json";
 
+/// What a restart leaves behind, and how to get it back.
+const NOT_RESTORED: &str = "warning: a snapshot holds the chain, but not the rest of the old site. Set again what you need:
+  settings, TLS and access tokens          --config FILE; without it, the ports are open to this machine's users
+  spares                                   axolotl up --spares N
+  observers                                axolotl registry scale --observers N
+  issued tokens and approvals              axolotl registry tokens create, and nodes approve
+  old state, traces and address history    add an archive observer (docs/backup.md)";
+
 /// Arguments of a restart from a snapshot.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Restart from a snapshot")]
@@ -169,6 +177,7 @@ impl NewSite<'_> {
             "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
             signed.record.base_height, signed.record.number
         ));
+        output::note(NOT_RESTORED);
         Ok(())
     }
 

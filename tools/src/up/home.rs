@@ -313,6 +313,8 @@ impl Home {
             "gateway.log.1",
             "supervisor.log",
             "supervisor.log.1",
+            super::template::COPY,
+            super::template::PIPED,
             REMEMBERED[0],
             REMEMBERED[1],
             REMEMBERED[2],

@@ -35,7 +35,10 @@ use axolotl_client::{
     output::{self, ColourArgs},
 };
 use axolotl_common::registry_api::MAX_SPARES;
-use axolotl_service::telemetry::{self, LogFormat};
+use axolotl_service::{
+    signals,
+    telemetry::{self, LogFormat},
+};
 use axolotl_settings::{self as settings, Plan};
 use clap::Args;
 use serde_json::json;
@@ -115,6 +118,9 @@ pub struct UpArgs {
     /// The settings of each role.
     #[arg(skip)]
     plan: Plan,
+    /// Whether a template was named, but no longer exists.
+    #[arg(skip)]
+    lost_template: bool,
 }
 
 impl UpArgs {
@@ -131,6 +137,18 @@ impl UpArgs {
         settings: &mut Settings,
         mut environment: Environment,
     ) -> anyhow::Result<()> {
+        // An empty setting means "none". An empty flag is a shell variable that was not set.
+        const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";
+        let has_setting = environment.contains_key(std::ffi::OsStr::new(TEMPLATE))
+            || settings
+                .sources
+                .get(settings::Role::Launcher, TEMPLATE)
+                .is_some();
+        anyhow::ensure!(
+            has_setting || self.genesis.as_ref().is_none_or(|file| !file.is_empty()),
+            "--genesis is empty; name a file, or omit the flag for a development chain"
+        );
+        template::locate(self, &mut settings.sources)?;
         self.timeout = self
             .timeout
             .saturating_add(template::loading_time(self.template()));
@@ -260,10 +278,12 @@ pub async fn run(
     };
     let begun = tokio::select! {
         biased;
-        begun = start::start(&home, &args, &settings.sources) => Some(begun?),
+        begun = start::start(&home, &args, &settings.sources) => Some(begun),
         () = signalled() => None,
     };
-    let Some(started) = begun else {
+    // Only a pipe leaves one.
+    let _ = std::fs::remove_file(home.join(template::PIPED));
+    let Some(started) = begun.transpose()? else {
         if home.description().is_some_and(|found| found.detached) {
             output::note(
                 "Interrupted. Services already started keep running; `axolotl down` stops them.",
@@ -327,13 +347,30 @@ async fn attend(home: &Home, args: &UpArgs, started: &Started) -> anyhow::Result
 pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
     telemetry::init(args.log_format.unwrap_or(LogFormat::Text), "", "info");
     let home = Home::new(args.home.home.as_deref())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let requested = signals::stop_requested()?;
     tokio::select! {
         biased;
-        _ = terminate.recv() => {}
+        () = requested => {}
         outcome = supervisor::run(&home, args.liveness.liveness_timeout) => outcome?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the home of this chain, if `up` runs it on this machine and its supervisor is gone.
+pub(crate) fn unsupervised_home(
+    status: &axolotl_common::registry_api::StatusResponse,
+) -> Option<String> {
+    let registries = members::all()
+        .into_iter()
+        .filter(|member| member.role == Role::Registry);
+    let paths =
+        registries.filter_map(|registry| registry.launch.option("--home", members::HOME_VARIABLE));
+    let mut homes = paths.filter_map(|path| Home::new(Some(path.as_ref())).ok());
+    let home = homes.find(|home| {
+        home.genesis()
+            .is_some_and(|genesis| Some(genesis.hash()) == status.genesis_hash)
+    })?;
+    (home.is_marked() && members::find(&home, Role::Supervisor).is_none()).then(|| home.quoted())
 }
 
 /// Stops a chain.

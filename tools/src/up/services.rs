@@ -19,7 +19,7 @@ use super::{
     home::{Description, Home},
     launch::Launch,
     members::{self, HOME_VARIABLE, Member, Role},
-    stop, supervisor,
+    stop, supervisor, template,
 };
 
 /// Interval at which a starting service is checked.
@@ -141,8 +141,8 @@ fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Re
     if let (None, Some(spares)) = (given, description.spares) {
         launch.set("SPARE_NODES", spares.to_string());
     }
-    match args.template() {
-        Some(file) => launch.set("GENESIS_TEMPLATE_FILE", std::path::absolute(file)?),
+    match Some(home.join(template::COPY)).filter(|copy| copy.exists()) {
+        Some(copy) => launch.set("GENESIS_TEMPLATE_FILE", copy),
         None => launch.unset("GENESIS_TEMPLATE_FILE"),
     }
     Ok(launch)

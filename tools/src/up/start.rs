@@ -5,6 +5,7 @@ use std::{fs, time::Instant};
 use anyhow::ensure;
 use axolotl_genesis::read_template;
 use axolotl_settings::Sources;
+use axolotl_storage::files::{copy_text, remove_if_there};
 
 use super::{
     UpArgs, advice,
@@ -124,6 +125,13 @@ pub(super) async fn start(
         }
     }
     home.describe(&description)?;
+    let copy = home.join(template::COPY);
+    if let Some(file) = args
+        .template()
+        .filter(|_| genesis.is_none() && registry.is_none())
+    {
+        copy_text(file, &copy)?;
+    }
     args.site.remember(sources)?;
     if registry.is_none() || gateway.is_none() {
         args.site.track_protection(&args.plan)?;
@@ -145,6 +153,7 @@ pub(super) async fn start(
     let services = Box::pin(services::ensure(home, args, &description)).await;
     if services.is_err() && running.is_empty() {
         stop::stop(home, true).await?;
+        remove_if_there(&copy)?;
         // No chain was started: the next start may choose another number of validators, or another genesis.
         if made.is_none() && !home.join("nodes").exists() {
             // The file stays as the mark that allows a wipe.
@@ -153,6 +162,11 @@ pub(super) async fn start(
     }
     let mut services = services?;
     let (status, url) = Box::pin(ready::wait(home, args, &mut services)).await?;
+    remove_if_there(&copy)?;
+    if genesis.is_none() && made.is_some() && args.template().is_some() {
+        // An earlier start may have formed the chain.
+        template::check(args, args.template(), home.genesis().as_ref())?;
+    }
     let is_new = |member: &members::Member| running.iter().all(|old| old.pid != member.pid);
     let chain = Chain {
         is_news: members::of(home).iter().any(is_new),

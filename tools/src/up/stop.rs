@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use axolotl_client::output;
+use axolotl_client::{output, registry};
 use rustix::process::Signal;
 use tokio::time::sleep;
 
@@ -20,6 +20,8 @@ use super::{
 
 /// A node takes 8 s at most to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for asking a replica about the others.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a process after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which processes are looked at.
@@ -41,7 +43,9 @@ pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         if !is_silent {
             output::note("Stopping the nodes …");
         }
-        if admin::post(registry, "/shutdown").await.is_err() {
+        if runs_shared_registry(home).await {
+            // It would pass the call on to the active replica, and end all healing.
+        } else if admin::post(registry, "/shutdown").await.is_err() {
             output::note("the registry did not shut its nodes down; they are stopped directly");
         } else if !gone(home, &[Role::Node], STOP_TIMEOUT).await {
             output::note("some nodes did not stop in time; they are stopped directly");
@@ -104,6 +108,25 @@ pub(super) async fn end(home: &Home, roles: &[Role]) {
     }
 }
 
+/// Whether the home's registry is a replica whose chain is not this home's to stop: it has no nodes here, or other replicas may
+/// be managing them.
+async fn runs_shared_registry(home: &Home) -> bool {
+    let Some(replica) = members::find(home, Role::Registry).filter(is_replica) else {
+        return false;
+    };
+    if members::find(home, Role::Node).is_none() {
+        return true;
+    }
+    let status = registry::status_json(&admin::reader(&replica), STATUS_TIMEOUT).await;
+    let status = status.and_then(registry::read_status);
+    !status.is_ok_and(|status| status.replicas.len() == 1)
+}
+
+/// Whether a registry's store is in etcd. A single registry refuses to start beside this file.
+fn is_replica(registry: &Member) -> bool {
+    registry.directory.join("store_witness.json").exists()
+}
+
 /// Stops a chain, removes it if `wipe`, and says what was done.
 ///
 /// # Errors
@@ -111,6 +134,20 @@ pub(super) async fn end(home: &Home, roles: &[Role]) {
 pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
     let lock = home.lock("stop")?;
     let path = home.path().display();
+    if runs_shared_registry(home).await {
+        end(home, &[Role::Supervisor]).await;
+        end(home, &[Role::Registry, Role::Gateway]).await;
+        output::print(
+            "Stopped this registry replica. The chain keeps running; `axolotl registry shutdown` on another replica stops its nodes.\n",
+        )?;
+        if !wipe {
+            return Ok(());
+        }
+        ensure!(
+            members::of(home).is_empty(),
+            "{path} holds running nodes, which other replicas may manage; nothing was removed"
+        );
+    }
     let stopped = stop(home, false).await;
     if stopped.inspect_err(|_| lock.iter().for_each(Lock::withdraw))? {
         output::print("Stopped; no process is left.\n")?;

@@ -1,18 +1,80 @@
-//! Checks the template that `up` was given before anything starts, so that its faults and warnings reach the terminal.
+//! Checks the template that `up` was given before anything starts, so that its faults and warnings reach the terminal. Services get a
+//! copy: a pipe cannot be read twice, and a file may be moved or edited.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, io::ErrorKind, os::unix::fs::FileTypeExt, path::Path, time::Duration};
 
 use anyhow::ensure;
-use axolotl_common::genesis::{Difference, GenesisDocument};
+use axolotl_client::output;
+use axolotl_common::genesis::{DEV_CHAIN_ID, Difference, GenesisDocument};
 use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
 use axolotl_ledger::{findings_in, standard_contracts};
-use axolotl_settings::Role;
-use axolotl_storage::genesis_file::is_large;
+use axolotl_settings::{Role, Sources};
+use axolotl_storage::{
+    files::{copy_text, create_private_dir},
+    genesis_file::is_large,
+};
 
-use super::UpArgs;
+use super::{UpArgs, docker};
+
+/// The template of a chain of processes, from its start until the registry has the genesis.
+pub(super) const COPY: &str = "genesis.forming";
+/// What was read from a pipe.
+pub(super) const PIPED: &str = "genesis.piped";
 
 /// Bytes of a large template that registry and validators read and store in a second, on two shared cores and with a margin.
 const BYTES_PER_SECOND: u64 = 256 << 10;
+
+/// Replaces a pipe by a file with its content, and drops a file that is gone if its chain exists.
+///
+/// # Errors
+/// When the pipe is empty, or cannot be copied.
+pub(super) fn locate(args: &mut UpArgs, sources: &mut Sources) -> anyhow::Result<()> {
+    let Some(file) = args
+        .genesis
+        .as_deref()
+        .filter(|file| !file.is_empty())
+        .map(Path::new)
+    else {
+        return Ok(());
+    };
+    match fs::metadata(file) {
+        // `/dev/stdin` may be a redirected file, but names another one in each process.
+        Ok(found)
+            if found.file_type().is_fifo() || (found.is_file() && file.starts_with("/dev")) =>
+        {
+            let directory = args.site.directory()?;
+            create_private_dir(&directory)?;
+            let copy = directory.join(PIPED);
+            copy_text(file, &copy)?;
+            if fs::metadata(&copy)?.len() == 0 {
+                fs::remove_file(&copy)?;
+                anyhow::bail!(
+                    "--genesis {}: it is empty; did the command that writes it fail?",
+                    file.display()
+                );
+            }
+            args.genesis = Some(copy.into());
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound && has_chain(args, sources)? => {
+            output::note(&format!(
+                "warning: {} is gone; the chain keeps the genesis that it was created with",
+                file.display()
+            ));
+            args.genesis = None;
+            args.lost_template = true;
+            sources.set("GENESIS_TEMPLATE_FILE", String::new());
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn has_chain(args: &UpArgs, sources: &Sources) -> anyhow::Result<bool> {
+    if args.site.docker {
+        return docker::start::has_chain(sources);
+    }
+    Ok(args.site.home()?.genesis().is_some())
+}
 
 /// Returns the time that a start may take longer because of the template's size.
 pub(super) fn loading_time(file: Option<&Path>) -> Duration {
@@ -31,6 +93,10 @@ pub(super) fn check(
     file: Option<&Path>,
     chain: Option<&GenesisDocument>,
 ) -> anyhow::Result<()> {
+    ensure!(
+        !args.lost_template || chain.is_none_or(|chain| chain.chain().id.0 != DEV_CHAIN_ID),
+        "the genesis file does not exist, and the chain here is a development chain; correct --genesis, or omit it"
+    );
     let contracts = args.plan.text(Role::Registry, "STANDARD_CONTRACTS");
     let wants_contracts =
         contracts.is_some_and(|wanted| wanted.trim().eq_ignore_ascii_case("true"));

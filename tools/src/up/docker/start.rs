@@ -43,6 +43,11 @@ const POLL: Duration = Duration::from_millis(200);
 /// Timeout of one request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Whether Docker holds the data of this chain.
+pub(in crate::up) fn has_chain(sources: &axolotl_settings::Sources) -> anyhow::Result<bool> {
+    Ok(Project::lock(sources)?.is_kept())
+}
+
 /// Starts the chain unless it runs, and prints how to reach it.
 pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Result<()> {
     let started = Instant::now();

@@ -60,7 +60,10 @@ pub(in crate::up) async fn run(
     }
     if wipe {
         let directory = site.directory()?;
-        for name in REMEMBERED.into_iter().chain(["docker-compose.yml"]) {
+        for name in REMEMBERED
+            .into_iter()
+            .chain(["docker-compose.yml", crate::up::template::PIPED])
+        {
             axolotl_storage::files::remove_if_there(&directory.join(name))?;
         }
         // They stay if anything else is in them.
