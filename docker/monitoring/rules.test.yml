@@ -511,3 +511,57 @@ tests:
               summary: The registry has no standby
               description: 'registry:9090 is the only replica'
               runbook: docs/runbooks.md#axolotlnostandbyregistry
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_healing_blocked{code="shut_down"}'
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: AxolotlHealingBlocked
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: AxolotlHealingBlocked
+        exp_alerts:
+          - exp_labels:
+              code: shut_down
+              severity: critical
+            exp_annotations:
+              summary: Healing is off, or waits for a person
+              description: 'shut_down: axolotl status shows the cause'
+              runbook: docs/runbooks.md#axolotlhealingblocked
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_warnings{code="zone_at_risk"}'
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: AxolotlZoneAtRisk
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: AxolotlZoneAtRisk
+        exp_alerts:
+          - exp_labels:
+              code: zone_at_risk
+              severity: warning
+            exp_annotations:
+              summary: The loss of one zone would need an operator
+              description: 'zone_at_risk: axolotl status shows the cause'
+              runbook: docs/runbooks.md#axolotlzoneatrisk
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_warnings{code="store_degraded"}'
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: AxolotlStoreDegraded
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: AxolotlStoreDegraded
+        exp_alerts:
+          - exp_labels:
+              code: store_degraded
+              severity: warning
+            exp_annotations:
+              summary: An etcd member is down
+              description: 'store_degraded: axolotl status shows the cause'
+              runbook: docs/runbooks.md#axolotlstoredegraded

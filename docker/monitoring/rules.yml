@@ -102,6 +102,36 @@ groups:
           summary: The registry cannot start or replace nodes
           description: "The runtime (processes or the Docker engine) is not responding"
           runbook: docs/runbooks.md#axolotlruntimeunreachable
+      - alert: AxolotlHealingBlocked
+        expr: >-
+          axolotl_registry_healing_blocked == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Healing is off, or waits for a person
+          description: "{{ $labels.code }}: axolotl status shows the cause"
+          runbook: docs/runbooks.md#axolotlhealingblocked
+      - alert: AxolotlZoneAtRisk
+        expr: >-
+          axolotl_registry_warnings{code="zone_at_risk"} == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The loss of one zone would need an operator
+          description: "{{ $labels.code }}: axolotl status shows the cause"
+          runbook: docs/runbooks.md#axolotlzoneatrisk
+      - alert: AxolotlStoreDegraded
+        expr: >-
+          axolotl_registry_warnings{code="store_degraded"} == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: An etcd member is down
+          description: "{{ $labels.code }}: axolotl status shows the cause"
+          runbook: docs/runbooks.md#axolotlstoredegraded
       - alert: AxolotlCannotHeal
         expr: >-
           axolotl_registry_warnings{code="cannot_heal"} == 1

@@ -12,11 +12,16 @@ pub struct Dice(u64);
 impl Dice {
     /// A generator whose seed is printed: 1, or a random one in a long run.
     pub fn new(test: &str) -> Self {
+        Self::with_default(test, 1)
+    }
+
+    /// As [`Self::new`], with another fixed seed.
+    pub fn with_default(test: &str, fixed: u64) -> Self {
         let given = std::env::var("AXOLOTL_SEED").ok();
         let seed = match given.and_then(|seed| seed.parse().ok()) {
             Some(seed) => seed,
             None if crate::soak() => u64::from_le_bytes(axolotl_common::crypto::random_bytes()),
-            None => 1,
+            None => fixed,
         };
         println!("{test}: AXOLOTL_SEED={seed}");
         Self(seed)
@@ -33,6 +38,16 @@ impl Dice {
     /// A number below `bound`, which is not 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
+    }
+
+    /// True once in so many times.
+    pub fn one_in(&mut self, times: u64) -> bool {
+        self.below(times) == 0
+    }
+
+    /// One of several things.
+    pub fn pick<T: Clone>(&mut self, things: &[T]) -> T {
+        things[self.below(things.len() as u64) as usize].clone()
     }
 
     /// A time up to `longest`.

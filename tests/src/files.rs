@@ -23,3 +23,12 @@ pub fn copy_tree(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::set_permissions(to, fs::metadata(from)?.permissions())?;
     Ok(())
 }
+
+/// Adds contracts to a genesis template until it exceeds 2 MiB, above which registry and nodes treat it as large.
+pub fn enlarge_template(template: &mut serde_json::Value) {
+    let contract =
+        serde_json::json!({"balance": "1", "code": format!("0x{}", "00".repeat(20_000))});
+    for number in 100..160 {
+        template["alloc"][format!("0x{number:1>40}")] = contract.clone();
+    }
+}

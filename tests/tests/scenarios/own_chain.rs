@@ -4,6 +4,7 @@ mod foreign_genesis;
 mod import;
 mod params;
 mod restore;
+mod routine;
 mod settings;
 mod spares;
 mod supervision;

@@ -351,6 +351,9 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
     let free = usize::try_from(disk_space.f_bavail * disk_space.f_frsize)?;
     fs::write(disk.0.join(".ballast"), vec![1; free - (200 << 10)])?;
     shell.refuses(&admin, "nearly full").await?;
+    shell
+        .refuses(&format!("{admin} --keep 1"), "delete older backups")
+        .await?;
     fs::remove_file(disk.0.join(".ballast"))?;
     ensure!(listed(&disk.0)? == kept);
     shell.0.wait_healthy(2, START).await?;

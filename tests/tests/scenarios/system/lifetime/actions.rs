@@ -1,0 +1,279 @@
+//! What operators do and suffer. Each action checks its own effect, and leaves no fault behind.
+
+use anyhow::ensure;
+use axolotl_common::registry_api::{NodeState, Role, StatusResponse};
+use axolotl_tests::{
+    dice::Dice,
+    processes::{self, Signal},
+};
+
+use super::{
+    deployment::{Deployment, VALIDATORS, registry_dir},
+    outages,
+    shell::Kind,
+    site::{REMOTE, Site, eventually, validators},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Action {
+    Restart(Kind),
+    Crash(Kind),
+    PowerCut,
+    Reboot,
+    LoseMachine,
+    LoseNodes,
+    RebuildNode,
+    RebuildEtcdMember,
+    Drain,
+    Remove,
+    Scale,
+    SetParameter,
+    Upgrade,
+    Backup,
+    MoveGenesis,
+    CommandTimesOut,
+}
+
+/// Returns the actions that a deployment allows; the more telling ones twice.
+pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
+    use Action::*;
+    let mut all = vec![
+        Restart(Kind::Registry),
+        Restart(Kind::Registry),
+        Restart(Kind::Gateway),
+        Crash(Kind::Registry),
+        PowerCut,
+        LoseNodes,
+        LoseNodes,
+        Scale,
+        SetParameter,
+        Upgrade,
+        Backup,
+        MoveGenesis,
+        CommandTimesOut,
+    ];
+    if !deployment.managed {
+        all.extend([
+            Restart(Kind::Node),
+            Crash(Kind::Node),
+            Reboot,
+            LoseMachine,
+            LoseMachine,
+            RebuildNode,
+        ]);
+    }
+    if !deployment.owners || deployment.spares() > 0 {
+        all.extend([Drain, Remove]);
+    }
+    if deployment.etcd {
+        all.extend([Restart(Kind::Etcd), Reboot, RebuildEtcdMember]);
+    }
+    all
+}
+
+pub(super) async fn perform(
+    site: &mut Site,
+    action: Action,
+    dice: &mut Dice,
+) -> anyhow::Result<()> {
+    match action {
+        Action::Restart(kind) => {
+            let unit = dice.pick(&site.all(kind));
+            site.units[unit].stop(&site.shell).await?;
+        }
+        Action::Crash(kind) => {
+            let unit = dice.pick(&site.all(kind));
+            site.units[unit].kill().await?;
+        }
+        Action::PowerCut => {
+            site.shell.note("kill -9 every process");
+            processes::kill_all_naming(site.shell.path());
+            for unit in &mut site.units {
+                unit.exited().await?;
+            }
+        }
+        Action::Reboot | Action::LoseMachine => {
+            let machine = dice.pick(&site.deployment.machines);
+            outages::lose_machine(site, machine, matches!(action, Action::Reboot)).await?;
+        }
+        Action::LoseNodes => {
+            let losses = outages::node_losses(&site.status().await?);
+            // The last one costs the quorum.
+            let from = dice.pick(&[0, losses.len() - 1]);
+            outages::lose_nodes(site, &dice.pick(&losses[from..])).await?;
+            if dice.one_in(2) && !site.deployment.managed {
+                outages::fail_over_with_open_alert(site).await?;
+            }
+        }
+        Action::RebuildNode => {
+            outages::rebuild_node(site, dice.pick(&site.all(Kind::Node))).await?;
+        }
+        Action::RebuildEtcdMember => {
+            outages::rebuild_etcd_member(site, dice.pick(&[0, 1, 2])).await?;
+        }
+        Action::Drain => take_out(site, "drain", dice).await?,
+        Action::Remove => take_out(site, "remove", dice).await?,
+        Action::Scale => scale(site, dice.pick(&[3, 5])).await?,
+        Action::SetParameter => set_gas_limit(site, 20_000_000 + dice.below(1_000_000)).await?,
+        Action::Upgrade => upgrade(site, dice.below(1_000_000)).await?,
+        Action::Backup => back_up(site, dice.pick(&site.all(Kind::Registry))).await?,
+        Action::MoveGenesis => {
+            let edit = r#"echo '{"config": {"chainId": 5}, "alloc": {}}' >chain.json"#;
+            site.shell
+                .run(dice.pick(&["rm -f chain.json", "echo '{' >chain.json", edit]))
+                .await?;
+        }
+        Action::CommandTimesOut => {
+            let active = site.active_registry().await?;
+            site.units[active].signal(Signal::STOP)?;
+            let line = site.command_at(active, &format!("scale {VALIDATORS}"));
+            site.shell.refused(&line, "may have taken effect").await?;
+            site.units[active].signal(Signal::CONT)?;
+        }
+    }
+    site.start_stopped()
+}
+
+/// Drains or removes a validator. A hand-started one returns with the next start of its service.
+async fn take_out(site: &mut Site, verb: &str, dice: &mut Dice) -> anyhow::Result<()> {
+    let status = site.status().await?;
+    let mut able = validators(&status);
+    able.retain(|node| {
+        status
+            .owners
+            .iter()
+            .all(|owner| owner.spares > 0 || Some(&owner.name) != node.owner.as_ref())
+    });
+    let node = dice.pick(&able);
+    site.operate(&format!("nodes {verb} {}", node.id)).await?;
+    if let Some(unit) = site.unit_of(node) {
+        site.units[unit].exited().await?;
+    }
+    let expected = (verb == "drain").then_some((NodeState::Stopped, false));
+    let shown = |status: &StatusResponse| {
+        status
+            .nodes
+            .get(&node.id)
+            .map(|node| (node.state, node.role == Role::Validator))
+    };
+    site.until(&format!("the {verb} to show"), |status| {
+        shown(status) == expected
+    })
+    .await?;
+    if site.deployment.managed && verb == "drain" {
+        site.operate(&format!("nodes remove {}", node.id)).await?;
+    }
+    Ok(())
+}
+
+/// Checks that a command is refused, and changes nothing.
+async fn refused(site: &Site, words: &str) -> anyhow::Result<()> {
+    let desired = |status: StatusResponse| {
+        (
+            status.target_nodes,
+            status.epoch,
+            status.params,
+            status.upgrade,
+            status.plan,
+        )
+    };
+    let before = desired(site.status().await?);
+    site.shell
+        .refused(&site.command_at(site.registry(), words), "")
+        .await?;
+    site.client.progresses().await?;
+    let after = desired(site.status().await?);
+    ensure!(
+        before == after,
+        "the refused `{words}` changed {before:?} to {after:?}"
+    );
+    Ok(())
+}
+
+async fn scale(site: &Site, target: usize) -> anyhow::Result<()> {
+    if site.deployment.owners {
+        return refused(site, &format!("scale {target}")).await;
+    }
+    refused(site, "scale 99").await?;
+    let most = if site.deployment.managed {
+        target
+    } else {
+        site.deployment.machines.len()
+    };
+    for target in [target.min(most), VALIDATORS] {
+        site.operate(&format!("scale {target}")).await?;
+        site.until(&format!("{target} validators"), |status| {
+            validators(status).len() == target
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+async fn set_gas_limit(site: &Site, limit: u64) -> anyhow::Result<()> {
+    refused(site, "params set gas-limit=1").await?;
+    site.operate(&format!("params set gas-limit={limit}"))
+        .await?;
+    if site.deployment.owners {
+        let line = format!("{REMOTE} owner changes --json | jq -er '.[0].record'");
+        let record = eventually("the proposal", || site.shell.run(&line)).await?;
+        for owner in 1..VALIDATORS {
+            site.shell
+                .run(&format!(
+                    "{REMOTE} owner approve {} --key org{owner}.key",
+                    record.trim()
+                ))
+                .await?;
+        }
+    }
+    let is_in_force = |status: &StatusResponse| {
+        status
+            .params
+            .as_ref()
+            .is_some_and(|params| params.in_force.gas_limit == limit)
+    };
+    site.until("the new gas limit", is_in_force).await.map(drop)
+}
+
+/// Rolls out a copy of the program, or restarts hand-started nodes one at a time as a package upgrade would.
+async fn upgrade(site: &mut Site, number: u64) -> anyhow::Result<()> {
+    if site.deployment.managed {
+        site.shell
+            .run(&format!("install -D axolotl release{number}/axolotl"))
+            .await?;
+        site.operate(&format!("upgrade start $PWD/release{number}/axolotl"))
+            .await?;
+        let is_done = |status: &StatusResponse| {
+            status.upgrade.as_ref().is_some_and(|upgrade| {
+                !upgrade.phase.is_active() && upgrade.upgraded == upgrade.nodes
+            })
+        };
+        return site.until("the upgrade", is_done).await.map(drop);
+    }
+    refused(site, "upgrade start $PWD/axolotl").await?;
+    for unit in site.all(Kind::Node) {
+        site.units[unit].stop(&site.shell).await?;
+        site.start_stopped()?;
+        super::checks::settled(site).await?;
+    }
+    Ok(())
+}
+
+/// Takes a backup on the machine of a registry, whether that is the active one or not.
+pub(super) async fn back_up(site: &Site, registry: usize) -> anyhow::Result<()> {
+    let before = site.status().await?.backup;
+    let directory = registry_dir(&site.units[registry].name);
+    site.shell
+        .run(&format!(
+            "axolotl backup backups --keep 1 --password-file token --data-dir {directory}"
+        ))
+        .await?;
+    site.shell
+        .run("axolotl backup verify $(ls -d backups/* | tail -1) --password-file token")
+        .await?;
+    ensure!(
+        site.status().await?.backup != before,
+        "the status does not show the backup"
+    );
+    Ok(())
+}

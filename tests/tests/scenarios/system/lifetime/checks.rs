@@ -1,0 +1,143 @@
+//! What must hold whenever the faults have ended.
+
+use anyhow::{Context, ensure};
+use axolotl_client::json_rpc::JsonRpc;
+use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse, ZONE_AT_RISK};
+
+use super::{
+    shell::Kind,
+    site::{Site, eventually, validators, warns},
+};
+
+/// Waits until the chain is whole again, and says so itself.
+pub(super) async fn settled(site: &Site) -> anyhow::Result<StatusResponse> {
+    let whole = async || {
+        site.client.progresses().await?;
+        eventually("the chain to be whole", async || {
+            let status = site.status().await?;
+            check_whole(site, &status)?;
+            check_balance(&status)?;
+            for registry in site.all(Kind::Registry) {
+                site.http
+                    .get(format!("{}/readyz", site.units[registry].url))
+                    .send()
+                    .await?
+                    .error_for_status()?;
+            }
+            let check = site.shell.poll(&site.check_command()).await?;
+            ensure!(
+                check.status.success(),
+                "{}",
+                String::from_utf8_lossy(&check.stderr)
+            );
+            Ok(status)
+        })
+        .await
+    };
+    let crashed = eventually("", async || {
+        site.units
+            .iter()
+            .find(|unit| unit.has_crashed())
+            .context("all run")
+    });
+    tokio::select! {
+        status = whole() => status,
+        Ok(unit) = crashed => anyhow::bail!("{} has exited by itself", unit.name),
+    }
+}
+
+fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
+    for node in status.nodes.values() {
+        let is_sound = node.is_healthy && node.voting == (node.role == Role::Validator);
+        ensure!(
+            is_sound,
+            "{} is {:?}: {:?}",
+            node.id,
+            node.state,
+            node.detail
+        );
+    }
+    ensure!(
+        status.plan.is_empty() && status.recovery.is_none(),
+        "still to do: {:?} {:?}",
+        status.plan,
+        status.recovery
+    );
+    ensure!(
+        validators(status).len() == status.target_nodes,
+        "the number of validators is not the target"
+    );
+    ensure!(
+        status.spares.ready == site.deployment.spares(),
+        "{:?}",
+        status.spares
+    );
+    ensure!(
+        status.replicas.len() == site.all(Kind::Etcd).len(),
+        "{:?}",
+        status.replicas
+    );
+    ensure!(!warns(status, "store_degraded"), "{:?}", status.warnings);
+    Ok(())
+}
+
+/// Fails while a spare could relieve a zone that holds more validators than may fail.
+fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
+    let seated = validators(status);
+    let beside = |node: &NodeStatus| {
+        seated
+            .iter()
+            .filter(|other| other.zone == node.zone)
+            .count()
+    };
+    for spare in status
+        .nodes
+        .values()
+        .filter(|node| node.role != Role::Validator)
+    {
+        for validator in seated.iter().filter(|node| node.owner == spare.owner) {
+            let held = beside(validator);
+            ensure!(
+                held <= (seated.len() - status.quorum).max(beside(spare) + 1),
+                "zones are not balanced: {} should have the seat of {}",
+                spare.id,
+                validator.id
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that there is one chain with every acknowledged transaction, and that every alert is resolved.
+pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
+    let status = settled(&site).await?;
+    let gateway = &site.units[site.all(Kind::Gateway)[0]].url;
+    for url in status
+        .nodes
+        .values()
+        .map(|node| &node.rpc_url)
+        .chain([gateway])
+    {
+        site.client
+            .check(&JsonRpc::over(site.http.clone(), url)?)
+            .await?;
+    }
+    // A layout without enough spares stays at risk, and must say so.
+    let is_at_risk = warns(&status, ZONE_AT_RISK);
+    eventually("all alerts to be resolved", async || {
+        let open = site.alerts.borrow();
+        ensure!(
+            open.iter()
+                .map(|(code, _)| code)
+                .eq(is_at_risk.then_some(ZONE_AT_RISK)),
+            "open are {:?}",
+            *open
+        );
+        Ok(())
+    })
+    .await?;
+    site.shell
+        .note(&format!("passed, with {} receipts", site.client.count()));
+    site.shell.has_passed = true;
+    Ok(())
+}

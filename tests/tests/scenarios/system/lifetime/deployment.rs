@@ -1,0 +1,245 @@
+//! What is deployed, and its files.
+
+use std::fs;
+
+use axolotl_client::accounts::Account;
+use axolotl_tests::{
+    Timers,
+    dice::Dice,
+    files,
+    ports::{Ports, free_port},
+};
+use serde_json::Value;
+
+use super::shell::{Kind, Shell, Unit};
+
+pub(super) const VALIDATORS: usize = 4;
+/// Every token of a secure deployment, except for the registry's admin and join tokens.
+pub(super) const TOKEN: &str = "5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e";
+const TLS: &str = "TLS_CERT_FILE=$PWD/cert.pem TLS_KEY_FILE=$PWD/key.pem RPC_TOKEN_FILE=$PWD/token";
+
+/// Each machine is a loopback address. Machine 0 has the gateway, and a single registry; 1 to 3 have etcd and replicas.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Deployment {
+    /// Whether the registry starts the nodes. They then share one machine, and cannot have owners.
+    pub(super) managed: bool,
+    pub(super) etcd: bool,
+    pub(super) zones: bool,
+    pub(super) owners: bool,
+    /// TLS and tokens.
+    pub(super) secure: bool,
+    /// A genesis above 2 MiB.
+    pub(super) large: bool,
+    /// The machine of each validator, then of each spare.
+    pub(super) machines: Vec<usize>,
+}
+
+pub(super) fn host(machine: usize) -> String {
+    format!("127.0.0.{}", machine + 1)
+}
+
+/// The data directory of a registry's unit.
+pub(super) fn registry_dir(unit: &str) -> String {
+    format!("{unit}/chain/registry")
+}
+
+impl Deployment {
+    pub(super) fn draw(dice: &mut Dice) -> Self {
+        let managed = dice.one_in(3);
+        let mut machines = dice.pick(&[[1, 1, 2, 3], [1, 2, 3, 4]]).to_vec();
+        for _ in 0..dice.pick(&[0, 1, 2, 2]) {
+            machines.push(dice.pick(&[1, 2, 3]));
+        }
+        Self {
+            managed,
+            etcd: dice.one_in(2),
+            zones: !dice.one_in(3),
+            owners: dice.one_in(3) && !managed,
+            secure: dice.one_in(2),
+            large: dice.one_in(3),
+            machines,
+        }
+    }
+
+    pub(super) fn spares(&self) -> usize {
+        self.machines.len() - VALIDATORS
+    }
+
+    fn if_secure<'a>(&self, settings: &'a str) -> &'a str {
+        if self.secure { settings } else { "" }
+    }
+
+    /// Writes all files; returns the units in the order in which they start.
+    pub(super) async fn install(&self, shell: &Shell, webhook: &str) -> anyhow::Result<Vec<Unit>> {
+        let issued =
+            rcgen::generate_simple_self_signed(Vec::from_iter((0..=VALIDATORS).map(host)))?;
+        fs::write(shell.path().join("cert.pem"), issued.cert.pem())?;
+        fs::write(
+            shell.path().join("key.pem"),
+            issued.key_pair.serialize_pem(),
+        )?;
+        shell.run(&format!("echo {TOKEN} >token")).await?;
+        self.write_genesis(shell).await?;
+        let mut units = if self.etcd {
+            etcd(shell).await?
+        } else {
+            Vec::new()
+        };
+        let urls = self.registries(shell, webhook, &mut units).await?;
+        let registry = format!(
+            "REGISTRY_URL={urls} {}",
+            self.if_secure("READ_TOKEN_FILE=token")
+        );
+        let tls = self.if_secure(TLS);
+        for (number, &machine) in (1..).zip(&self.machines).filter(|_| !self.managed) {
+            let (name, host) = (format!("node{number}"), host(machine));
+            let (p2p, http, rpc) = (free_port()?, free_port()?, free_port()?);
+            let zone = if self.zones {
+                format!("ZONE=m{machine}")
+            } else {
+                String::new()
+            };
+            let settings = format!(
+                "NODE_ID={name} BIND_ADDR={host} ADVERTISE_ADDR={host} PORT={p2p} HTTP_PORT={http} RPC_PORT={rpc} \
+                 JOIN_TOKEN_FILE=join_token {zone} {registry} {tls}"
+            );
+            shell.write_settings(&name, &settings).await?;
+            units.push(Unit::new(
+                name,
+                Kind::Node,
+                machine,
+                format!("http://{host}:{http}"),
+            ));
+        }
+        let (port, access) = (
+            free_port()?,
+            self.if_secure("CA_FILE=cas.pem GATEWAY_TOKEN_FILE=token"),
+        );
+        shell
+            .write_settings(
+                "gateway",
+                &format!("GATEWAY_PORT={port} {registry} {tls} {access}"),
+            )
+            .await?;
+        let url = format!("http{}://{}:{port}", self.if_secure("s"), host(0));
+        let access = self.if_secure("CA_FILE=cas.pem SSL_CERT_FILE=cas.pem RPC_TOKEN_FILE=token");
+        shell
+            .write_settings("client", &format!("AXOLOTL_RPC={url} {registry} {access}"))
+            .await?;
+        units.push(Unit::new("gateway".to_owned(), Kind::Gateway, 0, url));
+        Ok(units)
+    }
+
+    async fn write_genesis(&self, shell: &Shell) -> anyhow::Result<()> {
+        let funder = Account::dev(0).address();
+        let mut line = format!(
+            "axolotl genesis template --chain-id 4242 --fund {funder}=1000ether --out chain.json"
+        );
+        for number in (1..=VALIDATORS).filter(|_| self.owners) {
+            line += &format!(
+                " --owner org{number},$(axolotl owner new-key org{number}.key --json | jq -r .public_key),\
+                 $(axolotl keys init --data-dir node{number}/node --node-id node{number} --json | jq -r .public_key)"
+            );
+        }
+        shell.run(&line).await?;
+        if self.large {
+            shell.note("add 60 contracts of 20 kB to chain.json");
+            let file = shell.path().join("chain.json");
+            let mut template: Value = serde_json::from_slice(&fs::read(&file)?)?;
+            files::enlarge_template(&mut template);
+            fs::write(file, template.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Adds the registry or its replicas to the members of etcd; returns the `REGISTRY_URL`.
+    async fn registries(
+        &self,
+        shell: &Shell,
+        webhook: &str,
+        units: &mut Vec<Unit>,
+    ) -> anyhow::Result<String> {
+        let store =
+            Vec::from_iter(units.iter().map(|member| member.url.replace("http://", ""))).join(",");
+        let machines = if self.etcd { 1..=3 } else { 0..=0 };
+        let places = machines.map(|machine| Ok((machine, free_port()?, free_port()?)));
+        let places = places.collect::<anyhow::Result<Vec<_>>>()?;
+        let url = |&(machine, plain, tls): &(usize, u16, u16)| {
+            format!(
+                "http{}://{}:{}",
+                self.if_secure("s"),
+                host(machine),
+                if self.secure { tls } else { plain }
+            )
+        };
+        let urls = Vec::from_iter(places.iter().map(url)).join(",");
+        let (timers, divisor) = Timers::Short.variable();
+        let common = format!(
+            "{timers}={divisor} GENESIS_TEMPLATE_FILE=chain.json ALERT_WEBHOOK_URL={webhook} SPARE_NODES={} {}",
+            self.spares(),
+            self.runtime(&urls)?
+        );
+        for place @ &(machine, port, tls_port) in &places {
+            let (name, host) = (format!("registry{machine}"), host(machine));
+            let mut settings = format!("{common} BIND_ADDR={host} PORT={port}");
+            if self.secure {
+                settings += &format!(" TLS_PORT={tls_port} READ_TOKEN_FILE=$PWD/token");
+            }
+            if self.etcd {
+                settings += &format!(" STORE_URL=etcd://{store}/chain REPLICA_URL={}", url(place));
+            }
+            shell.write_settings(&name, &settings).await?;
+            units.push(Unit::new(
+                name,
+                Kind::Registry,
+                machine,
+                format!("http://{host}:{port}"),
+            ));
+        }
+        Ok(urls)
+    }
+
+    fn runtime(&self, urls: &str) -> anyhow::Result<String> {
+        if !self.managed {
+            return Ok("RUNTIME=none".to_owned());
+        }
+        let Ports { p2p, http, rpc, .. } = Ports::reserve()?;
+        let of_nodes = self
+            .if_secure(TLS)
+            .split_whitespace()
+            .chain(self.zones.then_some("ZONE=m0"));
+        Ok(format!(
+            "RUNTIME=process P2P_PORT_BASE={p2p} HTTP_PORT_BASE={http} RPC_PORT_BASE={rpc} NODE_REGISTRY_URL={urls} NODE_ENV={} {}",
+            Vec::from_iter(of_nodes).join(","),
+            // Replicas manage the same nodes, here those in the home of the first.
+            if self.etcd {
+                "NODES_DIR=$PWD/registry1/chain/nodes"
+            } else {
+                ""
+            }
+        ))
+    }
+}
+
+async fn etcd(shell: &Shell) -> anyhow::Result<Vec<Unit>> {
+    let url = |machine| anyhow::Ok(format!("http://{}:{}", host(machine), free_port()?));
+    let peers = (1..=3).map(url).collect::<anyhow::Result<Vec<_>>>()?;
+    let cluster = Vec::from_iter(
+        (1..)
+            .zip(&peers)
+            .map(|(machine, peer)| format!("etcd{machine}={peer}")),
+    )
+    .join(",");
+    let mut units = Vec::new();
+    for (machine, peer) in (1..).zip(&peers) {
+        let (name, client) = (format!("etcd{machine}"), url(machine)?);
+        let settings = format!(
+            "ETCD_NAME={name} ETCD_DATA_DIR={name} ETCD_INITIAL_CLUSTER={cluster} ETCD_LISTEN_PEER_URLS={peer} \
+             ETCD_INITIAL_ADVERTISE_PEER_URLS={peer} ETCD_LISTEN_CLIENT_URLS={client} ETCD_ADVERTISE_CLIENT_URLS={client} \
+             ETCD_LOGGER=zap ETCD_LOG_LEVEL=error"
+        );
+        shell.write_settings(&name, &settings).await?;
+        units.push(Unit::new(name, Kind::Etcd, machine, client));
+    }
+    Ok(units)
+}
