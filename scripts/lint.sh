@@ -6,10 +6,12 @@ set -euo pipefail
 # shellcheck source=scripts/lib/tests.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/tests.sh"
 
-if (($#)); then
-    say "Usage: ./scripts/lint.sh"
+if (($#)) && [[ $* != --advisories ]]; then
+    say "Usage: ./scripts/lint.sh [--advisories]"
     say ""
-    say "Checks Rust, shell, Python, JavaScript, alert rules and dependencies. Needs micromamba and promtool."
+    say "Checks Rust, shell, Python, JavaScript, alert rules, workflows and dependencies. Needs micromamba and promtool."
+    say ""
+    say "  --advisories  check the dependencies for security advisories instead; needs the internet"
     [[ $1 == -h || $1 == --help ]] && exit 0
     exit 2
 fi
@@ -38,7 +40,10 @@ features() { # EDGES
 
 cd "$repository"
 need_cargo
-linters=$(conda_environment linters shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 biome=2.4.10 typescript=5.9.3 cargo-deny=0.19.0)
+linters=$(conda_environment linters shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 biome=2.4.10 typescript=5.9.3 cargo-deny=0.19.0 \
+    actionlint=1.7.12)
+# They change from day to day, so they are no part of the tests.
+[[ $* != --advisories ]] || exec "$linters/bin/cargo-deny" --locked check advisories
 
 step "cargo fmt"
 cargo fmt --all --check
@@ -53,10 +58,11 @@ rebuilt=$(comm -23 <(say "$of_program") <(say "$of_tests"))
 
 PATH=$linters/bin:$PATH
 step "cargo deny"
-# Advisories need the internet and change from day to day: run `cargo deny check advisories` before a release.
 cargo-deny --locked --log-level error check bans licenses sources
 step "shellcheck"
 shellcheck --external-sources scripts/*.sh scripts/lib/*.sh tests/*/*.sh .ci/run
+step "actionlint"
+actionlint .github/workflows/*.yml
 step "promtool"
 promtool test rules docker/monitoring/rules.test.yml
 

@@ -1,0 +1,23 @@
+name: Advisories
+
+# New advisories appear without a commit.
+on:
+  schedule:
+    - cron: "17 5 * * *"
+  pull_request:
+    paths: [Cargo.lock, deny.toml]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      - run: ./scripts/lint.sh --advisories
