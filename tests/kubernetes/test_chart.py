@@ -2,6 +2,7 @@
 
 import base64
 import json
+import shutil
 import subprocess
 
 import kubernetes_validate
@@ -237,3 +238,16 @@ def test_a_change_restarts_the_pods_that_read_it():
     before = checksums({})
     assert {role for role, _ in checksums({"settings": {"max_nodes": 5}}) - before} == {"gateway", "registry"}
     assert {role for role, _ in checksums({"nodes": {"podTemplate": TEMPLATE}}) - before} == {"registry"}
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_another_chart_switches_it_on_and_off_as_a_dependency(tmp_path, enabled):
+    shutil.copytree(CHART, tmp_path / "charts" / "axolotl")
+    dependency = {"name": "axolotl", "version": "*", "condition": "axolotl.enabled"}
+    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+    (tmp_path / "Chart.yaml").write_text(json.dumps(parent))
+    (tmp_path / "values.yaml").write_text(json.dumps({"axolotl": {"enabled": enabled}}))
+    command = [TESTS / "helm.sh", "template", tmp_path, "--namespace=axolotl", "--kube-version=1.34.0"]
+    rendered = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=100, check=True).stdout
+    kinds = sorted(one["kind"] for one in yaml.safe_load_all(rendered) if one)
+    assert kinds == (sorted(one["kind"] for one in render()) if enabled else [])
