@@ -183,7 +183,8 @@ impl Deployment {
             let (name, host) = (format!("registry{machine}"), host(machine));
             let mut settings = format!("{common} BIND_ADDR={host} PORT={port}");
             if self.secure {
-                settings += &format!(" TLS_PORT={tls_port} READ_TOKEN_FILE=$PWD/token");
+                settings +=
+                    &format!(" TLS_PORT={tls_port} READ_TOKEN_FILE=$PWD/token CA_FILE=cert.pem");
             }
             if self.etcd {
                 settings += &format!(" STORE_URL=etcd://{store}/chain REPLICA_URL={}", url(place));

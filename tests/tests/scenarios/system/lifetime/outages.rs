@@ -83,18 +83,20 @@ pub(super) async fn lose_machine(
             .await?;
     }
     if site.deployment.etcd && machine <= 3 {
-        site.until("a warning about the etcd member", |status| {
-            warns(status, "store_degraded")
-        })
-        .await?;
-        site.shell
-            .refused(
-                &format!("{} --strict", site.check_command()),
-                &format!("etcd{machine} is down"),
-            )
-            .await?;
+        verify_member_is_missed(site, &format!("etcd{machine}")).await?;
     }
     Ok(())
+}
+
+async fn verify_member_is_missed(site: &Site, member: &str) -> anyhow::Result<()> {
+    site.until("a warning about the etcd member", |status| {
+        warns(status, "store_degraded")
+    })
+    .await?;
+    let strict = format!("{} --strict", site.check_command());
+    site.shell
+        .refused(&strict, &format!("{member} is down"))
+        .await
 }
 
 fn have_failed(status: &StatusResponse, nodes: &[NodeId]) -> bool {
@@ -210,15 +212,20 @@ pub(super) async fn rebuild_node(site: &mut Site, unit: usize) -> anyhow::Result
 pub(super) async fn rebuild_etcd_member(site: &mut Site, index: usize) -> anyhow::Result<()> {
     let unit = site.all(Kind::Etcd)[index];
     site.units[unit].kill().await?;
-    site.alerted(&["store_degraded"]).await?;
     let (name, etcdctl) = (&site.units[unit].name, site.etcdctl());
-    site.shell.run(&site.check_command()).await?;
-    site.shell
-        .refused(&format!("{} --strict", site.check_command()), "is down")
-        .await?;
+    verify_member_is_missed(site, name).await?;
+    site.alerted(&["store_degraded"]).await?;
+    let check = site.check_command();
+    eventually("healing to work without the member", || {
+        site.shell.run(&check)
+    })
+    .await?;
+    // etcd refuses a change of its members until the others have been connected for five seconds.
     let line = format!(
-        "rm -r {name} && . ./{name}.env && {etcdctl} member remove $({etcdctl} member list | grep ', {name},' | cut -d, -f1) && \
-         {etcdctl} member add {name} --peer-urls $ETCD_LISTEN_PEER_URLS && echo ETCD_INITIAL_CLUSTER_STATE=existing >>{name}.env"
+        "rm -r {name} && . ./{name}.env && id=$({etcdctl} member list | grep ', {name},' | cut -d, -f1) && \
+         until {etcdctl} member remove $id; do sleep 1; done && \
+         until {etcdctl} member add {name} --peer-urls $ETCD_LISTEN_PEER_URLS; do sleep 1; done && \
+         echo ETCD_INITIAL_CLUSTER_STATE=existing >>{name}.env"
     );
     site.shell.run(&line).await?;
     site.start_stopped()
