@@ -368,8 +368,9 @@ async fn labels_leaders_and_volumes_are_kept_apart() {
         "{}",
         answer.message
     );
-    let status = api.status().await;
-    assert_eq!(status.nodes[&NodeId::numbered(2)].state, NodeState::Failed);
+    // The new key is node2's rebuilt machine, and the old one holds no seat: nobody waits for it.
+    let listed: Vec<_> = api.status().await.nodes.into_keys().collect();
+    assert_eq!(listed, [1, 3].map(NodeId::numbered));
     // Without a label in the request: the next number.
     let answer: RegisterResponse = api
         .register(&key(8), &with(8, &|r| r.node_id = None))
