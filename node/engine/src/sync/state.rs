@@ -43,8 +43,8 @@ pub(crate) const GONE_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a state was adopted, or no peer gave one, blocks are fetched for so long before the peers are asked again: the state
 /// that they serve may be older than the node's by then.
 pub(crate) const COPY_PAUSE: Duration = Duration::from_secs(30);
-/// The same for a node without a state, which executes no blocks meanwhile: a young chain has one to give after half a minute.
-pub(crate) const STATE_PAUSE: Duration = Duration::from_secs(3);
+/// The same for a node without a state, which executes no blocks meanwhile: a peer that had none writes a checkpoint when asked.
+pub(crate) const STATE_PAUSE: Duration = Duration::from_secs(1);
 /// Shortest interval at which statuses are requested again when consensus has seen greater heights
 /// than they report.
 pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
