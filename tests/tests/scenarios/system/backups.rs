@@ -352,7 +352,10 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
     fs::write(disk.0.join(".ballast"), vec![1; free - (200 << 10)])?;
     shell.refuses(&admin, "nearly full").await?;
     shell
-        .refuses(&format!("{admin} --keep 1"), "delete older backups")
+        .refuses(
+            &admin.replace("--keep 2", "--keep 1"),
+            "delete older backups",
+        )
         .await?;
     fs::remove_file(disk.0.join(".ballast"))?;
     ensure!(listed(&disk.0)? == kept);
