@@ -7,7 +7,7 @@
 
 mod template;
 
-use std::time::Duration;
+use std::{num::NonZeroU64, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -231,6 +231,9 @@ pub const MAX_CHANGE_DELAY_MS: u64 = 7 * 24 * 3_600_000;
 /// Lowest base fee, wei: 1 gwei.
 pub const DEFAULT_BASE_FEE_FLOOR: u64 = 1_000_000_000;
 
+/// The field of the `axolotl` object that bounds the base fee.
+pub const FEE_MULTIPLE_FIELD: &str = "maxBaseFeeMultiple";
+
 /// The `axolotl` object of a genesis document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -274,6 +277,10 @@ pub struct AxolotlGenesis {
     /// Lowest base fee, wei. At 0 the chain is gas-free: the base fee is 0 in every block, however full.
     #[serde(default = "default_base_fee_floor")]
     pub base_fee_floor: u64,
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. Without one, EIP-1559 has no upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    pub max_base_fee_multiple: Option<NonZeroU64>,
     /// Whether a transaction may lack a chain id (EIP-155), as those by which tools deploy contracts at the same address
     /// on each chain. Such a transaction of another chain is valid here as well.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

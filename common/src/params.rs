@@ -4,12 +4,13 @@
 //! any other record. The [`ParamsSchedule`] follows from the blocks alone, as that of the [forks](crate::forks) does.
 
 mod check;
+mod encoding;
 mod schedule;
 #[cfg(test)]
 mod tests;
 mod values;
 
-use std::fmt;
+use std::{fmt, num::NonZeroU64};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,7 @@ use utoipa::ToSchema;
 pub use self::{
     check::{FixedParams, ParamsFault, ParamsWarning},
     schedule::{ParamsChange, ParamsRequest, ParamsSchedule, ScheduledParams},
-    values::{AccountAddress, Wei},
+    values::{AccountAddress, FeeMultiple, NoFeeMultiple, Wei},
 };
 use crate::{
     genesis::{DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument, Timing},
@@ -26,7 +27,7 @@ use crate::{
 };
 
 /// Version of the parameter records that this release follows. Releases without them announce 0.
-pub const PARAMS_VERSION: u32 = 1;
+pub const PARAMS_VERSION: u32 = 2;
 
 /// The parameters that one block follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -41,6 +42,10 @@ pub struct ChainParams {
     pub max_code_bytes: u64,
     /// Lowest base fee, wei. At 0 gas is free.
     pub base_fee_floor: u64,
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. Without one, EIP-1559 has no upper bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    pub max_base_fee_multiple: Option<NonZeroU64>,
     /// Minimum time between two blocks, milliseconds.
     pub min_block_interval_ms: u64,
     /// Interval at which an idle chain makes an empty block, milliseconds.
@@ -62,6 +67,7 @@ impl Default for ChainParams {
             max_transaction_bytes: DEFAULT_MAX_TRANSACTION_BYTES,
             max_code_bytes: DEFAULT_MAX_CODE_BYTES,
             base_fee_floor: DEFAULT_BASE_FEE_FLOOR,
+            max_base_fee_multiple: None,
             min_block_interval_ms: timing.min_block_interval_ms,
             empty_block_interval_ms: timing.empty_block_interval_ms,
             fee_recipient: None,
@@ -85,6 +91,7 @@ impl ChainParams {
                 .unwrap_or(default.max_transaction_bytes),
             max_code_bytes: axolotl.max_code_bytes.unwrap_or(default.max_code_bytes),
             base_fee_floor: axolotl.base_fee_floor,
+            max_base_fee_multiple: axolotl.max_base_fee_multiple,
             min_block_interval_ms: axolotl.timing.min_block_interval_ms,
             empty_block_interval_ms: axolotl.timing.empty_block_interval_ms,
             fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
@@ -104,6 +111,9 @@ impl ChainParams {
                 .unwrap_or(self.max_transaction_bytes),
             max_code_bytes: new.max_code_bytes.unwrap_or(self.max_code_bytes),
             base_fee_floor: new.base_fee_floor.unwrap_or(self.base_fee_floor),
+            max_base_fee_multiple: new
+                .max_base_fee_multiple
+                .map_or(self.max_base_fee_multiple, NonZeroU64::new),
             min_block_interval_ms: new
                 .min_block_interval_ms
                 .unwrap_or(self.min_block_interval_ms),
@@ -115,6 +125,24 @@ impl ChainParams {
                 .map_or(self.fee_recipient, AccountAddress::non_zero),
             block_reward: new.block_reward.unwrap_or(self.block_reward),
             permissions: self.permissions || new.permissions_administrator.is_some(),
+        }
+    }
+
+    /// Returns the base fee nearest to `fee` that a block may have.
+    pub fn clamp_base_fee(&self, fee: u64) -> u64 {
+        let multiple = self.max_base_fee_multiple.map_or(u64::MAX, NonZeroU64::get);
+        fee.clamp(
+            self.base_fee_floor,
+            self.base_fee_floor.saturating_mul(multiple),
+        )
+    }
+
+    /// Returns the lowest [`PARAMS_VERSION`] whose records can set these values.
+    pub fn version(&self) -> u32 {
+        if self.max_base_fee_multiple.is_some() {
+            2
+        } else {
+            1
         }
     }
 
@@ -135,6 +163,7 @@ impl ChainParams {
             max_transaction_bytes: Some(self.max_transaction_bytes),
             max_code_bytes: Some(self.max_code_bytes),
             base_fee_floor: Some(self.base_fee_floor),
+            max_base_fee_multiple: Some(self.max_base_fee_multiple.map_or(0, NonZeroU64::get)),
             min_block_interval_ms: Some(self.min_block_interval_ms),
             empty_block_interval_ms: Some(self.empty_block_interval_ms),
             fee_recipient: Some(self.fee_recipient.unwrap_or(AccountAddress::ZERO)),
@@ -180,6 +209,8 @@ pub enum Param {
     MaxCodeBytes,
     /// See [`ChainParams::base_fee_floor`].
     BaseFeeFloor,
+    /// See [`ChainParams::max_base_fee_multiple`].
+    MaxBaseFeeMultiple,
     /// See [`ChainParams::min_block_interval_ms`].
     MinBlockInterval,
     /// See [`ChainParams::empty_block_interval_ms`].
@@ -223,6 +254,11 @@ pub struct ParamsUpdate {
     /// Lowest base fee, wei; 0 makes gas free.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base_fee_floor: Option<u64>,
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, and 0 removes the bound.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    // `ParamsChange` encodes it, so that records without it keep their bytes.
+    #[borsh(skip)]
+    pub max_base_fee_multiple: Option<u64>,
     /// Minimum time between two blocks, milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_block_interval_ms: Option<u64>,
@@ -255,6 +291,10 @@ impl ParamsUpdate {
             Some(address) => address.to_string(),
             None => "none".to_owned(),
         };
+        let multiple = self.max_base_fee_multiple.map(|multiple| match multiple {
+            0 => "none".to_owned(),
+            multiple => multiple.to_string(),
+        });
         let reward = self.block_reward.map(|wei| format!("{wei}wei"));
         let all = [
             (Param::GasLimit, number(self.gas_limit, "")),
@@ -265,6 +305,7 @@ impl ParamsUpdate {
             ),
             (Param::MaxCodeBytes, number(self.max_code_bytes, "")),
             (Param::BaseFeeFloor, number(self.base_fee_floor, "wei")),
+            (Param::MaxBaseFeeMultiple, multiple),
             (
                 Param::MinBlockInterval,
                 number(self.min_block_interval_ms, "ms"),

@@ -310,6 +310,9 @@ pub struct Heartbeat {
     /// Parameters in the state of the node's head, unless they are those of the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsSchedule>>,
+    /// Base fee of the head, wei.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base_fee: Option<u64>,
 }
 
 /// Answer to a heartbeat.

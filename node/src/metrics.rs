@@ -47,6 +47,8 @@ pub struct Sample {
     pub highest_known: Height,
     /// Accounts that have arrived of a state that is being copied; 0 while none is.
     pub copied_accounts: u64,
+    /// Base fee of the head, wei.
+    pub base_fee: u64,
     /// Rounds that ended without a decision, by proposer.
     pub missed_rounds: BTreeMap<PublicKey, u64>,
     /// Time for which transactions have waited without a block.
@@ -61,6 +63,7 @@ struct Gauges {
     highest_known: Level,
     oldest_block: Level,
     copied_accounts: Level,
+    base_fee: Gauge<f64, AtomicU64>,
     epoch: Level,
     round: Level,
     work_waiting: Seconds,
@@ -164,6 +167,12 @@ impl Gauges {
             catalog.gauge(name, &[], help, gauge.clone());
         }
         catalog.gauge(
+            "axolotl_base_fee_wei",
+            &[],
+            "Base fee per gas of the head",
+            self.base_fee.clone(),
+        );
+        catalog.gauge(
             "axolotl_work_waiting_seconds",
             &[],
             "Time that transactions have been waiting without a block; 0 when none are waiting",
@@ -213,6 +222,7 @@ impl Gauges {
         self.highest_known.set(sample.highest_known.0);
         self.oldest_block.set(status.oldest_block.0);
         self.copied_accounts.set(sample.copied_accounts);
+        self.base_fee.set(sample.base_fee as f64);
         self.epoch.set(status.epoch.0);
         self.round.set(status.round.0.into());
         self.work_waiting.set(sample.work_waiting.as_secs_f64());

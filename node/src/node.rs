@@ -197,6 +197,12 @@ impl Node {
             highest_known: self.highest_known(),
             copied_accounts: copied.map_or(0, |copied| copied.accounts),
             missed_rounds,
+            base_fee: self
+                .chain
+                .head()
+                .header
+                .base_fee_per_gas
+                .unwrap_or_default(),
             work_waiting: waiting.map_or(Duration::ZERO, |since| {
                 since.elapsed().saturating_sub(self.block_pause())
             }),

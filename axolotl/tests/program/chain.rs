@@ -154,7 +154,7 @@ impl Solo {
                 };
                 pool.add(tx, Origin::Local, sender)?;
             }
-            let base_fee = next_base_fee(&head.header, spec.base_fee_floor);
+            let base_fee = next_base_fee(&head.header, &spec.genesis_params());
             let attributes = BlockAttributes {
                 timestamp: head.header.timestamp + 1,
                 builder: self.key.public(),
@@ -208,7 +208,7 @@ impl Solo {
             requests: vec![encode_record(&sign(&spec.chain, record))],
         };
         let nothing = TxPool::new(Arc::clone(spec), TxPoolLimits::default());
-        let base_fee = next_base_fee(&head.header, spec.base_fee_floor);
+        let base_fee = next_base_fee(&head.header, &spec.genesis_params());
         let built = chain.build(attributes, &mut nothing.best(base_fee), &Unlimited)?;
         anyhow::ensure!(built.block.record().is_some(), "the record is not valid");
         self.decide(&chain, built)

@@ -143,6 +143,7 @@ impl GenesisTemplate {
         let mut axolotl = Map::new();
         axolotl.insert("timing".to_owned(), json!(timing));
         axolotl.insert("unprotectedTransactions".to_owned(), true.into());
+        axolotl.insert(super::FEE_MULTIPLE_FIELD.to_owned(), 1.into());
         axolotl.insert("development".to_owned(), true.into());
         Self {
             document,
@@ -216,12 +217,24 @@ impl GenesisTemplate {
         GenesisDocument::without_alloc(document, hash)
     }
 
+    /// Returns whether the template has a fixed fee and the chain began without a bound. That is no difference: a script that
+    /// writes its template at each start must still match the chain that it made with an earlier release.
+    pub fn fixes_fee_unlike(&self, chain: &GenesisDocument) -> bool {
+        self.axolotl
+            .get(super::FEE_MULTIPLE_FIELD)
+            .is_some_and(|multiple| multiple == 1)
+            && chain.axolotl().max_base_fee_multiple.is_none()
+    }
+
     /// Returns where the genesis of a chain is not one that this template gives, in the order of the fields. What a
     /// template leaves out was filled in when the genesis was formed, and does not count.
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
         let mut found = Vec::new();
         let mut template = self.document.clone();
         let mut axolotl = self.axolotl.clone();
+        if self.fixes_fee_unlike(chain) {
+            axolotl.remove(super::FEE_MULTIPLE_FIELD);
+        }
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
         normalise::<Wei>(axolotl.get_mut("blockReward"));
         template.insert("axolotl".to_owned(), axolotl.into());

@@ -32,9 +32,7 @@ pub struct ParamsRequest {
 }
 
 /// What a record changes about the parameters of a chain.
-#[derive(
-    Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
-)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ParamsChange {
     /// Schedules new values.
@@ -53,6 +51,17 @@ impl ParamsChange {
         match self {
             Self::Set(request) => Some(request),
             Self::Cancel | Self::Withdraw | Self::Revoke => None,
+        }
+    }
+
+    /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that a node needs to read the record.
+    pub fn version(&self) -> u32 {
+        match self
+            .request()
+            .and_then(|request| request.values.max_base_fee_multiple)
+        {
+            Some(_) => 2,
+            None => 1,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Addresses and amounts of the ledger, as a genesis and a record write them.
 
-use std::fmt;
+use std::{fmt, num::NonZeroU64, str::FromStr};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -69,6 +69,31 @@ impl Serialize for Wei {
 impl<'de> Deserialize<'de> for Wei {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         Quantity::deserialize(d).map(|quantity| Self(quantity.0))
+    }
+}
+
+/// The bound of the base fee as a person types it: `1`, `10x` or `none`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FeeMultiple(pub Option<NonZeroU64>);
+
+/// A text that is no [`FeeMultiple`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "expected a whole multiple of the base fee floor, such as 1 for a fixed fee, or `none` for no bound"
+)]
+pub struct NoFeeMultiple;
+
+impl FromStr for FeeMultiple {
+    type Err = NoFeeMultiple;
+
+    fn from_str(text: &str) -> Result<Self, NoFeeMultiple> {
+        match text.trim().to_lowercase().as_str() {
+            "none" => Ok(Self(None)),
+            text => {
+                let multiple = text.strip_suffix('x').unwrap_or(text).parse();
+                Ok(Self(Some(multiple.map_err(|_| NoFeeMultiple)?)))
+            }
+        }
     }
 }
 

@@ -51,6 +51,9 @@ pub struct ChainSeries {
     pub voting: Vec<Option<u64>>,
     /// Longest time without a new block while transactions were pending, milliseconds; 0 if none were.
     pub longest_wait_ms: Vec<Option<u64>>,
+    /// Base fee of the head, wei, to three digits.
+    #[serde(default)]
+    pub base_fee_wei: Vec<Option<u64>>,
 }
 
 /// Time series of one node, from its heartbeats.

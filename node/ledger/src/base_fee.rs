@@ -1,7 +1,8 @@
-//! The price of gas from one block to the next (EIP-1559), with a floor. A floor of 0 marks a gas-free chain: there the
-//! base fee stays 0, and accounts without a balance can send.
+//! The price of gas from one block to the next (EIP-1559), within the bounds of the chain's parameters. A floor of 0 marks a
+//! gas-free chain: there the base fee stays 0, and accounts without a balance can send.
 
 use alloy_consensus::Header;
+use axolotl_common::ChainParams;
 
 /// A block is meant to be this fraction full (EIP-1559, `ELASTICITY_MULTIPLIER`).
 pub const ELASTICITY: u64 = 2;
@@ -9,15 +10,12 @@ pub const ELASTICITY: u64 = 2;
 /// `BASE_FEE_MAX_CHANGE_DENOMINATOR`).
 pub const MAX_CHANGE_DENOMINATOR: u64 = 8;
 
-/// Base fee of the block after `parent`, wei per gas: EIP-1559's, but never below `floor`; always 0 where `floor` is 0.
-pub fn next_base_fee(parent: &Header, floor: u64) -> u64 {
-    if floor == 0 {
-        return 0;
-    }
-    let base_fee = parent.base_fee_per_gas.unwrap_or(floor);
+/// Base fee of the block after `parent`, wei per gas: EIP-1559's, within the bounds of that block's `params`.
+pub fn next_base_fee(parent: &Header, params: &ChainParams) -> u64 {
+    let base_fee = parent.base_fee_per_gas.unwrap_or_default();
     let target = parent.gas_limit / ELASTICITY;
     if target == 0 {
-        return base_fee.max(floor);
+        return params.clamp_base_fee(base_fee);
     }
     let step = |distance: u64| {
         let step = u128::from(base_fee) * u128::from(distance)
@@ -30,11 +28,7 @@ pub fn next_base_fee(parent: &Header, floor: u64) -> u64 {
     } else {
         base_fee.saturating_sub(step(target - parent.gas_used))
     };
-    if parent.gas_used == target {
-        base_fee.max(floor)
-    } else {
-        next.max(floor)
-    }
+    params.clamp_base_fee(next)
 }
 
 /// Returns the base fee at which empty blocks end that start from this one. The step of a fee of a few wei rounds to zero.
@@ -47,13 +41,22 @@ mod tests {
     use super::*;
 
     fn next(base_fee: u64, gas_limit: u64, gas_used: u64, floor: u64) -> u64 {
+        bounded(base_fee, gas_limit, gas_used, floor, 0)
+    }
+
+    fn bounded(base_fee: u64, gas_limit: u64, gas_used: u64, floor: u64, multiple: u64) -> u64 {
+        let params = ChainParams {
+            base_fee_floor: floor,
+            max_base_fee_multiple: multiple.try_into().ok(),
+            ..ChainParams::default()
+        };
         let parent = Header {
             gas_limit,
             gas_used,
             base_fee_per_gas: Some(base_fee),
             ..Default::default()
         };
-        next_base_fee(&parent, floor)
+        next_base_fee(&parent, &params)
     }
 
     #[test]
@@ -101,5 +104,25 @@ mod tests {
             );
         }
         assert_eq!(next(5, 1, 1, 3), 5);
+    }
+
+    #[test]
+    fn a_multiple_bounds_the_fee() {
+        for (base_fee, used, floor, multiple, expected) in [
+            (800, 30, 800, 1, 800),
+            (800, 0, 800, 1, 800),
+            (800, 30, 800, 2, 900),
+            (1_500, 30, 800, 2, 1_600),
+            (1_600, 0, 800, 2, 1_400),
+            (u64::MAX, 15, 800, 1, 800),
+            (800, 30, 0, 5, 0),
+            (800, 30, 2, u64::MAX, 900),
+        ] {
+            assert_eq!(
+                bounded(base_fee, 30, used, floor, multiple),
+                expected,
+                "{base_fee}, {used}, {floor}, {multiple}"
+            );
+        }
     }
 }

@@ -271,7 +271,8 @@ impl Parameters {
     /// Reads the fields; those with a fault get their default.
     fn read(doc: &GenesisDocument, faults: &mut Faults) -> Self {
         let root = doc.value();
-        let floor = doc.axolotl().base_fee_floor;
+        let params = ChainParams::of_genesis(doc);
+        let floor = params.base_fee_floor;
         let gas_limit = faults.required(root, "gasLimit", u64_of);
         if let Some(limit) = gas_limit.filter(|limit| !GAS_LIMITS.contains(limit)) {
             faults.add("gasLimit", FieldFault::GasLimit(limit));
@@ -333,10 +334,7 @@ impl Parameters {
             extra_data: Bytes::copy_from_slice(&doc.hash().0),
             mix_hash: mix_hash.unwrap_or_default(),
             nonce: B64::from(nonce.unwrap_or_default()),
-            base_fee_per_gas: Some(match floor {
-                0 => 0,
-                floor => base_fee.unwrap_or(INITIAL_BASE_FEE.max(floor)),
-            }),
+            base_fee_per_gas: Some(base_fee.unwrap_or(params.clamp_base_fee(INITIAL_BASE_FEE))),
             withdrawals_root: Some(EMPTY_ROOT_HASH),
             blob_gas_used: Some(0),
             excess_blob_gas: Some(0),

@@ -7,11 +7,13 @@
 //! slots 1 to 4 of FORKS_ADDRESS, the parameters in force:
 //!     gas limit | block bytes | transaction bytes | code bytes
 //!     base fee floor | minimum interval | interval of empty blocks | permissions
-//!     fee recipient
+//!     fee recipient (three parts) | highest multiple of the base fee floor, or 0
 //!     block reward
 //! slots 5 to 8: the next parameters, in the same form
 //! slot 9:       their first height, or 0
 //! ```
+
+use std::num::NonZeroU64;
 
 use alloy_primitives::{Address, U256};
 use axolotl_common::{
@@ -34,6 +36,8 @@ const HEIGHT_SLOT: u64 = 9;
 
 fn to_words(params: &ChainParams) -> [U256; 4] {
     let recipient = params.fee_recipient.unwrap_or(AccountAddress::ZERO);
+    let [low, middle, high, _] = U256::from_be_slice(&recipient.0).into_limbs();
+    let multiple = params.max_base_fee_multiple.map_or(0, NonZeroU64::get);
     [
         U256::from_limbs([
             params.gas_limit,
@@ -47,7 +51,7 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
             params.empty_block_interval_ms,
             params.permissions.into(),
         ]),
-        U256::from_be_slice(&recipient.0),
+        U256::from_limbs([low, middle, high, multiple]),
         U256::from(params.block_reward.0),
     ]
 }
@@ -65,6 +69,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         empty_block_interval_ms,
         permissions,
     ] = pace.into_limbs();
+    let [.., multiple] = recipient.into_limbs();
     let recipient = Address::from_word(recipient.into());
     ChainParams {
         gas_limit,
@@ -74,6 +79,7 @@ fn of_words([limits, pace, recipient, reward]: [U256; 4]) -> ChainParams {
         base_fee_floor,
         min_block_interval_ms,
         empty_block_interval_ms,
+        max_base_fee_multiple: NonZeroU64::new(multiple),
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
         permissions: permissions != 0,

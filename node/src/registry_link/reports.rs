@@ -155,6 +155,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let params = node.chain.params().ok().filter(|params| *params != first);
     Heartbeat {
         params: params.map(Box::new),
+        base_fee: head.header.base_fee_per_gas,
         node_id: node.label(),
         incarnation: node.incarnation,
         seq,

@@ -9,6 +9,7 @@
 //! after a restart. A transaction whose execution does not end in time gets one more attempt, alone
 //! and last, and is then set aside: [`interrupted`].
 
+mod backlog;
 pub mod best;
 mod content;
 pub mod counters;
@@ -202,6 +203,17 @@ impl TxPool {
                 }
             }
         });
+    }
+
+    /// Accepts fee caps down to this floor from now on, if it is lower than the current one.
+    pub fn lower_floor(&self, floor: u64) {
+        let mut params = self.params.write().unwrap_or_else(PoisonError::into_inner);
+        params.base_fee_floor = params.base_fee_floor.min(floor);
+    }
+
+    /// Returns the tip that a new transaction must exceed: see [`Pool::tip_to_beat`].
+    pub fn tip_to_beat(&self, base_fee: u64) -> Option<u128> {
+        lock(&self.pool).tip_to_beat(base_fee)
     }
 
     /// Checks new transactions against the rules of this fork, or of a later one whose time has come.

@@ -21,6 +21,7 @@ use alloy_primitives::{Address, B256, U256};
 use axolotl_ledger::Tx;
 
 use super::{
+    backlog::Backlog,
     content::{Added, PoolStats, SenderContent},
     dropped::{DropReason, DroppedSet},
     interrupted::{InterruptReason, Interrupted, InterruptedSet, Standing},
@@ -63,6 +64,7 @@ pub struct Pool {
     interrupted: InterruptedSet,
     suspects: BTreeSet<Address>,
     sweep: bounds::Sweep,
+    backlog: Backlog,
 }
 
 impl Pool {
@@ -86,6 +88,7 @@ impl Pool {
             interrupted: InterruptedSet::default(),
             suspects: BTreeSet::new(),
             sweep: bounds::Sweep::default(),
+            backlog: Backlog::default(),
         }
     }
 
@@ -511,6 +514,18 @@ impl Pool {
         if base_fee.abs_diff(self.base_fee) > self.base_fee / 4 {
             self.rekey(base_fee);
         }
+        let heads = self.heads_after(None, usize::MAX).map(|(_, pooled)| pooled);
+        self.backlog = self.backlog.after(txs, heads, self.seq, base_fee);
+    }
+
+    /// Returns the tip that a new transaction must exceed to be admitted and to pass the backlog; `None` when any will do.
+    pub fn tip_to_beat(&self, base_fee: u64) -> Option<u128> {
+        let room = self.room();
+        let cheapest = room.cheapest.filter(|_| !room.is_open());
+        // The index compares prices at its own base fee.
+        let admission = cheapest
+            .and_then(|price| u128::try_from(price.saturating_add(self.slack(base_fee))).ok());
+        admission.max(self.backlog.tip)
     }
 
     /// Applies the state of another block where any account may have changed: many blocks after the last one, or when the

@@ -35,13 +35,15 @@ const MAX_BYTES: usize = 3_000_000;
 const MAX_NODES_SHOWN: usize = 10;
 
 const NODE_ROLLUPS: [Rollup; 8] = [Mean, Max, Min, Max, Mean, Max, Mean, Max];
-const CHAIN_ROLLUPS: [Rollup; 4] = [Mean, Mean, Min, Max];
+const CHAIN_ROLLUPS: [Rollup; 6] = [Mean, Mean, Min, Max, Max, Max];
+/// The base fee is stored in wei and in this unit, because one column ends at 2,000 gwei.
+const MWEI: u64 = 1_000_000;
 /// Sizes are stored in KiB.
 const KIB: u64 = 1 << 10;
 /// Rates are stored per 1,000 s.
 const RATE_SCALE: u64 = 1_000;
 
-const _: () = assert!(MAX_SAMPLED_NODES * Series::<8>::BYTES + Series::<4>::BYTES <= MAX_BYTES);
+const _: () = assert!(MAX_SAMPLED_NODES * Series::<8>::BYTES + Series::<6>::BYTES <= MAX_BYTES);
 
 /// The last heartbeat of a running node.
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +102,7 @@ struct NodeSamples {
 /// The samples of the last day.
 #[derive(Debug)]
 pub(crate) struct Samples {
-    chain: Series<4>,
+    chain: Series<6>,
     nodes: BTreeMap<NodeId, NodeSamples>,
     /// Counters of the validators that voted at the last sample.
     counters: BTreeMap<NodeId, Counters>,
@@ -148,6 +150,7 @@ impl Samples {
     pub(crate) fn take(&mut self, now: Now, readings: &[NodeReading<'_>], worst: Worst) {
         let sample = sample_at(now);
         let voters = readings.iter().filter(|reading| reading.votes);
+        let base_fee = median(voters.clone().filter_map(|voter| voter.beat.base_fee));
         let counters = voters.map(|voter| (voter.beat.node_id.clone(), Counters::of(voter)));
         let before = std::mem::replace(&mut self.counters, counters.collect());
         let rate = |counter: fn(Counters) -> Option<u64>| {
@@ -159,6 +162,8 @@ impl Samples {
             rate(|counters| counters.transactions),
             Some(self.counters.len().min(worst.voting.unwrap_or(usize::MAX)) as u64),
             worst.wait_ms,
+            base_fee,
+            base_fee.map(|wei| wei / MWEI),
         ];
         self.chain.put(sample, chain, CHAIN_ROLLUPS);
 
@@ -237,6 +242,8 @@ impl Samples {
                 .map(move |row| self.chain.get(tier, row, column))
         };
         let per_second = |rate: Option<u64>| Some(rate? as f64 / RATE_SCALE as f64);
+        let base_fee =
+            |(wei, mwei): (Option<u64>, Option<u64>)| wei.max(mwei.map(|mwei| mwei * MWEI));
         let of_node = |(id, node): (&NodeId, &NodeSamples)| {
             let values = |column, unit: u64| -> Vec<Option<u64>> {
                 let value = |row| Some(node.series.get(tier, row, column)? * unit);
@@ -267,6 +274,7 @@ impl Samples {
                 transactions_per_second: of_chain(1).map(per_second).collect(),
                 voting: of_chain(2).collect(),
                 longest_wait_ms: of_chain(3).collect(),
+                base_fee_wei: of_chain(4).zip(of_chain(5)).map(base_fee).collect(),
             },
             nodes: chosen.map(of_node).collect(),
             available,

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, net::IpAddr};
 use axolotl_common::{
     Height, Member, NodeId, ParamsSchedule, PublicKey, Zone,
     genesis::GenesisError,
-    params::PARAMS_VERSION,
     registry_api::{NodeState, Role},
 };
 
@@ -185,11 +184,11 @@ impl State {
 
     /// Returns the version of parameter records that a node must know to follow the chain, once every signed record is in force.
     pub(crate) fn params_version(&self, chain: &Chain) -> u32 {
-        let is_reported = !chain.has_all_records && self.params(chain) != chain.params;
-        match chain.params_epoch.is_some() || chain.waiting_params().is_some() || is_reported {
-            true => PARAMS_VERSION,
-            false => 0,
-        }
+        let params = self.params(chain);
+        let reported = (params != chain.params)
+            .then(|| params.in_force.version().max(params.newest().version()));
+        let waiting = chain.waiting_params().map(|(_, change)| change.version());
+        chain.params_version.max(reported.max(waiting).unwrap_or(0))
     }
 
     /// Whether the release of a node has a version of the protocol in common with that of each validator, and knows the

@@ -324,6 +324,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         leader: (height > 0).then(|| key(2).public()),
         tx_pool_size: 3,
         tx_pool_queued: 0,
+        base_fee: None,
         data_lost: false,
         archive: false,
         params: None,

@@ -131,7 +131,7 @@ impl Treasury {
         chain_id: u64,
         key_file: Option<&Path>,
     ) -> anyhow::Result<Self> {
-        let base_fee = node.latest_block().await?.base_fee;
+        let base_fee = node.next_base_fee().await?;
         let mut payers = Vec::new();
         for account in accounts(key_file)? {
             payers.push(Payer {

@@ -14,7 +14,7 @@ const BASE_FEE_HEADROOM: u128 = 2;
 /// # Errors
 /// When the node cannot be asked.
 pub async fn suggest(node: &JsonRpc) -> Result<Fees, RpcError> {
-    let base_fee = node.latest_block().await?.base_fee;
+    let base_fee = node.next_base_fee().await?;
     let tip = node.priority_fee().await?;
     Ok(Fees {
         max_fee: base_fee

@@ -284,6 +284,19 @@ impl JsonRpc {
         self.get("eth_getBalance", json!([address, block])).await
     }
 
+    /// Returns the base fee of the next block, wei per gas. After a parameter change it may be far from the head's.
+    ///
+    /// # Errors
+    /// Any [`RpcError`].
+    pub async fn next_base_fee(&self) -> Result<u128, RpcError> {
+        match self.get::<U128>("eth_baseFee", json!([])).await {
+            Ok(fee) => Ok(fee.to()),
+            // Other clients lack the method, and an allow list may leave it out.
+            Err(RpcError::Refused { .. }) => Ok(self.latest_block().await?.base_fee),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the suggested payment to the builder, wei per gas.
     ///
     /// # Errors

@@ -34,6 +34,7 @@ use axolotl_common::{
         SLOWEST_GAS_PER_MS, check_time, executable_gas,
     },
     owners::Founder,
+    params::FeeMultiple,
 };
 use axolotl_ledger::{ChainSpec, Finding, TemplateFile, amount::ether, findings_in};
 use axolotl_service::user_file;
@@ -189,6 +190,15 @@ pub struct MakeArgs {
     /// Keep the full seal veto after validators exit. Recovery is slower, and release c010081 can run the chain.
     #[arg(long)]
     no_exit_veto: bool,
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound, which earlier
+    /// releases can run. With --no-exit-veto the default is `none`.
+    #[arg(
+        long,
+        value_name = "MULTIPLE",
+        default_value = "1",
+        default_value_if("no_exit_veto", "true", "none")
+    )]
+    max_base_fee_multiple: FeeMultiple,
     /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
     #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
     gas_limit: u64,
@@ -483,6 +493,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         "validators": args.validators,
         "quorum": args.quorum.rule(),
         "maxLogBytes": DEFAULT_MAX_LOG_BYTES,
+        "maxBaseFeeMultiple": args.max_base_fee_multiple.0,
         "minTermBlocks": DEFAULT_MIN_TERM_BLOCKS,
         "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
     });

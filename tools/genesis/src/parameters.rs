@@ -1,10 +1,14 @@
 //! Size limits and rewards of a chain, as flags of `axolotl genesis` say them.
 
 use axolotl_client::options::WalletArgs;
+use axolotl_common::params::FeeMultiple;
 use axolotl_ledger::amount::Amount;
 use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
+
+/// Path of the field that bounds the base fee.
+pub(super) const FEE_MULTIPLE: &str = "axolotl.maxBaseFeeMultiple";
 
 /// Arguments about size limits and rewards.
 #[derive(Args, Clone, Debug)]
@@ -15,6 +19,10 @@ pub struct ParameterArgs {
     /// Largest transaction, from 32k to 480k [default: 128k].
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     max_transaction_bytes: Option<u64>,
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound [default: 1; an
+    /// import follows the old chain].
+    #[arg(long, value_name = "MULTIPLE")]
+    max_base_fee_multiple: Option<FeeMultiple>,
     /// Account that receives base fees, tips and the block reward. Without one, base fees are burned.
     #[arg(long, value_name = "ADDRESS")]
     fee_recipient: Option<String>,
@@ -53,9 +61,14 @@ impl Assignment {
     }
 }
 
-/// Sets the field at a path with dots.
+/// Sets the field at a path with dots. `null` removes it: earlier releases refuse fields that they do not know.
 pub(super) fn set(document: &mut Value, field: &str, value: Value) {
-    *field.split('.').fold(document, |at, name| &mut at[name]) = value;
+    let mut names = field.split('.');
+    let name = names.next_back().unwrap_or(field);
+    match (names.fold(document, |at, name| &mut at[name]), value) {
+        (Value::Object(fields), Value::Null) => drop(fields.remove(name)),
+        (parent, value) => parent[name] = value,
+    }
 }
 
 impl ParameterArgs {
@@ -79,6 +92,11 @@ impl ParameterArgs {
                 "--max-transaction-bytes",
                 "axolotl.maxTransactionBytes",
                 self.max_transaction_bytes.map(Value::from),
+            ),
+            (
+                "--max-base-fee-multiple",
+                FEE_MULTIPLE,
+                self.max_base_fee_multiple.map(|multiple| json!(multiple.0)),
             ),
             ("--fee-recipient", "axolotl.feeRecipient", recipient),
             ("--block-reward", "axolotl.blockReward", reward),

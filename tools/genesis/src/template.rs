@@ -111,6 +111,7 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
     let mut axolotl = json!({
         "quorum": args.quorum.rule(),
         "baseFeeFloor": floor,
+        "maxBaseFeeMultiple": 1,
         "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
         "timing": { "emptyBlockIntervalMs": ms(args.empty_block_interval) },
     });

@@ -127,6 +127,12 @@ pub(super) fn check(
             file.display(),
             Difference::summary(&differences)
         );
+        if template.template.fixes_fee_unlike(chain) {
+            args.note(
+                "warning: the template's fixed fee has no effect on this chain, which was created without it; \
+                 `axolotl registry params set max-base-fee-multiple=1` sets it",
+            );
+        }
     }
     if let Some(chain) = chain {
         warn_of(&findings_in(chain.value()));

@@ -631,13 +631,20 @@ impl Runner {
     /// Notifies consensus whether there is work for a block.
     async fn check_work(&mut self) -> Result<(), EngineError> {
         // A transaction that waits only for a lower base fee counts: it is blocks that lower the fee.
-        let floor = self.chain.next_params().base_fee_floor;
-        let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), floor);
+        let head = self.chain.head();
+        let params = self.chain.params_above(&head);
+        let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), params.base_fee_floor);
         let is_pending = self.txpool.has_executable(lowest_base_fee);
         self.commits.set_pending(Instant::now(), is_pending);
+        // Wallets derive their fee cap from the head, so new bounds must not wait for the next empty block.
+        let is_fee_stale = head
+            .header
+            .base_fee_per_gas
+            .is_some_and(|fee| params.clamp_base_fee(fee) != fee);
         let work = is_pending
+            || is_fee_stale
             || self.validator.offered(since(self.start)).is_some()
-            || self.chain.head().due.is_some();
+            || head.due.is_some();
         if work == self.work {
             return Ok(());
         }

@@ -599,6 +599,9 @@ impl Worker {
 
     /// Makes the appended blocks durable and visible, and notifies the pool and the engine.
     fn publish(&mut self, mined: &[Tx], decided: bool) -> Result<(), EngineError> {
+        // Clients are quoted the next block's fee as soon as the head is visible.
+        self.txpool
+            .lower_floor(self.chain.params_above(&self.chain.tip()).base_fee_floor);
         let began = Instant::now();
         self.chain.publish()?;
         self.metrics.published(began.elapsed());
@@ -629,7 +632,7 @@ impl Worker {
 /// Base fee of the block above the head, wei.
 pub(crate) fn base_fee_above(chain: &Chain) -> u64 {
     let head = chain.head();
-    next_base_fee(&head.header, chain.params_above(&head).base_fee_floor)
+    next_base_fee(&head.header, &chain.params_above(&head))
 }
 
 /// Nonce, balance and role of an account, for the pool. An account that cannot be read is treated as

@@ -267,7 +267,7 @@ fn header_after(
         extra_data: Bytes::copy_from_slice(&builder.0),
         mix_hash: mix_hash(&parent_hash, number),
         nonce: B64::ZERO,
-        base_fee_per_gas: Some(next_base_fee(parent, params.base_fee_floor)),
+        base_fee_per_gas: Some(next_base_fee(parent, &params)),
         withdrawals_root: Some(EMPTY_ROOT_HASH),
         blob_gas_used: Some(0),
         excess_blob_gas: Some(0),

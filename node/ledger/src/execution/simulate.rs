@@ -172,7 +172,7 @@ fn simulate_block<'a>(
     let spec = simulation.spec;
     let rules = BlockRules::of(spec, &block.header, simulation.state).map_err(CallError::from)?;
     let base_fee = block.header.base_fee_per_gas.unwrap_or_else(|| {
-        let follows = next_base_fee(parent, rules.params.base_fee_floor);
+        let follows = next_base_fee(parent, &rules.params);
         if simulation.validates { follows } else { 0 }
     });
     let mut header = Header {

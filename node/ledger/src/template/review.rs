@@ -54,7 +54,7 @@ const RESTRICTIONS: [&str; 6] = [
     "whitelist",
 ];
 /// What takes the place of a field, by a part of its name in lower case.
-const HINTS: [(&str, &str); 8] = [
+const HINTS: [(&str, &str); 9] = [
     ("period", IMPORTED),
     ("reward", IMPORTED),
     ("beneficiary", IMPORTED),
@@ -63,6 +63,10 @@ const HINTS: [(&str, &str); 8] = [
     ("extradata", "the validators are Axolotl's nodes"),
     ("blobschedule", "there are no blob transactions"),
     ("feeconfig", IMPORTED),
+    (
+        "fixedbasefee",
+        "axolotl.maxBaseFeeMultiple: 1 fixes the base fee",
+    ),
 ];
 const IMPORTED: &str = "`axolotl genesis import` translates such settings for a new chain";
 

@@ -293,7 +293,8 @@ impl TracedCall {
             return Err(RpcError::server(text.into()));
         }
         let more = &self.options.more;
-        let view = rpc.view(self.block)?;
+        let mut view = rpc.view(self.block)?;
+        crate::eth::fees::honour_quote(rpc, &mut view, &self.request)?;
         let header = match &more.block_overrides {
             Some(overrides) => overrides.apply(&view.header)?,
             None => view.header.clone(),

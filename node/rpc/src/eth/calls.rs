@@ -11,7 +11,7 @@ use alloy_eips::{
 use alloy_primitives::{Bytes, U64, U256, hex};
 use axolotl_ledger::{
     CallError, CallOutcome, CallRequest, StateOverride, StateOverrides, call, create_access_list,
-    estimate_gas, unsigned,
+    estimate_gas, next_base_fee, unsigned,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -21,7 +21,7 @@ use crate::{
     call::RpcCall,
     error::RpcError,
     eth::{
-        fees::suggested_tip,
+        fees::{covers, honour_quote, next_fee, suggested_tip},
         request::{BlockOverrides, Description, overrides_at},
     },
     params::{BlockParam, Params},
@@ -52,6 +52,7 @@ impl Call {
     /// The header and the state that the call runs on.
     fn view(&self, rpc: &RpcCall) -> Result<View, RpcError> {
         let mut view = rpc.view(self.block)?;
+        honour_quote(rpc, &mut view, &self.request)?;
         view.header = self.header.apply(&view.header)?;
         Ok(view)
     }
@@ -83,27 +84,56 @@ impl Call {
     }
 
     fn gas(&self, rpc: &RpcCall) -> Result<u64, RpcError> {
-        let (mut view, mut overrides) = (rpc.view(self.block)?, self.overrides.clone());
-        if matches!(self.block, BlockParam::Latest | BlockParam::Pending) {
-            advance(&mut view.header, &mut overrides);
-            let params = rpc.chain().params().map_err(RpcError::internal)?;
-            let params = params.at(axolotl_common::Height(view.header.number));
-            view.header.gas_limit = params.gas_limit;
-            if params.base_fee_floor == 0 {
-                view.header.base_fee_per_gas = Some(0);
-            }
+        if !matches!(self.block, BlockParam::Latest | BlockParam::Pending) {
+            return self.gas_in(rpc, &self.view(rpc)?, &self.overrides);
         }
-        view.header = self.header.apply(&view.header)?;
+        let (mut view, mut overrides) = (rpc.view(self.block)?, self.overrides.clone());
+        let params = rpc.chain().params().map_err(RpcError::internal)?;
+        let params = params.at(axolotl_common::Height(view.height + 1));
+        let base_fee = next_base_fee(&view.header, &params);
+        let mut next = view.header.clone();
+        advance(&mut next, &mut overrides);
+        next.gas_limit = params.gas_limit;
+        // As in geth, a price that covers the head's fee is enough.
+        if covers(&self.request, base_fee) {
+            next.base_fee_per_gas = Some(base_fee);
+        }
+        let head_time = view.header.timestamp;
+        view.header = self.header.apply(&next)?;
+        let gas = self.gas_in(rpc, &view, &overrides)?;
+        if next.timestamp > head_time {
+            return Ok(gas);
+        }
+        // The head's second is not over, so the next block may have its timestamp or the one after.
+        next.timestamp = head_time.saturating_add(1);
+        view.header = self.header.apply(&next)?;
+        let (spec, state) = (rpc.chain().spec(), view.state.as_ref());
+        let request = CallRequest {
+            gas: Some(gas),
+            ..self.request.clone()
+        };
+        match call(spec, &view.header, state, &request, &overrides, gas, rpc) {
+            Ok(CallOutcome::Success { .. }) => Ok(gas),
+            _ => Ok(gas.max(self.gas_in(rpc, &view, &overrides)?)),
+        }
+    }
+
+    fn gas_in(
+        &self,
+        rpc: &RpcCall,
+        view: &View,
+        overrides: &StateOverrides,
+    ) -> Result<u64, RpcError> {
         let estimate = estimate_gas(
             rpc.chain().spec(),
             &view.header,
             view.state.as_ref(),
             &self.request,
-            &overrides,
+            overrides,
             rpc.limits().call_gas_cap,
             rpc,
         );
-        let estimate = estimate.map_err(|error| refused(rpc, &view, error))?;
+        let estimate = estimate.map_err(|error| refused(rpc, view, error))?;
         estimate.map_err(|outcome| ended_badly(rpc, outcome))
     }
 
@@ -168,7 +198,7 @@ impl Call {
                 Some(tip) => tip,
                 None => suggested_tip(rpc)?,
             };
-            let base_fee = u128::from(head.header.base_fee_per_gas.unwrap_or_default());
+            let base_fee = u128::from(next_fee(rpc, &head));
             let fee = self.request.max_fee_per_gas;
             let fee = fee.unwrap_or_else(|| tip.saturating_add(2 * base_fee));
             if fee < tip {
@@ -194,7 +224,7 @@ impl Call {
     }
 }
 
-/// Turns the head's header into that of the block which will include a transaction. Contracts that do some work once
+/// Turns the head's header into that of the earliest block that can include a transaction. Contracts that do some work once
 /// per block or per second, such as oracles, would skip it at the head and be underestimated.
 fn advance(header: &mut Header, overrides: &mut StateOverrides) {
     header.parent_hash = header.hash_slow();
@@ -211,7 +241,7 @@ fn advance(header: &mut Header, overrides: &mut StateOverrides) {
         .unwrap_or_default()
         .as_secs();
     header.number += 1;
-    header.timestamp = now.max(header.timestamp.saturating_add(1));
+    header.timestamp = now.max(header.timestamp);
 }
 
 /// The error for a call that was not executed.

@@ -3,14 +3,14 @@
 use alloy_primitives::{B256, U256};
 use alloy_rpc_types_eth::FeeHistory;
 use axolotl_chain::{Head, StoredBlock};
-use axolotl_ledger::next_base_fee;
+use axolotl_ledger::{CallRequest, next_base_fee};
 
 use crate::{
     Answer, Rpc,
     call::RpcCall,
     error::RpcError,
     params::{BlockParam, BoundedVec, Count, NumberOrTag, Params},
-    state::unknown_block,
+    state::{View, unknown_block},
 };
 
 /// Most blocks in one answer of `eth_feeHistory` (execution-apis).
@@ -38,7 +38,43 @@ pub(crate) struct TipCache {
 
 /// Base fee of the block after `head`, wei per gas.
 pub(crate) fn next_fee(rpc: &Rpc, head: &Head) -> u64 {
-    next_base_fee(&head.header, rpc.chain().params_above(head).base_fee_floor)
+    next_base_fee(&head.header, &rpc.chain().params_above(head))
+}
+
+/// Base fee of the block after the one at `height`, which is at or below the head.
+fn fee_above(rpc: &Rpc, height: u64) -> Result<u64, RpcError> {
+    let head = rpc.chain().head();
+    if height >= head.header.number {
+        return Ok(next_fee(rpc, &head));
+    }
+    let above = rpc.final_block(height + 1)?;
+    Ok(above.block.header.base_fee_per_gas.unwrap_or_default())
+}
+
+/// Lets a call run at the next block's base fee if its price covers only that one. Prices are quoted for the next block, so while
+/// the fee falls they are below the fee of the block that they were quoted at.
+pub(crate) fn honour_quote(
+    rpc: &Rpc,
+    view: &mut View,
+    request: &CallRequest,
+) -> Result<(), RpcError> {
+    let own = view.header.base_fee_per_gas.unwrap_or_default();
+    if !covers(request, own) {
+        let next = fee_above(rpc, view.height)?;
+        if covers(request, next) {
+            view.header.base_fee_per_gas = Some(next);
+        }
+    }
+    Ok(())
+}
+
+/// Whether a call may run at this base fee. One without a price pays none.
+pub(crate) fn covers(request: &CallRequest, base_fee: u64) -> bool {
+    let price = request
+        .gas_price
+        .or(request.max_fee_per_gas)
+        .unwrap_or_default();
+    price == 0 || price >= base_fee.into()
 }
 
 /// `eth_gasPrice`: what a transaction without fee fields should offer.
@@ -69,6 +105,16 @@ pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
         return Ok(0);
     }
     let head = rpc.chain().head();
+    let outbidding = rpc
+        .context
+        .txpool
+        .tip_to_beat(next_fee(rpc, &head))
+        .map_or(0, |tip| tip.saturating_add(1));
+    Ok(usual_tip(rpc, &head)?.max(outbidding).min(HIGHEST_TIP))
+}
+
+/// The tip that recent blocks suggest.
+fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
     let cached = {
         let cache = rpc.tips.lock().unwrap_or_else(|e| e.into_inner());
         cache.tip.filter(|_| cache.head == head.hash)
@@ -90,7 +136,7 @@ pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
     let tip = if used * 2 < room || tips.is_empty() {
         LEAST_TIP
     } else {
-        tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].clamp(LEAST_TIP, HIGHEST_TIP)
+        tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].max(LEAST_TIP)
     };
     let mut cache = rpc.tips.lock().unwrap_or_else(|e| e.into_inner());
     *cache = TipCache {
@@ -165,9 +211,6 @@ impl History {
         }
         history.oldest_block = newest + 1 - count;
         let mut reward = Vec::new();
-        // Read before the block above the newest is looked for: if there is none, this is its floor.
-        let floor = rpc.chain().next_params().base_fee_floor;
-        let mut next = 0;
         for height in history.oldest_block..=newest {
             rpc.call_deadline.check()?;
             let stored = rpc.block_at(height)?.ok_or_else(|| {
@@ -183,13 +226,10 @@ impl History {
             if let Some(percentiles) = &self.percentiles {
                 reward.push(at_percentiles(rewards(&stored), percentiles));
             }
-            next = next_base_fee(header, floor);
         }
-        // The floor may have been another one then.
-        if let Some(above) = rpc.block_at(newest + 1)? {
-            next = above.block.header.base_fee_per_gas.unwrap_or_default();
-        }
-        history.base_fee_per_gas.push(next.into());
+        history
+            .base_fee_per_gas
+            .push(fee_above(rpc, newest)?.into());
         history.base_fee_per_blob_gas.push(BLOB_BASE_FEE);
         history.reward = self.percentiles.as_ref().map(|_| reward);
         rpc.json(&history)

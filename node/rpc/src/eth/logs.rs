@@ -100,8 +100,9 @@ pub(crate) fn search(
                 // The first block is exempt, since no smaller range exists.
                 if height > from && (found.logs.len() >= most || bytes > MAX_DATA_BYTES) {
                     found.logs.truncate(before);
+                    // Ponder narrows its range on the first phrase, graph-node on the second.
                     found.stopped = Some(RpcError::limit(format!(
-                        "query returned more than {most} results"
+                        "query returned more than {most} results; block range too large"
                     )));
                     return Ok(found);
                 }

@@ -4,7 +4,7 @@
 mod tests;
 
 use anyhow::{Context, anyhow, ensure};
-use axolotl_common::params::{AccountAddress, Param, ParamsUpdate, Wei};
+use axolotl_common::params::{AccountAddress, FeeMultiple, Param, ParamsUpdate, Wei};
 use axolotl_ledger::{amount::Amount, params::typed_address};
 use axolotl_service::user_file::value;
 use clap::{Args, Subcommand};
@@ -24,6 +24,7 @@ pub enum ParamsCommand {
   max-transaction-bytes=256k   32k to 480k
   max-code-bytes=48k           contract size, 24k to 64k
   base-fee-floor=1gwei         0 makes gas free
+  max-base-fee-multiple=1      highest base fee, in floors: 1 is a fixed fee; or none
   min-block-interval=1s        0 for none
   empty-block-interval=30s     up to 1m
   fee-recipient=ADDRESS        or none
@@ -104,6 +105,9 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         Param::BaseFeeFloor => {
             let floor = u64::try_from(wei()?).ok();
             update.base_fee_floor = Some(floor.context("expected less than 2^64 wei (18 ether)")?);
+        }
+        Param::MaxBaseFeeMultiple => {
+            update.max_base_fee_multiple = Some(text.parse::<FeeMultiple>()?.0.map_or(0, u64::from))
         }
         Param::MinBlockInterval => update.min_block_interval_ms = Some(milliseconds()?),
         Param::EmptyBlockInterval => update.empty_block_interval_ms = Some(milliseconds()?),

@@ -55,6 +55,8 @@ pub struct Chain {
     pub params: ParamsSchedule,
     /// The last parameter record among those records.
     pub params_epoch: Option<Epoch>,
+    /// Highest version of those records; 0 without any.
+    pub params_version: u32,
     /// Whether those records reach back to the genesis. After a restart from a snapshot they do not.
     pub has_all_records: bool,
     /// The newest signed record, if it is not in force yet. Planned ones that it replaced may still be carried by a
@@ -98,6 +100,7 @@ impl Chain {
             authorities: document.axolotl().authorities(),
             params: ChainParams::of_genesis(&document).into(),
             params_epoch: None,
+            params_version: 0,
             has_all_records: true,
             document,
             records: [(record.record.number, record)].into(),
@@ -130,6 +133,8 @@ impl Chain {
         self.pending = None;
         self.forks = self.forks_in_force();
         (self.params, self.params_epoch) = self.params_in_force();
+        let changes = self.succession().filter_map(|record| record.kind.params());
+        self.params_version = changes.map(ParamsChange::version).max().unwrap_or(0);
         let first = self.succession().last().map(|record| record.number);
         self.has_all_records = first == Some(Epoch(0));
     }

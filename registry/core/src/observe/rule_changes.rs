@@ -2,8 +2,7 @@
 
 use axolotl_common::{
     Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, Versions,
-    membership::RecordKind,
-    params::{FixedParams, PARAMS_VERSION},
+    membership::RecordKind, params::FixedParams,
 };
 
 use crate::{
@@ -90,7 +89,7 @@ fn check_params(
     head: Height,
 ) -> Result<(), Refusal> {
     if let Some(request) = change.request() {
-        let nodes = lacking(state, chain, |versions| versions.params < PARAMS_VERSION);
+        let nodes = lacking(state, chain, |versions| versions.params < change.version());
         if !nodes.is_empty() {
             return Err(Refusal::ParamsUnknown { nodes });
         }

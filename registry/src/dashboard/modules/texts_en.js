@@ -38,6 +38,7 @@ export const texts = {
   chain_metrics: "Chain metrics", node_metrics: "Node metrics", time_range: "Time range", nodes_shown: "Nodes in the plots",
   range_10m: "10 min", range_1h: "1 h", range_6h: "6 h", range_24h: "24 h", samples_since: "since the registry started at {time}",
   no_samples: "No data", plot_summary: "{title}. Latest: {newest}. Highest: {most}.",
+  base_fee_plot: "Base fee",
   longest_wait: "Longest wait for a block", voting_validators: "Validators voting", pending_transactions: "Pending transactions",
   cpu: "CPU usage", memory: "Memory", disk_free: "Free disk space", finality_p50: "Proposal to commit, median", finality_p99: "Proposal to commit, p99",
   reads: "Reads/s", read_p99: "Read latency, p99", observers: "Observers", spares: "Spares ready",

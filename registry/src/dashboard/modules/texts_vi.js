@@ -38,6 +38,7 @@ export const texts = {
   chain_metrics: "Chỉ số của chuỗi", node_metrics: "Chỉ số của các nút", time_range: "Khoảng thời gian", nodes_shown: "Các nút trên biểu đồ",
   range_10m: "10 phút", range_1h: "1 giờ", range_6h: "6 giờ", range_24h: "24 giờ", samples_since: "từ khi registry khởi động lúc {time}",
   no_samples: "Không có dữ liệu", plot_summary: "{title}. Mới nhất: {newest}. Cao nhất: {most}.",
+  base_fee_plot: "Phí cơ sở",
   longest_wait: "Chờ khối lâu nhất", voting_validators: "Validator bỏ phiếu", pending_transactions: "Giao dịch đang chờ",
   cpu: "Mức dùng CPU", memory: "Bộ nhớ", disk_free: "Dung lượng đĩa trống", finality_p50: "Từ đề xuất đến chốt, trung vị", finality_p99: "Từ đề xuất đến chốt, p99",
   reads: "Lượt đọc/giây", read_p99: "Độ trễ đọc, p99", observers: "Nút quan sát", spares: "Nút dự phòng sẵn sàng",

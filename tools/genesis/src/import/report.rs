@@ -47,6 +47,10 @@ pub(super) enum Reason {
     #[error("the base fee never falls below this; choose another floor with --base-fee-floor")]
     FeeFloor,
     #[error(
+        "Besu takes the fee from --min-gas-price, not from the genesis; pass that value as --base-fee-floor"
+    )]
+    FixedFee,
+    #[error(
         "the old chain had no base fee, so gas is free; set a minimum price with --base-fee-floor"
     )]
     NoBaseFee,

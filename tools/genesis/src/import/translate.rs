@@ -125,6 +125,7 @@ impl Client {
             "ibft2",
             "clique.blockperiodseconds",
             "zerobasefee",
+            "fixedbasefee",
             "contractsizelimit",
         ]) {
             Self::Besu
@@ -388,6 +389,14 @@ impl Translator {
             self.take_if_on("zerobasefee")?,
             self.take_if_on("isquorum")?,
         );
+        if let Some(fixed) = self.take_if_on("fixedbasefee")? {
+            self.set(
+                &fixed,
+                parameters::FEE_MULTIPLE,
+                1.into(),
+                Some(Reason::FixedFee),
+            );
+        }
         if zero.is_some() || quorum.is_some() {
             let has_prices = self.fields.has(&[
                 ".config.enablegaspriceblock",

@@ -383,6 +383,7 @@ impl Network {
             leader: Some(key(1)),
             tx_pool_size: 0,
             tx_pool_queued: 0,
+            base_fee: None,
             data_lost: false,
             archive: false,
             params: None,
