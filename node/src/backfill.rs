@@ -8,9 +8,10 @@ use alloy_primitives::Bytes;
 use anyhow::Context;
 use axolotl_chain::{Backfill, Replacement, StorageError};
 use axolotl_common::{Height, PublicKey};
-use axolotl_engine::sync::repeat_declined;
+use axolotl_engine::sync::{add_failures, repeat_declined};
+use axolotl_ledger::failures::MAX_REVERT_BYTES;
 use axolotl_network::{Fault, Network, SyncBlock, limits::REQUESTS_PER_S};
-use axolotl_storage::block_log::raw_transactions;
+use axolotl_storage::block_log::{failed_count, raw_transactions};
 
 use crate::node::Node;
 
@@ -84,8 +85,7 @@ async fn fill(node: &Node) -> anyhow::Result<()> {
         let needs_receipts = without_receipts < LOST_ROUNDS;
         turn += 1;
         for peer in peers_with(&node.network, first, turn) {
-            let blocks = match fetch(&node.network, peer, first, count as u32, needs_receipts).await
-            {
+            let blocks = match fetch(node, peer, first, count as u32, needs_receipts).await {
                 Ok(blocks) => blocks,
                 Err(Missed::NoAnswer) => continue,
                 Err(Missed::NoReceipts) => {
@@ -158,12 +158,13 @@ enum Missed {
 
 /// Asks a peer for so many blocks, with their receipts; unless `needs_receipts`, with those that it has.
 async fn fetch(
-    network: &Network,
+    node: &Node,
     peer: PublicKey,
     first: Height,
     count: u32,
     needs_receipts: bool,
 ) -> Result<Vec<Replacement>, Missed> {
+    let network = &node.network;
     let (mut blocks, mut bytes): (Vec<SyncBlock>, usize) = (Vec::new(), 0);
     while blocks.len() < count as usize {
         if bytes > BATCH_BYTES {
@@ -179,9 +180,6 @@ async fn fetch(
     }
     let mut receipts: Vec<Option<Bytes>> = Vec::with_capacity(blocks.len());
     while let Some(block) = blocks.get(receipts.len()) {
-        if bytes > BATCH_BYTES && !receipts.is_empty() {
-            return Err(Missed::TooLarge(receipts.len() as u64));
-        }
         if raw_transactions(&block.block).is_ok_and(|all| all.is_empty()) {
             receipts.push(Some(Bytes::new()));
             continue;
@@ -191,10 +189,17 @@ async fn fetch(
         let more = repeat_declined(|| network.request_receipts(peer, next, left)).await;
         let more = more.map_err(|_| Missed::NoAnswer)?;
         bytes += more.iter().map(|receipts| receipts.len()).sum::<usize>();
+        // Revert data comes later, and may be many times as large.
+        for receipts in &more {
+            bytes += failed_count(receipts) * MAX_REVERT_BYTES;
+        }
         match more.is_empty() {
             true if needs_receipts => return Err(Missed::NoReceipts),
             true => receipts.push(None),
             false => receipts.extend(more.into_iter().map(Some)),
+        }
+        if bytes > BATCH_BYTES && count > 1 {
+            return Err(Missed::TooLarge(receipts.len() as u64));
         }
         tokio::time::sleep(REQUEST_PAUSE).await;
     }
@@ -202,6 +207,11 @@ async fn fetch(
         block: block.block,
         proof: block.proof,
         receipts,
+        failures: None,
     };
-    Ok(blocks.into_iter().zip(receipts).map(whole).collect())
+    let mut blocks: Vec<Replacement> = blocks.into_iter().zip(receipts).map(whole).collect();
+    add_failures(&node.chain, network, peer, &mut blocks)
+        .await
+        .map_err(|_| Missed::NoAnswer)?;
+    Ok(blocks)
 }

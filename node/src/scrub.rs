@@ -10,6 +10,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Context;
 use axolotl_chain::{Chain, Replacement, Scrub, ScrubCursor, Scrubbed, StorageError};
 use axolotl_common::{Height, PublicKey};
+use axolotl_engine::sync::add_failures;
 use axolotl_network::{Fault, Network};
 use axolotl_storage::DataDir;
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -133,7 +134,7 @@ async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::
     loop {
         let mut without_receipts = None;
         for peer in network.connected() {
-            let Some(found) = fetch(network, peer, height).await else {
+            let Some(found) = fetch(scrub.chain(), network, peer, height).await else {
                 continue;
             };
             if found.receipts.is_none() {
@@ -166,15 +167,25 @@ async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::
     }
 }
 
-async fn fetch(network: &Network, peer: PublicKey, height: Height) -> Option<Replacement> {
+async fn fetch(
+    chain: &Chain,
+    network: &Network,
+    peer: PublicKey,
+    height: Height,
+) -> Option<Replacement> {
     let blocks = network.request_blocks(peer, height, 1).await;
     let block = blocks.ok()?.pop()?;
     let receipts = network.request_receipts(peer, height, 1).await;
-    Some(Replacement {
+    let mut found = Replacement {
         block: block.block,
         proof: block.proof,
         receipts: receipts.unwrap_or_default().pop(),
-    })
+        failures: None,
+    };
+    add_failures(chain, network, peer, std::slice::from_mut(&mut found))
+        .await
+        .ok()?;
+    Some(found)
 }
 
 /// Replaces the damaged block, unless the peer gave another one.

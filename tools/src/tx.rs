@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use alloy_primitives::{B256, U256};
+use alloy_primitives::{B256, Bytes, U256};
 use anyhow::{Context, bail};
 use axolotl_client::{
     json_rpc::{JsonRpc, quantity},
@@ -11,6 +11,7 @@ use axolotl_client::{
     table,
 };
 use axolotl_common::text::printable;
+use axolotl_jsonrpc::error::revert_reason;
 use axolotl_ledger::amount::{ether, gwei};
 use clap::Args;
 use serde_json::{Value, json};
@@ -77,10 +78,20 @@ pub async fn run(args: TxArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns why the transaction of a receipt failed, if it did. Receipts do not say, so the node traces it.
+/// Returns why the transaction of a receipt failed, if it did. Where the receipt has no revert data, the node traces it.
 pub(super) async fn failure(node: &JsonRpc, receipt: &Value) -> Option<String> {
     if quantity(&receipt["status"]) != Some(0) {
         return None;
+    }
+    if let Some(data) = receipt["revertReason"]
+        .as_str()
+        .and_then(|hex| hex.parse::<Bytes>().ok())
+    {
+        return Some(match revert_reason(&data) {
+            Some(reason) => format!("execution reverted: {}", printable(&reason)),
+            None if data.is_empty() => "execution reverted".to_owned(),
+            None => format!("execution reverted: {data}"),
+        });
     }
     let options = json!({ "tracer": "callTracer", "tracerConfig": { "onlyTopCall": true } });
     let reason = match node
@@ -127,9 +138,10 @@ fn transaction_facts(transaction: &Value) -> Option<Vec<(&'static str, String)>>
 pub(super) fn receipt_facts(receipt: &Value) -> Option<Vec<(&'static str, String)>> {
     let gas_used = quantity(&receipt["gasUsed"])?;
     let price = quantity(&receipt["effectiveGasPrice"])?;
-    let status = match quantity(&receipt["status"])? {
-        1 => "final, succeeded",
-        _ => "final, FAILED: it was reverted, and its gas is paid",
+    let has_succeeded = quantity(&receipt["status"])? == 1;
+    let status = match has_succeeded {
+        true => "final, succeeded",
+        false => "final, FAILED: it was reverted, and its gas is paid",
     };
     let mut lines = vec![
         ("Status", status.to_owned()),
@@ -150,7 +162,7 @@ pub(super) fn receipt_facts(receipt: &Value) -> Option<Vec<(&'static str, String
             format!("{} ether", ether(U256::from(gas_used) * U256::from(price))),
         ),
     ];
-    if let Some(contract) = checksummed(&receipt["contractAddress"]) {
+    if let Some(contract) = checksummed(&receipt["contractAddress"]).filter(|_| has_succeeded) {
         lines.push(("Contract", contract));
     }
     Some(lines)

@@ -225,7 +225,7 @@ const MAX_REASON_BYTES: usize = 1_024;
 
 /// The reason in the data of a revert: `Error(string)` as its text, `Panic(uint256)` with geth's
 /// message.
-fn revert_reason(data: &[u8]) -> Option<String> {
+pub fn revert_reason(data: &[u8]) -> Option<String> {
     let (selector, body) = data.split_first_chunk::<4>()?;
     match *selector {
         ERROR_SELECTOR => {

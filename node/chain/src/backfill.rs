@@ -16,7 +16,6 @@ use super::{
     follow::{Follower, begins_epoch, has_body},
     lock,
     priority::at_low_priority,
-    write::receipts_of,
 };
 
 /// Blocks with records that are looked up at a time.
@@ -131,7 +130,7 @@ impl Ancestry {
         if !is_verified {
             self.check_proof(&proof, is_known)?;
         }
-        let receipts = receipts_of(&block, given.receipts.as_ref())?;
+        let receipts = given.receipts_of(&block)?;
         Ok(Verified {
             block,
             proof,

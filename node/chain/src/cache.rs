@@ -6,6 +6,7 @@ use std::{
 };
 
 use axolotl_common::BlockProof;
+use axolotl_ledger::failures::Failure;
 
 use super::StoredBlock;
 
@@ -33,7 +34,9 @@ fn size_of(block: &StoredBlock) -> usize {
         .map(|log| LOG_BYTES + log.data.data.len())
         .sum();
     let proof = block.proof.as_ref().map_or(0, BlockProof::size);
-    BLOCK_BYTES + proof + txs + logs + block.receipts.len() * RECEIPT_BYTES
+    let failures = block.receipts.iter().flat_map(|receipt| &receipt.failure);
+    let failures: usize = failures.map(Failure::size).sum();
+    BLOCK_BYTES + proof + failures + txs + logs + block.receipts.len() * RECEIPT_BYTES
 }
 
 #[derive(Debug)]

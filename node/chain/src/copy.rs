@@ -21,7 +21,7 @@ use std::{
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_ledger::{
-    Block, FlatState, Receipt, StateError,
+    Block, FlatState, Receipt, StateError, failures,
     snapshot::{Download, Part, PartError, PartRequest, Progress},
 };
 use axolotl_storage::{
@@ -239,6 +239,13 @@ impl StateCopy {
     /// Height of the block.
     pub fn height(&self) -> Height {
         Height(self.block.header.number)
+    }
+
+    /// Adds the encoded failures of the block to its receipts, if they fit.
+    pub fn add_failures(&mut self, encoded: &[u8]) {
+        if let Some(receipts) = &mut self.receipts {
+            failures::attach(receipts, encoded);
+        }
     }
 
     /// The newest epoch that proves the block.

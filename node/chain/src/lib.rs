@@ -91,7 +91,7 @@ pub use proofs::{AccountProof, SlotProof};
 pub use prune::MIN_BLOCKS;
 pub use recovery::{Activated, RecordError, Staged};
 pub use scrub::{Replacement, Scrub, Scrubbed};
-pub use serve::{ServedBlock, SnapshotAnswer, SnapshotRequest};
+pub use serve::{MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest};
 pub use snapshot_file::{
     ExportProgress, SnapshotContents, SnapshotFileError, verify_epochs, verify_snapshot,
 };

@@ -10,7 +10,7 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::{
-    Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Tx, Unlimited,
+    Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Tx, Unlimited, failures,
     state::stored_root,
 };
 use axolotl_storage::{
@@ -376,8 +376,12 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
             return Err(failed(ReplayFault::OtherBlock(executed.hash)));
         }
         let proof = stored.proof.ok_or_else(|| failed(ReplayFault::NoProof))?;
-        if stored.receipts_lost {
-            // Written when the epochs were followed for a copy of the state.
+        // A crash may have come between the last block's record and that of its failures.
+        let is_torn = height == inner.logged.0
+            && failures::are_missing(&stored.receipts)
+            && inner.blocks.failures(height)?.is_none();
+        // A block without receipts was written when the epochs were followed for a copy of the state.
+        if stored.receipts_lost || is_torn {
             inner.log(&executed, &proof)?;
             inner.blocks.sync()?;
         }

@@ -6,7 +6,7 @@
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{BlockProof, Height, ValidatorSet};
-use axolotl_ledger::{Block, block::requests_hash, read_header};
+use axolotl_ledger::{Block, Receipt, block::requests_hash, failures, read_header};
 use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
     error::RepairFault,
     lock,
     open::decode,
-    write::damaged,
+    write::{damaged, receipts_of},
 };
 
 /// A pass over the block log.
@@ -70,6 +70,19 @@ pub struct Replacement {
     pub proof: BlockProof,
     /// Its receipts, as [`Chain::raw_receipts`] returns them; `None` when no peer has them.
     pub receipts: Option<Bytes>,
+    /// Its encoded [`failures`], if it has some and a peer knows them.
+    pub failures: Option<Vec<u8>>,
+}
+
+impl Replacement {
+    /// Reads and checks the receipts, and adds the failures if they fit.
+    pub(super) fn receipts_of(&self, block: &Block) -> Result<Option<Vec<Receipt>>, RepairFault> {
+        let mut receipts = receipts_of(block, self.receipts.as_ref())?;
+        if let (Some(receipts), Some(encoded)) = (&mut receipts, &self.failures) {
+            failures::attach(receipts, encoded);
+        }
+        Ok(receipts)
+    }
 }
 
 impl Scrub {
@@ -82,6 +95,11 @@ impl Scrub {
             no_requests: requests_hash(&[]),
             chain,
         }
+    }
+
+    /// Returns the chain that is read.
+    pub fn chain(&self) -> &Chain {
+        &self.chain
     }
 
     /// Reads the next block. After [`Scrubbed::Damaged`] it is read again.

@@ -5,6 +5,7 @@
 //! a short time only, and at most [`MAX_SERVED`] are.
 
 use std::{
+    io,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -25,6 +26,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SERVED_MAX: Duration = Duration::from_secs(30 * 60);
 /// Blocks with records are sent until an answer has so many bytes, and one at least.
 const EPOCHS_BYTES: usize = 2 << 20;
+/// Most blocks whose failures are asked for at once.
+pub const MAX_FAILURE_BLOCKS: usize = 256;
+/// Failures are sent until an answer has so many bytes.
+const FAILURES_BYTES: usize = 1 << 20;
 /// Most blocks with records that are looked up for one answer.
 const MAX_EPOCHS: usize = 512;
 
@@ -47,6 +52,8 @@ pub enum SnapshotRequest {
         /// The part.
         part: PartRequest,
     },
+    /// The [failures](axolotl_ledger::failures) of these blocks, whichever state is served. Earlier releases give no answer.
+    Failures(Vec<Height>),
 }
 
 /// The answer. There is none where the state is not served any more.
@@ -58,6 +65,19 @@ pub enum SnapshotAnswer {
     Epochs(Vec<ServedBlock>),
     /// The part of the state.
     Part(Part),
+    /// The encoded failures of the first blocks that were asked for, and at least of one; `None` where they are unknown.
+    Failures(#[borsh(deserialize_with = "bounded_failures")] Vec<Option<Vec<u8>>>),
+}
+
+/// Refuses a longer list than can be asked for: one byte of it decodes to 24.
+fn bounded_failures(reader: &mut impl io::Read) -> io::Result<Vec<Option<Vec<u8>>>> {
+    let count = u32::deserialize_reader(reader)? as usize;
+    if count > MAX_FAILURE_BLOCKS {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    (0..count)
+        .map(|_| Option::deserialize_reader(reader))
+        .collect()
 }
 
 /// A block with the proof that it is final, without receipts.
@@ -198,6 +218,7 @@ impl Chain {
                 }
                 Ok(block.map(|block| SnapshotAnswer::Head(block.into())))
             }
+            SnapshotRequest::Failures(_) => self.serve_from(&self.inner.layers.base(), request),
             SnapshotRequest::Epochs { head, .. } | SnapshotRequest::Part { head, .. } => {
                 at(*head).map_or(Ok(None), |base| self.serve_from(&base, request))
             }
@@ -228,6 +249,18 @@ impl Chain {
                     blocks.push(raw.into());
                 }
                 Ok(Some(SnapshotAnswer::Epochs(blocks)))
+            }
+            SnapshotRequest::Failures(heights) => {
+                let (mut found, mut bytes) = (Vec::new(), 0);
+                for height in heights.iter().take(MAX_FAILURE_BLOCKS) {
+                    let encoded = self.inner.blocks.failures(*height)?;
+                    bytes += encoded.as_ref().map_or(0, Vec::len);
+                    found.push(encoded);
+                    if bytes > FAILURES_BYTES {
+                        break;
+                    }
+                }
+                Ok(Some(SnapshotAnswer::Failures(found)))
             }
             SnapshotRequest::Part { part, .. } => {
                 // On a busy machine the copy takes longer, and the chain keeps its pace.

@@ -35,7 +35,7 @@ use axolotl_storage::files::hint;
 
 use self::{
     check::EpochCheck,
-    format::{Counts, OldBlock, RecordReader, VERSION},
+    format::{Counts, Failures, OldBlock, RecordReader, VERSION},
     recorder::Recorder,
 };
 use super::{
@@ -51,7 +51,7 @@ pub enum SnapshotFileError {
     NoSnapshot,
     /// A program with another format wrote it.
     #[error(
-        "it has format version {0}, and this program reads version {VERSION}; use the release that created it, or a newer one"
+        "it has format version {0}, and this program reads versions up to {VERSION}; use the release that created it, or a newer one"
     )]
     Version(u32),
     /// It is the state of another chain.
@@ -154,6 +154,8 @@ trait Walk {
 trait TakeState {
     type Older: TakeOlder;
 
+    /// Takes the failures of the block whose state it is. Nothing proves them, so a check has no use for them.
+    fn add_failures(&mut self, _encoded: &[u8]) {}
     fn next_request(&mut self) -> Option<PartRequest>;
     fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), CopyFault>;
     fn progress(&self) -> Progress;
@@ -185,6 +187,10 @@ impl Walk for EpochWalk {
 
 impl TakeState for StateCopy {
     type Older = Backfill;
+
+    fn add_failures(&mut self, encoded: &[u8]) {
+        Self::add_failures(self, encoded);
+    }
 
     fn next_request(&mut self) -> Option<PartRequest> {
         Self::next_request(self)
@@ -218,6 +224,8 @@ trait Source {
     fn receipts(&mut self, head: Height) -> Result<Option<Vec<u8>>, SnapshotFileError>;
     /// Returns the next older blocks, in the order of their heights; none after the last.
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError>;
+    /// Returns the failures of the blocks whose receipts came last, by height.
+    fn failures(&mut self) -> Result<Failures, SnapshotFileError>;
     /// Ends the copy, after so much was taken.
     fn end(&mut self, counts: Counts) -> Result<(), SnapshotFileError>;
 }
@@ -253,6 +261,9 @@ fn copy(
     }
     let receipts = source.receipts(height)?.map(Bytes::from);
     let mut state = walk.copy(&head, receipts.as_ref())?;
+    if let Some(encoded) = source.failures()?.get(&height) {
+        state.add_failures(encoded);
+    }
     while let Some(request) = state.next_request() {
         let part = request.clone();
         let asked = SnapshotRequest::Part { head: height, part };
@@ -275,7 +286,14 @@ fn copy(
             break;
         }
         counts.older_blocks += blocks.len() as u64;
-        let blocks: Vec<Replacement> = blocks.into_iter().map(Into::into).collect();
+        let mut failures = source.failures()?;
+        let whole = |old: OldBlock| Replacement {
+            failures: failures.remove(&old.proof.height()),
+            block: old.block.into(),
+            proof: old.proof,
+            receipts: old.receipts.map(Into::into),
+        };
+        let blocks: Vec<Replacement> = blocks.into_iter().map(whole).collect();
         older.add(&blocks).map_err(|error| match error {
             StorageError::Repair { height, why } => {
                 SnapshotFileError::Unproven(StorageError::Repair { height, why }.into())

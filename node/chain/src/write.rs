@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockProof, Hash, Height, limits::MAX_RECORDS_AHEAD_BYTES};
 use axolotl_ledger::{
-    Block, ExecutedBlock, ExecutionError, Receipt, TimeLimit, execute_block,
+    Block, ExecutedBlock, ExecutionError, Receipt, TimeLimit, execute_block, failures,
     receipts::are_receipts_of,
 };
 use axolotl_storage::block_log::{BlockRecord, NewBlock, RecordFault, decode_receipts};
@@ -189,10 +189,16 @@ impl Inner {
 
     /// Reads and decodes a block.
     pub(super) fn stored(&self, height: Height) -> Result<Option<StoredBlock>, StorageError> {
-        match self.blocks.read(height)? {
-            Some(record) => decode(&self.spec, &record).map(Some),
-            None => Ok(None),
+        let Some(record) = self.blocks.read(height)? else {
+            return Ok(None);
+        };
+        let mut stored = decode(&self.spec, &record)?;
+        if failures::are_missing(&stored.receipts)
+            && let Some(encoded) = self.blocks.failures(height)?
+        {
+            failures::attach(&mut stored.receipts, &encoded);
         }
+        Ok(Some(stored))
     }
 
     pub(super) fn raw_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
@@ -233,7 +239,7 @@ impl Inner {
         if !has_body(&block) {
             return Err(refused(RepairFault::OtherBody));
         }
-        let receipts = receipts_of(&block, replacement.receipts.as_ref()).map_err(refused)?;
+        let receipts = replacement.receipts_of(&block).map_err(refused)?;
         // Old blocks that are dropped meanwhile would take the damaged record along.
         let _oldest_stays = lock(&self.oldest_moves);
         // Keeps the tip where it is, so that a checkpoint does not fall between record and index.

@@ -25,6 +25,7 @@ pub mod amount;
 pub mod base_fee;
 pub mod block;
 pub mod execution;
+pub mod failures;
 pub mod forks;
 pub mod genesis;
 pub mod params;

@@ -8,7 +8,7 @@ use alloy_primitives::{Address, B256, Bloom, Log};
 use alloy_rlp::{Decodable, RlpDecodable, RlpEncodable};
 use alloy_trie::root::ordered_trie_root_with_encoder;
 
-use crate::{Block, Transaction, Tx};
+use crate::{Block, Transaction, Tx, failures::Failure};
 
 /// The receipt of a transaction, with the additional fields that JSON-RPC reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub struct Receipt {
     pub contract_address: Option<Address>,
     /// Price per gas that was paid, wei.
     pub effective_gas_price: u128,
+    /// How it failed, if it did and this node knows. No part of [`Receipt::encode`]: see [`crate::failures`].
+    pub failure: Option<Failure>,
 }
 
 /// The stored form.
@@ -68,6 +70,7 @@ impl Receipt {
                 .then(|| tx.sender().create(tx.nonce())),
             effective_gas_price: tx.effective_gas_price(base_fee),
             logs,
+            failure: None,
         }
     }
 
@@ -124,6 +127,7 @@ impl Receipt {
             logs: stored.logs,
             contract_address: stored.contract_address.first().copied(),
             effective_gas_price: stored.effective_gas_price,
+            failure: None,
         })
     }
 }
@@ -145,7 +149,10 @@ pub fn are_receipts_of(block: &Block, receipts: &[Receipt]) -> bool {
         let outcome = (receipt.success, receipt.logs.clone());
         let expected = Receipt::new(tx, base_fee, (gas_before, gas_used), outcome);
         gas_before = receipt.cumulative_gas_used;
-        expected == *receipt
+        Receipt {
+            failure: receipt.failure.clone(),
+            ..expected
+        } == *receipt
     };
     block.transactions.len() == receipts.len()
         && receipts_root_and_bloom(receipts).0 == block.header.receipts_root

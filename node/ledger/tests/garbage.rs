@@ -73,6 +73,7 @@ fn receipts() -> impl Strategy<Value = Receipt> {
                 logs,
                 contract_address: contract.map(Address::from),
                 effective_gas_price: price,
+                failure: None,
             },
         )
 }
@@ -102,6 +103,7 @@ fn an_ethereum_receipt() {
         logs: Vec::new(),
         contract_address: None,
         effective_gas_price: 1,
+        failure: None,
     };
     assert!(matches!(receipt.envelope(), ReceiptEnvelope::Eip1559(_)));
     // Type, list of status, gas, bloom, logs.

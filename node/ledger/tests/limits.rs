@@ -189,6 +189,7 @@ fn receipts_take_no_more_than_the_limits_reckon_with() {
         logs: Vec::new(),
         contract_address: Some(Address::repeat_byte(0xff)),
         effective_gas_price: u128::MAX,
+        failure: None,
     };
     // Length and sender stand beside it in the block log, and the heads of its lists may be 5 long.
     let head_growth = 4 + 4;

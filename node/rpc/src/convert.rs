@@ -1,12 +1,10 @@
 //! Conversion of the ledger's types into JSON-RPC results.
 
 use alloy_consensus::{Header, ReceiptEnvelope, Transaction as _, transaction::Recovered};
-use alloy_primitives::{B256, U256};
-use alloy_rpc_types_eth::{
-    Block, BlockTransactions, Header as RpcHeader, Log, Transaction, TransactionReceipt,
-};
+use alloy_primitives::{B256, Bytes, U256};
+use alloy_rpc_types_eth::{Block, BlockTransactions, Header as RpcHeader, Log, Transaction};
 use axolotl_chain::StoredBlock;
-use axolotl_ledger::{Receipt, Tx, block::ethereum_size};
+use axolotl_ledger::{Receipt, Tx, block::ethereum_size, failures::Failure};
 use serde::{Serialize, Serializer};
 
 /// Approximate memory of a log without its data, bytes: [`Log`] and a list of up to four topics.
@@ -121,6 +119,16 @@ impl Place {
     }
 }
 
+/// Ethereum's receipt, with Besu's `revertReason`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TransactionReceipt<T = ReceiptEnvelope<Log>> {
+    #[serde(flatten)]
+    standard: alloy_rpc_types_eth::TransactionReceipt<T>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revert_reason: Option<Bytes>,
+}
+
 /// The receipt of the transaction at `index`; `None` when there is none there.
 pub(super) fn receipt(stored: &StoredBlock, index: usize) -> Option<TransactionReceipt> {
     let before = stored.receipts.get(..index)?;
@@ -171,7 +179,7 @@ pub(super) fn receipt_around<T>(
 ) -> Option<TransactionReceipt<T>> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    Some(TransactionReceipt {
+    let standard = alloy_rpc_types_eth::TransactionReceipt {
         inner,
         transaction_hash: tx.hash(),
         transaction_index: Some(index as u64),
@@ -184,6 +192,15 @@ pub(super) fn receipt_around<T>(
         from: tx.sender(),
         to: tx.envelope().to(),
         contract_address: receipt.contract_address,
+    };
+    let revert_reason = receipt
+        .failure
+        .as_ref()
+        .and_then(Failure::data)
+        .map(Bytes::copy_from_slice);
+    Some(TransactionReceipt {
+        standard,
+        revert_reason,
     })
 }
 

@@ -16,6 +16,7 @@
 //! version 2 | height 8 | lengths of block, proof, receipts 4 each | the three | senders
 //! ```
 
+mod failures;
 mod heights;
 
 use std::{
@@ -259,6 +260,13 @@ pub fn decode_receipts(mut bytes: &[u8]) -> Result<Vec<Receipt>, RecordFault> {
     Ok(receipts)
 }
 
+/// Returns how many of these stored receipts are of failed transactions.
+pub fn failed_count(receipts: &[u8]) -> usize {
+    decode_receipts(receipts).map_or(0, |all| {
+        all.iter().filter(|receipt| !receipt.success).count()
+    })
+}
+
 /// The raw transactions inside an encoded block.
 ///
 /// # Errors
@@ -335,19 +343,18 @@ impl BlockLog {
         index.truncate(from)?;
         let mut failed = None;
         let mut bad = Vec::new();
-        let (log, opened) =
-            RecordLog::open(
-                dir,
-                options,
-                position,
-                &mut |record| match BlockRecord::parse(record.payload) {
-                    Ok(block) => {
-                        let set = index.set(block.height, record.position);
-                        failed = failed.take().or(set.err());
-                    }
-                    Err(_) => bad.push(record.position),
-                },
-            )?;
+        let (log, opened) = RecordLog::open(dir, options, position, &mut |record| {
+            if failures::is_record(&record.payload) {
+                return;
+            }
+            match BlockRecord::parse(record.payload) {
+                Ok(block) => {
+                    let set = index.set(block.height, record.position);
+                    failed = failed.take().or(set.err());
+                }
+                Err(_) => bad.push(record.position),
+            }
+        })?;
         if let Some(error) = failed {
             return Err(error.into());
         }
@@ -463,7 +470,9 @@ impl BlockLog {
             }
             let mut log = self.lock();
             if self.index.get(block.height)? == Some(position) {
+                let failed = failures::read(&self.reader, block.height, position)?;
                 let position = log.append(&[&block.payload])?;
+                failures::append(&mut log, block.height, failed.as_deref())?;
                 self.index.set(block.height, position)?;
             }
         }
@@ -521,9 +530,11 @@ impl BlockLog {
         let receipts = receipts.unwrap_or_default();
         let mut parts: Vec<&[u8]> = vec![&prefix, new.block, &proof, &receipts];
         parts.extend(new.senders.iter().map(|sender| sender.as_slice()));
+        let failed = new.receipts.and_then(axolotl_ledger::failures::encode);
         // Held until the index has the record: a checkpoint may begin right above it.
         let mut log = self.lock();
         let position = log.append(&parts)?;
+        failures::append(&mut log, new.height, failed.as_deref())?;
         Ok(self.index.set(new.height, position)?)
     }
 
@@ -579,6 +590,20 @@ impl BlockLog {
             Ok(Some(record))
         } else {
             Err(damaged(RecordFault::OtherBlock(record.height)))
+        }
+    }
+
+    /// Returns the encoded [failures](axolotl_ledger::failures) of a block, if it has some and they are known.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn failures(&self, height: Height) -> Result<Option<Vec<u8>>, LogError> {
+        let Some(position) = self.index.get(height)? else {
+            return Ok(None);
+        };
+        match failures::read(&self.reader, height, position) {
+            Err(_) if self.is_dropped(height, position) => Ok(None),
+            read => read,
         }
     }
 

@@ -500,6 +500,7 @@ pub(crate) fn receipt() -> Receipt {
         logs: vec![log],
         contract_address: Some(Address::repeat_byte(3)),
         effective_gas_price: 1_000_000_000,
+        failure: None,
     }
 }
 

@@ -11,10 +11,14 @@
 //! | 2 | receipts of the block whose state it is, if there are some |
 //! | 3 | older blocks in the order of their heights, which end right below those before |
 //! | 4 | [`Counts`]; the file ends here |
+//! | 5 | [`Failures`], after each record of kind 2 or 3; not in version 1 |
 //!
 //! Numbers are little-endian. Nothing is compressed: keys are hashes.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, BufReader, BufWriter, Read, Write},
+};
 
 use alloy_primitives::B256;
 use axolotl_common::{BlockProof, Height, limits::MAX_BLOCK_RECORD_BYTES};
@@ -22,11 +26,11 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use crc32c::{crc32c, crc32c_append};
 
 use super::{SnapshotFileError, Source};
-use crate::{Replacement, SnapshotAnswer, SnapshotRequest};
+use crate::{SnapshotAnswer, SnapshotRequest};
 
 const MAGIC: &[u8; 8] = b"AXSNAP\r\n";
-/// Version of this format. A program reads no other one.
-pub(super) const VERSION: u32 = 1;
+/// Version of this format. Earlier ones are read, too.
+pub(super) const VERSION: u32 = 2;
 /// Largest record, so that a damaged length does not take all memory: twice the largest block on disk, since the records of
 /// epochs come with it. Parts of the state and codes are far smaller.
 pub(super) const MAX_RECORD_BYTES: usize = 2 * MAX_BLOCK_RECORD_BYTES;
@@ -39,6 +43,7 @@ pub(super) enum Kind {
     Receipts = 2,
     Blocks = 3,
     End = 4,
+    Failures = 5,
 }
 
 /// What was copied.
@@ -58,15 +63,8 @@ pub(super) struct OldBlock {
     pub(super) receipts: Option<Vec<u8>>,
 }
 
-impl From<OldBlock> for Replacement {
-    fn from(old: OldBlock) -> Self {
-        Self {
-            block: old.block.into(),
-            proof: old.proof,
-            receipts: old.receipts.map(Into::into),
-        }
-    }
-}
+/// Encoded [failures](axolotl_ledger::failures), by the height of their block.
+pub(super) type Failures = BTreeMap<Height, Vec<u8>>;
 
 /// Writes a file.
 pub(super) struct RecordWriter<W: Write> {
@@ -116,6 +114,7 @@ impl<W: Write> RecordWriter<W> {
 /// Reads a file.
 pub(super) struct RecordReader<R: Read> {
     file: BufReader<R>,
+    version: u32,
     /// Bytes that were read.
     position: u64,
     /// The last record, once it was read.
@@ -127,6 +126,7 @@ impl<R: Read> RecordReader<R> {
     pub(super) fn new(file: R, genesis: B256) -> Result<Self, SnapshotFileError> {
         let mut reader = Self {
             file: BufReader::new(file),
+            version: VERSION,
             position: 0,
             end: None,
         };
@@ -134,9 +134,9 @@ impl<R: Read> RecordReader<R> {
         if magic != *MAGIC {
             return Err(SnapshotFileError::NoSnapshot);
         }
-        let version = u32::from_le_bytes(reader.array()?);
-        if version != VERSION {
-            return Err(SnapshotFileError::Version(version));
+        reader.version = u32::from_le_bytes(reader.array()?);
+        if !(1..=VERSION).contains(&reader.version) {
+            return Err(SnapshotFileError::Version(reader.version));
         }
         let found: [u8; 32] = reader.array()?;
         if crc32c(&found) != u32::from_le_bytes(reader.array()?) {
@@ -217,6 +217,13 @@ impl<R: Read> Source for RecordReader<R> {
 
     fn receipts(&mut self, _: Height) -> Result<Option<Vec<u8>>, SnapshotFileError> {
         self.expect(Kind::Receipts)
+    }
+
+    fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
+        match self.version {
+            1 => Ok(Failures::new()),
+            _ => self.expect(Kind::Failures),
+        }
     }
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {

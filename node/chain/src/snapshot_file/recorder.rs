@@ -3,11 +3,11 @@
 use std::{io::Write, sync::Arc};
 
 use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
-use axolotl_storage::state_store::Base;
+use axolotl_storage::{block_log::failed_count, state_store::Base};
 
 use super::{
     SnapshotFileError, Source,
-    format::{Counts, Kind, MAX_RECORD_BYTES, OldBlock, RecordWriter},
+    format::{Counts, Failures, Kind, MAX_RECORD_BYTES, OldBlock, RecordWriter},
 };
 use crate::{Chain, SnapshotAnswer, SnapshotRequest, StorageError};
 
@@ -33,6 +33,8 @@ pub(super) struct Recorder<'a, W: Write> {
     with_blocks: bool,
     /// The lowest block that was recorded.
     lowest: Height,
+    /// Failures of the blocks that were recorded last.
+    failures: Failures,
 }
 
 impl<'a, W: Write> Recorder<'a, W> {
@@ -52,7 +54,21 @@ impl<'a, W: Write> Recorder<'a, W> {
             file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
             with_blocks,
             lowest: Height(0),
+            failures: Failures::new(),
         })
+    }
+
+    fn note_failures(
+        &mut self,
+        height: Height,
+        receipts: Option<&[u8]>,
+    ) -> Result<(), StorageError> {
+        if receipts.map_or(0, failed_count) > 0
+            && let Some(encoded) = self.chain.inner.blocks.failures(height)?
+        {
+            self.failures.insert(height, encoded);
+        }
+        Ok(())
     }
 }
 
@@ -73,8 +89,14 @@ impl<W: Write> Source for Recorder<'_, W> {
         let receipts = self.chain.raw_receipts(head).map_err(of_node)?;
         let receipts = receipts.map(|bytes| bytes.to_vec());
         self.file.write(Kind::Receipts, &receipts)?;
+        self.note_failures(head, receipts.as_deref())?;
         self.lowest = head;
         Ok(receipts)
+    }
+
+    fn failures(&mut self) -> Result<Failures, SnapshotFileError> {
+        self.file.write(Kind::Failures, &self.failures)?;
+        Ok(std::mem::take(&mut self.failures))
     }
 
     fn older(&mut self) -> Result<Vec<OldBlock>, SnapshotFileError> {
@@ -101,6 +123,7 @@ impl<W: Write> Source for Recorder<'_, W> {
                     .map_err(|_| SnapshotFileError::MissingBlock(height))?,
                 receipts: record.encoded_receipts().map(<[u8]>::to_vec),
             });
+            self.note_failures(height, record.encoded_receipts())?;
             self.lowest = height;
         }
         blocks.reverse();

@@ -284,8 +284,18 @@ impl Copier {
         self.check_trusted(source, &head).await?;
         let walk = self.walk(source, &head, trusted).await?;
         let receipts = source.receipts(height).await?;
+        let of_head = receipts
+            .iter()
+            .map(|receipts| (height, receipts.clone()))
+            .collect();
+        let failures = super::failures::fetch(&self.chain, &source.network, source.peer, of_head)
+            .await
+            .map_err(Failure::Request)?;
         let copy = tokio::task::spawn_blocking(move || walk.copy(&head, receipts.as_ref()));
-        let copy = copy.await??;
+        let mut copy = copy.await??;
+        if let Some(encoded) = failures.get(&height) {
+            copy.add_failures(encoded);
+        }
         self.trust.shown(copy.epoch());
         Ok(copy)
     }

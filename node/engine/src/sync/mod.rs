@@ -24,12 +24,14 @@
 //!   already holds.
 
 mod copy;
+mod failures;
 mod runner;
 mod state;
 mod status;
 mod trust;
 
 pub use copy::{Copier, SyncMode, repeat_declined, serve as serve_snapshot};
+pub use failures::add_failures;
 pub use runner::{Applier, ApplyError, ApplyFault, BlockSource, SyncFatal, SyncHandle, start};
 pub use status::SyncStatus;
 pub use trust::Trust;

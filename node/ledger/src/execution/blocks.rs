@@ -9,7 +9,10 @@ use alloy_rlp::Encodable;
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{ChainParams, Height, PublicKey, limits::MIN_TRANSACTION_GAS};
 use axolotl_cores::Cores;
-use revm::{ExecuteCommitEvm, ExecuteEvm, SystemCallCommitEvm, state::EvmState};
+use revm::{
+    ExecuteCommitEvm, ExecuteEvm, SystemCallCommitEvm, context::result::ExecutionResult,
+    state::EvmState,
+};
 
 use super::{
     BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
@@ -22,6 +25,7 @@ use super::{
 use crate::{
     base_fee::next_base_fee,
     block::{Block, builder_of, miner_of, requests_hash},
+    failures::Failure,
     genesis::ChainSpec,
     params::{bytes, max_transactions_bytes},
     receipts::{Receipt, log_bytes, receipts_root_and_bloom},
@@ -405,10 +409,12 @@ impl<'a> Run<'a> {
             .map_err(|error| refusal(error, &self.evm.ctx, self.base_fee))?;
         let result = executed.result;
         let (success, gas_used) = (result.is_success(), result.tx_gas_used());
-        let logs = if success {
-            result.into_logs()
-        } else {
-            Vec::new()
+        let (logs, failure) = match result {
+            ExecutionResult::Success { logs, .. } => (logs, None),
+            ExecutionResult::Revert { output, .. } => {
+                (Vec::new(), Some(Failure::reverted(&output)))
+            }
+            ExecutionResult::Halt { .. } => (Vec::new(), Some(Failure::Halted)),
         };
         let bytes = log_bytes(&logs);
         if let Some(limit) = self.max_log_bytes
@@ -421,7 +427,7 @@ impl<'a> Run<'a> {
         self.log_bytes += bytes;
         let gas = (self.gas_used, gas_used);
         let receipt = Receipt::new(tx, self.base_fee, gas, (success, logs));
-        self.receipts.push(receipt);
+        self.receipts.push(Receipt { failure, ..receipt });
         self.gas_used += gas_used;
         Ok(Included::Yes)
     }

@@ -8,6 +8,7 @@ use alloy_rpc_types_trace::{
     otterscan::{InternalOperation, OperationType, TraceEntry},
 };
 use axolotl_chain::StoredBlock;
+use axolotl_ledger::failures::MAX_REVERT_BYTES;
 
 use crate::{
     Answer,
@@ -115,10 +116,16 @@ pub(crate) fn operations(rpc: &RpcCall, hash: &B256) -> Answer {
 /// `ots_getTransactionError`: empty unless the transaction reverted with data.
 pub(crate) fn revert_data(rpc: &RpcCall, hash: &B256) -> Answer {
     let (stored, index) = locate(rpc, hash)?;
-    // This answer needs no state.
     let receipt = stored.receipts.get(index).filter(|_| !stored.receipts_lost);
     if receipt.is_some_and(|receipt| receipt.success) {
         return rpc.json(&Bytes::new());
+    }
+    if let Some(failure) = receipt.and_then(|receipt| receipt.failure.as_ref()) {
+        // A trace gives what was cut off, while the state lasts.
+        let has_state = stored.block.header.number > rpc.chain().oldest_state().0;
+        if failure.size() < MAX_REVERT_BYTES || !has_state {
+            return rpc.json(&Bytes::copy_from_slice(failure.data().unwrap_or_default()));
+        }
     }
     traced(rpc, (stored, index), |root| {
         let reverted = root.output.clone().filter(|_| root.error.is_some());

@@ -6,7 +6,6 @@
 use std::ops::Range;
 
 use alloy_primitives::Address;
-use alloy_rpc_types_eth::TransactionReceipt;
 use axolotl_chain::{AddressTransactions, Order};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
@@ -51,7 +50,7 @@ pub(super) fn not_indexed(complete_from: Height) -> RpcError {
 #[derive(Serialize)]
 struct TimedReceipt {
     #[serde(flatten)]
-    receipt: TransactionReceipt,
+    receipt: convert::TransactionReceipt,
     timestamp: u64,
 }
 

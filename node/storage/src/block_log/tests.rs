@@ -29,6 +29,7 @@ fn receipt(height: u64) -> Receipt {
         logs: Vec::new(),
         contract_address: None,
         effective_gas_price: 7,
+        failure: None,
     }
 }
 

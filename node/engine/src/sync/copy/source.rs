@@ -25,7 +25,7 @@ const EPOCH_INTERVAL: Duration = Duration::from_millis(500);
 /// A peer that serves its state.
 #[derive(Clone)]
 pub(super) struct Source {
-    network: Network,
+    pub(super) network: Network,
     pub(super) peer: PublicKey,
     /// Bytes of its answers so far.
     received: Arc<AtomicU64>,

@@ -53,7 +53,7 @@ export async function transactionTable(gateway, rows, own) {
   };
   await Promise.all([complete("transaction", "eth_getTransactionByHash"), complete("receipt", "eth_getTransactionReceipt")]);
   const cells = rows.map(({ position, hash, timestamp, transaction, receipt }) => {
-    const to = transaction?.to ?? receipt?.contractAddress;
+    const to = transaction?.to ?? (receipt && Number(receipt.status) ? receipt.contractAddress : null);
     return [
       [statusMark(receipt), transactionLink(hash)],
       transaction ? method(transaction) : null,

@@ -27,7 +27,7 @@ import { untrusted } from "./untrusted.js";
  * @property {{address: string, storageKeys: string[]}[]} [accessList]
  * @property {Authorization[]} [authorizationList]
  * @typedef {{address: string, topics: string[], data: string, blockNumber: string, blockTimestamp: string, logIndex: string, transactionHash: string}} Log
- * @typedef {{status: string, gasUsed: string, effectiveGasPrice: string, contractAddress: string | null, logs: Log[]}} Receipt
+ * @typedef {{status: string, gasUsed: string, effectiveGasPrice: string, contractAddress: string | null, revertReason?: string, logs: Log[]}} Receipt
  * @typedef {{number: string, hash: string, timestamp: string, miner: string, gasUsed: string, gasLimit: string, baseFeePerGas: string, transactions: string[]}} Block
  *
  * @typedef {{gateway: Gateway, blocks: import("../chain.js").Blocks, id: string, query: URLSearchParams}} Request what a view is asked for

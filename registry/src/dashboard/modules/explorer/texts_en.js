@@ -10,7 +10,7 @@ export const texts = {
   refused: "The request was refused: {why}", not_shown: "The explorer failed to show this: {why}",
   no_method: "The gateway or its nodes lack a method that the explorer needs; upgrade them. ({why})",
   no_address_index: "No available node indexes transactions by address. Start an observer, or set ADDRESS_INDEX=true on the nodes. Token transfers do not need the index.",
-  state_not_held: "Calls and revert reasons need the state of this block, which every node has pruned. STATE_HISTORY sets how long nodes keep it.",
+  state_not_held: "Calls need the state of this block, which no node has: it is older than STATE_HISTORY, or every node joined later by state sync. An archive observer keeps all state.",
   block_not_held: "No available node holds these blocks: they were pruned, or are still being backfilled. ({why})",
 
   pages: "Pages", newest: "Newest", newer: "Newer", older: "Older", oldest: "Oldest", first: "First", previous: "Previous", next: "Next", last: "Last",

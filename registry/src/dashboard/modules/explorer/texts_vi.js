@@ -10,7 +10,7 @@ export const texts = {
   refused: "Yêu cầu bị từ chối: {why}", not_shown: "Trang tra cứu không hiển thị được phần này: {why}",
   no_method: "Gateway hoặc các nút thiếu một phương thức mà trang tra cứu cần; hãy nâng cấp chúng. ({why})",
   no_address_index: "Không có nút nào lập chỉ mục giao dịch theo địa chỉ. Hãy chạy một nút quan sát, hoặc đặt ADDRESS_INDEX=true cho các nút. Danh sách chuyển token không cần chỉ mục này.",
-  state_not_held: "Các lời gọi và lý do hoàn tác cần trạng thái của khối này, nhưng mọi nút đều đã xóa nó. STATE_HISTORY quy định thời gian các nút giữ trạng thái.",
+  state_not_held: "Các lời gọi cần trạng thái của khối này, nhưng không nút nào có: nó cũ hơn STATE_HISTORY, hoặc mọi nút đều tham gia sau bằng đồng bộ trạng thái. Một observer lưu trữ giữ toàn bộ trạng thái.",
   block_not_held: "Không có nút nào giữ các khối này: chúng đã bị xóa bớt, hoặc vẫn đang được tải về. ({why})",
 
   pages: "Phân trang", newest: "Mới nhất", newer: "Mới hơn", older: "Cũ hơn", oldest: "Cũ nhất", first: "Đầu", previous: "Trước", next: "Sau", last: "Cuối",

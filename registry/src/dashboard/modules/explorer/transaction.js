@@ -19,6 +19,9 @@ import { callList } from "./trace.js";
 import { untrusted } from "./untrusted.js";
 import { abiHint, described, revertData } from "./values.js";
 
+/** A receipt's revert data is cut off at this length. */
+const MAX_REVERT_BYTES = 2048;
+
 /** @param {Transaction} transaction @param {Receipt | null} receipt */
 function fields(transaction, receipt) {
   const { blockNumber, blockTimestamp, maxFeePerGas, maxPriorityFeePerGas = "0x0", accessList } = transaction;
@@ -41,8 +44,9 @@ function fields(transaction, receipt) {
   ]);
 }
 
-/** Explains a failure. @param {Gateway} gateway @param {Transaction} transaction @param {Promise<Call>} trace */
-async function failure(gateway, { hash, to }, trace) {
+/** Explains a failure. @param {Gateway} gateway @param {Transaction} transaction @param {string | undefined} reason @param {Promise<Call>} trace */
+async function failure(gateway, { hash, to }, reason, trace) {
+  if (reason && size(reason) && size(reason) < MAX_REVERT_BYTES) return revertData(reason, to);
   // A trace may be too large where the error alone is not.
   const { output = "0x", error } = await trace.catch(async () => ({ output: await gateway.call("ots_getTransactionError", hash), error: undefined }));
   if (size(output)) return revertData(output, to);
@@ -133,7 +137,7 @@ export async function transactionView(request) {
     trace && section(gateway, "calls", trace.then((root) => callList(gateway, root))).element,
     receipt?.logs.length ? section(gateway, "logs", stepwise(el("ol", { class: "entries" }), receipt.logs, (some) => some.map(logItem))).filled : null,
   ]);
-  const error = trace && isReverted ? section(gateway, "error", failure(gateway, transaction, trace)).element : null;
+  const error = trace && isReverted ? section(gateway, "error", failure(gateway, transaction, receipt?.revertReason, trace)).element : null;
   const outcome = isReverted ? badge(t("reverted"), "bad") : badge(t("succeeded"), "good");
   const status = receipt ? outcome : waiting ? waitingBadge(waiting) : badge(t("pending"));
   const why = waiting && el("p", { class: "notice", role: "status" }, whyWaiting(waiting));

@@ -1,0 +1,46 @@
+//! The record with the [failures](axolotl_ledger::failures) of a block.
+//!
+//! It directly follows the block's record, so it needs no index, and is synced and pruned with it. Earlier releases skip it.
+//!
+//! ```text
+//! 128 | height 8 | failures
+//! ```
+
+use axolotl_common::Height;
+
+use crate::record_log::{Item, LogError, LogReader, RecordLog};
+
+/// Stands where the record of a block has its version.
+const TAG: u8 = 128;
+
+pub(super) fn is_record(payload: &[u8]) -> bool {
+    payload.first() == Some(&TAG)
+}
+
+/// Appends the failures of the block that was appended last.
+pub(super) fn append(
+    log: &mut RecordLog,
+    height: Height,
+    encoded: Option<&[u8]>,
+) -> Result<(), LogError> {
+    if let Some(encoded) = encoded {
+        log.append(&[&[TAG], &height.0.to_le_bytes(), encoded])?;
+    }
+    Ok(())
+}
+
+/// Reads the failures of the block at a position. Damaged ones count as unknown, since the block is whole without them.
+pub(super) fn read(
+    reader: &LogReader,
+    height: Height,
+    position: u64,
+) -> Result<Option<Vec<u8>>, LogError> {
+    let mut records = reader.records(position);
+    records.next().transpose()?;
+    let Some(Item::Record(next)) = records.next().transpose()? else {
+        return Ok(None);
+    };
+    let tagged = next.payload.strip_prefix(&[TAG]);
+    let encoded = tagged.and_then(|rest| rest.strip_prefix(&height.0.to_le_bytes()));
+    Ok(encoded.map(<[u8]>::to_vec))
+}
