@@ -23,7 +23,7 @@ pub use self::{
         SignedDirective, StagedDraft, StopReason, control_path,
     },
     failure::ConsensusFailure,
-    history::{DataBudget, HistoryReport},
+    history::{DataBudget, HistoryReport, StateReport},
     incidents::{
         ClientImpact, Incident, IncidentStage, IncidentStep, IncidentsResponse, Resolution,
     },
@@ -313,6 +313,12 @@ pub struct Heartbeat {
     /// Base fee of the head, wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_fee: Option<u64>,
+    /// The node has the pools of the validators that left up to this epoch; absent if its release copies none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool_epoch: Option<Epoch>,
+    /// Which historical state the node has; absent from nodes of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<StateReport>,
 }
 
 /// Answer to a heartbeat.

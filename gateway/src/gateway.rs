@@ -283,7 +283,7 @@ impl Gateway {
             id: id.unwrap_or("null"),
             seen,
         };
-        let node_of = |sender: Option<Address>| sender.map_or(Route::Read, Route::Account);
+        let node_of = |sender: Option<Address>| sender.map_or(Route::Pool, Route::Account);
         // The large futures of rare calls are boxed, so that they are not part of every other one.
         let route = match &call.kind {
             Kind::Read | Kind::History => Route::Read,

@@ -301,10 +301,25 @@ impl Nodes {
         nodes
     }
 
-    /// As [`Self::for_reads`], those with the whole chain first: nobody looks for refusals within the answer to a batch.
+    /// As [`Self::for_reads`], those with the whole pool and the whole chain first: nobody looks for gaps within the answer to a
+    /// batch. The head counts last: a ready node is hardly behind, and waits for `seen` before it answers.
     pub(crate) fn for_batches(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
         let mut nodes = self.for_reads(seen);
-        nodes.sort_by_cached_key(|node| (!node.head().reaches(seen), !node.holds_all()));
+        nodes.sort_by_cached_key(|node| (!node.is_ready(), !node.holds_all()));
+        nodes
+    }
+
+    /// As [`Self::for_batches`], those with the oldest block first: the others answer with a shorter history.
+    pub(crate) fn for_histories(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
+        let mut nodes = self.for_reads(seen);
+        nodes.sort_by_cached_key(|node| (!node.is_ready(), node.oldest.load(Ordering::Relaxed)));
+        nodes
+    }
+
+    /// As [`Self::for_reads`], ready ones first: the others may not have synced their pool.
+    pub(crate) fn for_pool(&self, seen: &HeadMark) -> Vec<Arc<Node>> {
+        let mut nodes = self.for_reads(seen);
+        nodes.sort_by_cached_key(|node| !node.is_ready());
         nodes
     }
 

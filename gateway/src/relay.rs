@@ -30,6 +30,8 @@ use crate::{
 
 /// Longest time for which a request waits while no node can be called: a node that is started again is back by then.
 const NODE_WAIT: Duration = Duration::from_secs(5);
+/// Longest wait for a node with the whole answer, while others could give a part of it.
+const WHOLE_ANSWER_WAIT: Duration = Duration::from_secs(3);
 /// Pause before the nodes are asked once more after none of them answered.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 /// Senders whose transactions are handed on at one time.
@@ -46,6 +48,8 @@ pub(crate) enum Route {
     Batch,
     /// Those that keep the index of transactions by address.
     ByAddress,
+    /// Those that have synced their pool first.
+    Pool,
     /// Any, but only one.
     Once,
     /// The node of this account, then others: a question about its pending transactions.
@@ -129,18 +133,15 @@ impl Relay {
     pub(crate) async fn relay_to(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Relayed {
         let mut may_have_arrived = false;
         let deadline = Instant::now() + NODE_WAIT;
+        let whole_until = Instant::now() + WHOLE_ANSWER_WAIT;
         loop {
             let mut refused: Option<(Reply, Arc<Node>)> = None;
             // An answer at a head that does not count: the client's next read could be older.
-            let mut ahead = None;
+            let mut ahead: Option<(Reply, Arc<Node>)> = None;
             let nodes = match route {
                 Route::Read | Route::Once => self.nodes.for_reads(seen),
-                Route::ByAddress => {
-                    // A node that lacks old blocks may answer with a shorter history.
-                    let mut nodes = self.nodes.for_reads(seen);
-                    sort_by_oldest(&mut nodes, seen);
-                    nodes
-                }
+                Route::ByAddress => self.nodes.for_histories(seen),
+                Route::Pool => self.nodes.for_pool(seen),
                 Route::Batch => self.nodes.for_batches(seen),
                 Route::Account(account)
                 | Route::Send {
@@ -152,6 +153,16 @@ impl Relay {
             };
             let mut nodes = nodes.into_iter();
             while let Some(node) = nodes.next() {
+                // A node with the whole answer is asked again, rather than one with a part of it.
+                let behind = refused.iter().filter(|(reply, _)| is_behind(reply));
+                if Instant::now() < whole_until
+                    && ahead
+                        .iter()
+                        .chain(behind)
+                        .any(|(_, earlier)| knows_more(earlier, &node, route))
+                {
+                    break;
+                }
                 match self
                     .attempt(&node, body, route, seen, &mut may_have_arrived)
                     .await
@@ -161,7 +172,7 @@ impl Relay {
                             || may_be_elsewhere(&reply, route, &node, nodes.as_slice()) =>
                     {
                         may_have_arrived |= is_unconfirmed(&reply);
-                        if *route == Route::Read {
+                        if matches!(route, Route::Read | Route::Pool) {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
                         // A node that is behind says less than any other, and one without the index less than one with it.
@@ -418,6 +429,18 @@ fn is_behind(reply: &Reply) -> bool {
     reply.status == StatusCode::SERVICE_UNAVAILABLE
 }
 
+/// Whether `other` may lack a part of the answer that `node` has, and would not refuse for it.
+fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
+    let has_more_pool = node.is_ready() && !other.is_ready();
+    match route {
+        Route::Pool | Route::Account(_) => has_more_pool,
+        Route::ByAddress | Route::Batch => {
+            has_more_pool || (node.holds_all() && !other.holds_all())
+        }
+        Route::Read | Route::Once | Route::Send { .. } => false,
+    }
+}
+
 /// Whether the node may have pooled a transaction, but could not journal it.
 pub(crate) fn is_unconfirmed(reply: &Reply) -> bool {
     is_refused_for(reply, &[JOURNAL])
@@ -433,7 +456,7 @@ fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
     let reasons: &[&str] = match route {
         Route::Send { .. } => return is_send_left_to_others(reply),
         Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
-        Route::Read | Route::Account(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
+        Route::Read | Route::Pool | Route::Account(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
         Route::Batch | Route::Once => return is_behind(reply),
     };
     is_behind(reply) || is_refused_for(reply, reasons)
@@ -447,7 +470,7 @@ fn is_refused_for(reply: &Reply, reasons: &[&str]) -> bool {
 /// Whether the node found nothing, lacks old blocks, and another one has the whole chain: a node that has dropped a block
 /// knows nothing of its transactions any more.
 fn may_be_elsewhere(reply: &Reply, route: &Route, node: &Node, others: &[Arc<Node>]) -> bool {
-    *route == Route::Read
+    matches!(route, Route::Read | Route::Pool)
         && !node.holds_all()
         && reply.is_null()
         && others.iter().any(|other| other.holds_all())

@@ -43,6 +43,13 @@ pub enum Readiness {
     Stopping,
 }
 
+impl Readiness {
+    /// Whether the node has the newest blocks and reaches a quorum.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        matches!(self, Self::Ready | Self::Starting(Starting::SyncingPool))
+    }
+}
+
 /// Why a node is not ready: it is starting, or has fallen behind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
@@ -81,6 +88,8 @@ pub enum Starting {
         /// Highest head of the peers.
         target: Height,
     },
+    /// The peers' pending transactions are copied.
+    SyncingPool,
     /// Too few validators are in reach.
     ValidatorsMissing {
         /// Reachable validators, including this node.
@@ -106,6 +115,7 @@ impl fmt::Display for Starting {
             Self::FetchingBlocks { height, target } => {
                 write!(f, "syncing blocks: at {height} of {target}")
             }
+            Self::SyncingPool => f.write_str("syncing the transaction pool"),
             Self::ValidatorsMissing {
                 reached,
                 validators,

@@ -23,6 +23,7 @@ pub mod config;
 mod history;
 pub mod metrics;
 pub(crate) mod node;
+mod pool_sync;
 pub mod process;
 mod prune;
 pub mod registry_link;

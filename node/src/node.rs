@@ -7,7 +7,7 @@ use std::{
 
 use axolotl_chain::Chain;
 use axolotl_common::{
-    Hash, Height, NodeId, PublicKey, VolumeId,
+    Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{CatchUp, ChangeReport, LatencyReport, NodeSelfStatus, Notice, VoteReport},
 };
 use axolotl_engine::{
@@ -37,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) key: PublicKey,
     pub(crate) chain: Chain,
     pub(crate) txpool: TxPool,
+    /// The epoch up to which the pools of peers are [copied](crate::pool_sync); `None` before the first copy.
+    pub(crate) pool_epoch: watch::Sender<Option<Epoch>>,
     pub(crate) network: Network,
     pub(crate) engine: Engine,
     pub(crate) sync: sync::SyncHandle,
@@ -249,6 +251,8 @@ impl Node {
                 validators: validators.len(),
                 quorum: validators.quorum(),
             })
+        } else if self.pool_epoch.borrow().is_none() {
+            Readiness::Starting(Starting::SyncingPool)
         } else {
             Readiness::Ready
         }

@@ -1,7 +1,18 @@
-//! What a node keeps of the chain's blocks.
+//! What a node keeps of the chain's blocks and historical state.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::ids::Height;
+
+/// Which historical state a node has, in its heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StateReport {
+    /// Lowest height whose state it can read.
+    pub oldest: Height,
+    /// Height of the state that it began with: above 0 after state sync or a restore.
+    pub first: Height,
+}
 
 /// How a node retains blocks, in its heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -274,6 +274,17 @@ pub enum StateUnavailable {
         /// Height of the head.
         head: Height,
     },
+    /// The block is older than the state that this node began with.
+    #[error(
+        "state of block {height} is not available: this node joined at block {first}, by state sync or from a snapshot, and \
+         never had earlier state; ask an archive node"
+    )]
+    NeverHeld {
+        /// Height asked for.
+        height: Height,
+        /// Height of the first state.
+        first: Height,
+    },
     /// The block is too old.
     #[error(
         "state of block {height} is not available: this node keeps the state of blocks {oldest} to \

@@ -342,6 +342,11 @@ impl Chain {
         Height(self.inner.layers.oldest())
     }
 
+    /// Height of the state that this node began with: above 0 after state sync or a restore.
+    pub fn first_state(&self) -> Height {
+        Height(self.inner.layers.base().first_state())
+    }
+
     /// A block at or below the head; `None` above it, and for a block that was dropped.
     ///
     /// # Errors
@@ -458,6 +463,11 @@ impl Chain {
         }
         let oldest = self.oldest_state();
         if height < oldest {
+            let first = self.first_state();
+            // Once pruning has begun, the state would be gone in any case.
+            if oldest <= first {
+                return Err(StateUnavailable::NeverHeld { height, first });
+            }
             return Err(StateUnavailable::Pruned {
                 height,
                 oldest,

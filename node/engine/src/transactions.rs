@@ -6,9 +6,12 @@
 //!   unless a connection is missing, and a second copy costs them as much as the first.
 //! - A transaction of this node's clients that blocks pass over is sent directly to the leader and to the next one,
 //!   until it is gone: a leader that never receives a transaction would otherwise remain leader of empty blocks.
-//! - A peer that connects receives the transactions of the pool.
+//! - A peer that connects receives the transactions of the pool. One that was syncing then [copies](pool_sync) the pool later.
 //! - Transactions in the pool's journal are added to the pool again after a restart ([`Readmission`]),
 //!   and gossiped again once this node has caught up.
+
+mod early;
+pub mod pool_sync;
 
 use std::{
     cell::LazyCell,
@@ -27,6 +30,7 @@ use axolotl_network::{
 use axolotl_txpool::{Origin, Recovered, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
+use self::early::Early;
 use crate::{
     engine::sender_state,
     inbox_budget::{Charge, InboxBudget},
@@ -98,6 +102,7 @@ pub struct Transactions {
     inbox: mpsc::Sender<Arrived>,
     budget: InboxBudget,
     held: mpsc::Sender<Held>,
+    early: Early,
     network: Network,
     spans: Spans,
 }
@@ -108,6 +113,7 @@ pub struct TransactionTasks {
     outbox: mpsc::Receiver<Tx>,
     inbox: mpsc::Receiver<Arrived>,
     held: mpsc::Receiver<Held>,
+    early: early::Waiting,
 }
 
 /// Creates a handle, and the tasks behind it. The arrival of transactions is noted in `spans`.
@@ -120,7 +126,9 @@ pub fn new(
     let (outbox, outgoing) = mpsc::channel(OUTBOX);
     let (inbox, incoming) = mpsc::channel(INBOX);
     let (held, relayed) = mpsc::channel(HELD_MAX);
+    let (early, retried) = Early::new();
     let handle = Transactions {
+        early,
         chain,
         txpool,
         outbox,
@@ -137,6 +145,7 @@ pub fn new(
             outbox: outgoing,
             inbox: incoming,
             held: relayed,
+            early: retried,
         },
     )
 }
@@ -180,9 +189,8 @@ impl Transactions {
         sent(self.network.send_transactions(peer, &raws));
     }
 
-    /// Adds a transaction of a peer to the pool; `state` is that of the head, `params` those of the next block. Returns whether
-    /// it was added.
-    fn pool(&self, tx: Tx, state: &dyn FlatState, params: &ChainParams) -> bool {
+    /// Adds a transaction of a peer to the pool; `state` is that of the head, `params` those of the next block.
+    fn pool(&self, tx: Tx, state: &dyn FlatState, params: &ChainParams) -> Result<(), TxPoolError> {
         let sender = sender_state(params, state, tx.sender());
         let (hash, from) = (tx.hash(), tx.sender());
         let added = self.txpool.add(tx, Origin::Peer, sender);
@@ -198,7 +206,7 @@ impl Transactions {
                 tracing::trace!(%error, "a transaction of a peer was not pooled");
             }
         }
-        added.is_ok()
+        added.map(drop)
     }
 
     /// Decodes and pools a batch.
@@ -219,10 +227,10 @@ impl Transactions {
             }
             match self.txpool.decode(&hash, raw) {
                 Ok(tx) => {
-                    if let Some(state) = &*state
-                        && self.pool(tx, &**state, &params)
-                    {
-                        new.push(hash);
+                    let Some(state) = &*state else { continue };
+                    match self.pool(Arc::clone(&tx), &**state, &params) {
+                        Ok(()) => new.push(hash),
+                        Err(refusal) => self.early.offer(tx, &refusal),
                     }
                 }
                 Err(error) => {
@@ -299,6 +307,7 @@ impl TransactionTasks {
             outbox,
             inbox,
             held,
+            early,
         } = self;
         let readmitted = async {
             caught_up.await;
@@ -308,6 +317,7 @@ impl TransactionTasks {
             send(handle.clone(), outbox),
             receive(handle.clone(), inbox),
             relay(handle.clone(), held),
+            early::retry(handle.clone(), early),
             readmitted
         );
     }

@@ -3,7 +3,7 @@
 //! | protocol | request | response |
 //! |---|---|---|
 //! | `/axolotl/status/1` | status | status |
-//! | `/axolotl/sync/1` | `{from, count}`, or also `{locked}`, `{receipts}` or `{snapshot}` | `{blocks: [{records: [bytes], block, proof}]}` |
+//! | `/axolotl/sync/1` | `{from, count}`, or also `{locked}`, `{receipts}`, `{snapshot}` or `{pool}` | `{blocks: [{records: [bytes], block, proof}]}` |
 //! | `/axolotl/tx/1` | `{transactions: [bytes]}` | `{taken}` |
 //!
 //! All are CBOR maps with text keys, one message per stream and direction, ended by the end of the
@@ -12,7 +12,8 @@
 //! where there are none, are the recovery and forced records that took force between the block before
 //! and this one, each in its borsh form. `locked` is the hash of a block that is not final: the answer
 //! holds that one block without a proof, or none. In the same way one item answers `snapshot`, whose bytes and answer
-//! `node/chain` defines. `receipts` is answered with an item for each block from `from` on; the answer may end early, and a
+//! `node/chain` defines, and `pool`, which `node/engine` defines.
+//! `receipts` is answered with an item for each block from `from` on; the answer may end early, and a
 //! `count` of 0 means 1. Gossip with transactions is the borsh form of a list
 //! of byte strings. Lengths are checked before anything is decoded, counts while it is; heights and epochs
 //! near overflow do not decode.
@@ -191,7 +192,8 @@ impl TryFrom<WireStatus> for PeerStatus {
 }
 
 /// Asks for `count` blocks from height `from` on; or, with `locked`, for the one block of that hash which
-/// is not final; or, with `receipts`, for the receipts of those blocks; or, with `snapshot`, for a part of the state.
+/// is not final; or, with `receipts`, for the receipts of those blocks; or, with `snapshot`, for a part of the state; or, with
+/// `pool`, for a page of the transaction pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SyncRequest {
     pub(crate) from: Height,
@@ -202,6 +204,8 @@ pub(crate) struct SyncRequest {
     pub(crate) receipts: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) snapshot: Option<ByteBuf>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pool: Option<ByteBuf>,
 }
 
 impl SyncRequest {
@@ -213,6 +217,7 @@ impl SyncRequest {
             locked: None,
             receipts: false,
             snapshot: None,
+            pool: None,
         }
     }
 
@@ -228,6 +233,14 @@ impl SyncRequest {
     pub(crate) fn snapshot(request: &[u8]) -> Self {
         Self {
             snapshot: Some(ByteBuf::from(request)),
+            ..Self::blocks(Height(0), 0)
+        }
+    }
+
+    /// Asks for a page of the transaction pool. To earlier releases this is a request for no blocks.
+    pub(crate) fn pool(request: &[u8]) -> Self {
+        Self {
+            pool: Some(ByteBuf::from(request)),
             ..Self::blocks(Height(0), 0)
         }
     }

@@ -107,6 +107,7 @@ impl EventSender {
             NetworkEvent::LockedWanted { .. } => ("locked_wanted", 0, None, 0, EVENT_QUEUE / 4),
             NetworkEvent::ReceiptsWanted { .. } => ("receipts_wanted", 0, None, 0, EVENT_QUEUE / 4),
             NetworkEvent::SnapshotWanted { .. } => ("snapshot_wanted", 0, None, 0, EVENT_QUEUE / 4),
+            NetworkEvent::PoolWanted { .. } => ("pool_wanted", 0, None, 0, EVENT_QUEUE / 4),
             NetworkEvent::Connected(_) => ("connected", 0, None, 0, 0),
             NetworkEvent::Disconnected(_) => ("disconnected", 0, None, 0, 0),
         };

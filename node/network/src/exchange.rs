@@ -183,6 +183,10 @@ impl Service {
                             request: request.snapshot.unwrap_or_default().into_vec().into(),
                             reply,
                         },
+                        None if request.pool.is_some() => NetworkEvent::PoolWanted {
+                            request: request.pool.unwrap_or_default().into_vec().into(),
+                            reply,
+                        },
                         Some(block) => NetworkEvent::LockedWanted {
                             block: Hash(block.into_array()),
                             reply,

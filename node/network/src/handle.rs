@@ -177,6 +177,13 @@ pub enum NetworkEvent {
         /// The channel for the answer, with [`BlocksReply::send_items`].
         reply: BlocksReply,
     },
+    /// A peer copies the transaction pool.
+    PoolWanted {
+        /// The unchecked request.
+        request: Bytes,
+        /// The channel for the answer, with [`BlocksReply::send_items`].
+        reply: BlocksReply,
+    },
     /// The peer exchanged its status and answered a ping.
     Connected(PublicKey),
     /// The peer disconnected, or has not answered a ping for 5 s.
@@ -462,6 +469,21 @@ impl Network {
     ) -> Result<Option<Bytes>, RequestError> {
         let request = SyncRequest::snapshot(&request);
         Ok(self.request_items(peer, request, SYNC_TIMEOUT).await?.pop())
+    }
+
+    /// Asks a peer for a page of its transaction pool; `None` when its release serves none. The answer is unchecked.
+    ///
+    /// # Errors
+    /// When there is no valid answer; a fault of the peer has been charged to it.
+    pub async fn request_pool(
+        &self,
+        peer: PublicKey,
+        request: &[u8],
+    ) -> Result<Option<Bytes>, RequestError> {
+        Ok(self
+            .request_items(peer, SyncRequest::pool(request), SYNC_TIMEOUT)
+            .await?
+            .pop())
     }
 
     async fn request_items(

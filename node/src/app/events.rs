@@ -16,7 +16,7 @@ use crate::{admin::Readiness, node::Node, release};
 use axolotl_engine::{
     engine::{Engine, StatusBook},
     sync::{Applier, ApplyError, BlockSource, SyncHandle, serve_snapshot},
-    transactions::Transactions,
+    transactions::{Transactions, pool_sync},
 };
 
 /// The receivers of network events.
@@ -88,6 +88,9 @@ impl Dispatch {
             } => self.sync.serve_receipts(first, count, reply),
             NetworkEvent::SnapshotWanted { request, reply } => {
                 self.sync.serve_snapshot(request, reply);
+            }
+            NetworkEvent::PoolWanted { request, reply } => {
+                pool_sync::serve(&self.transactions, &request, reply)
             }
             NetworkEvent::LockedWanted { block, reply } => {
                 // When all permits are taken, the peer gets no answer and asks another one.
@@ -189,8 +192,12 @@ pub(super) async fn readiness(
     readiness: watch::Sender<Readiness>,
 ) -> anyhow::Result<()> {
     let mut tick = tokio::time::interval(INTERVAL);
+    let mut pool = node.pool_epoch.subscribe();
     loop {
-        tick.tick().await;
+        tokio::select! {
+            _ = tick.tick() => {}
+            changed = pool.changed() => changed?,
+        }
         let now = node.readiness();
         readiness.send_if_modified(|before| {
             let changed = *before != now && *before != Readiness::Stopping;

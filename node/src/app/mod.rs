@@ -51,7 +51,7 @@ use crate::{
     history::History,
     metrics::Metrics,
     node::Node,
-    prune,
+    pool_sync, prune,
     registry_link::{
         Identity, ObeyedAuthority, RegistryLink, directives::last_directive, drain,
         peers::PeerList, reports::Report,
@@ -387,6 +387,7 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         keeps_all_state: config.lookups.is_archive(),
         data: Arc::clone(&data),
         pace: Pace::default(),
+        pool_epoch: watch::Sender::default(),
         resources: ResourceMeter::new(data.path().to_owned(), finality, reads),
         commits,
     });
@@ -404,6 +405,11 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         serving: Arc::new(tokio::sync::Semaphore::new(events::LOCKED_SERVED_MAX)),
     };
     critical.spawn(dispatch.run(network_events));
+    critical.spawn(pool_sync::run(
+        Arc::clone(&node),
+        transactions.clone(),
+        readiness.subscribe(),
+    ));
     let orders = match &registry {
         Some(registry) => registry.directive_context(authority.as_ref(), &data)?,
         None => None,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Context;
 use axolotl_common::{
     Epoch, Height, PublicKey,
-    registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry},
+    registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateReport},
 };
 use axolotl_engine::sync::Trust;
 use axolotl_storage::DataDir;
@@ -150,12 +150,18 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let engine = node.engine.status();
     let evidence = engine.borrow().evidence.values().cloned().collect();
     let pool = node.txpool.stats();
+    let pool_epoch = node.pool_epoch.borrow().unwrap_or_default();
     let history = node.history.report(status.damaged_blocks > 0);
     let first = node.chain.spec().genesis_params().into();
     let params = node.chain.params().ok().filter(|params| *params != first);
     Heartbeat {
         params: params.map(Box::new),
         base_fee: head.header.base_fee_per_gas,
+        pool_epoch: Some(pool_epoch),
+        state: Some(StateReport {
+            oldest: status.oldest_state,
+            first: node.chain.first_state(),
+        }),
         node_id: node.label(),
         incarnation: node.incarnation,
         seq,
@@ -188,6 +194,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
 /// The facts whose changes are reported at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Reported {
+    pool_epoch: Option<Epoch>,
     epoch: Epoch,
     voting: bool,
     unfit: bool,
@@ -203,7 +210,9 @@ struct Reported {
 impl Reported {
     fn of(node: &Node) -> Self {
         let status = node.status();
+        let pool_epoch = *node.pool_epoch.borrow();
         Self {
+            pool_epoch,
             epoch: status.epoch,
             voting: status.voting,
             unfit: status.unfit.is_some(),
@@ -225,6 +234,7 @@ impl Reported {
 async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<()> {
     let (mut engine, mut sync) = (node.engine.status(), node.sync.status());
     let mut peers = node.network.watch_peers();
+    let mut pool = node.pool_epoch.subscribe();
     let mut reported = Reported::of(&node);
     // Missing votes do not trigger the channels above.
     let mut look = tokio::time::interval(SILENCE_LOOK);
@@ -233,6 +243,7 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
             _ = look.tick() => {}
             changed = engine.changed() => changed.context("the engine stopped")?,
             changed = sync.changed() => changed.context("sync stopped")?,
+            changed = pool.changed() => changed.context("the node stopped")?,
             changed = peers.changed() => changed.context("the network stopped")?,
         }
         engine.borrow_and_update();

@@ -16,6 +16,7 @@
 //! | `blocks_0` to `_3`, `blocks` | hash | height; the same |
 //! | `epochs` | height | a block that carries the record of an epoch, or was adopted by one |
 //! | `meta` | `checkpoint` | [`Checkpoint`] |
+//! | `meta` | `first_state` | height of the first checkpoint; absent from stores that earlier releases began |
 //! | `meta` | `addresses_from` | lowest height from which on `addresses` is complete |
 //! | `meta` | `transactions_0` and so on | the last hash that was moved from that table to the next |
 //! | `meta` | `copy` | how far the copy of another node's state has come; only before the first checkpoint |
@@ -73,6 +74,7 @@ pub(super) const EPOCHS: TableDefinition<'_, u64, ()> = TableDefinition::new("ep
 pub(super) const ADDRESSES: TableDefinition<'_, &[u8; 32], ()> = TableDefinition::new("addresses");
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const CHECKPOINT: &str = "checkpoint";
+pub(super) const FIRST_STATE: &str = "first_state";
 pub(super) const COPY: &str = "copy";
 pub(super) const ADDRESSES_FROM: &str = "addresses_from";
 
@@ -191,4 +193,9 @@ pub(super) fn trimmed(value: &U256) -> Vec<u8> {
 /// Decodes the output of [`trimmed`].
 pub(super) fn read_value(bytes: &[u8]) -> Option<U256> {
     U256::try_from_be_slice(bytes)
+}
+
+/// Decodes a height in the table `meta`.
+pub(super) fn read_height(bytes: &[u8]) -> Option<u64> {
+    bytes.try_into().ok().map(u64::from_be_bytes)
 }

@@ -32,8 +32,8 @@ use super::{
     files::hint,
     schema::{
         ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE, COPY,
-        Checkpoint, EPOCHS, LOGS, META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS,
-        slot_key, trimmed,
+        Checkpoint, EPOCHS, FIRST_STATE, LOGS, META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY,
+        TRANSACTIONS, slot_key, trimmed,
     },
 };
 
@@ -374,7 +374,12 @@ impl StateStore {
             addresses::add(&write, pending)?;
         }
         let mut meta = write.open_table(META)?;
-        meta.insert(CHECKPOINT, checkpoint.encode().as_slice())?;
+        if meta
+            .insert(CHECKPOINT, checkpoint.encode().as_slice())?
+            .is_none()
+        {
+            meta.insert(FIRST_STATE, header.number.to_be_bytes().as_slice())?;
+        }
         meta.remove(COPY)?;
         drop(meta);
         Ok(write.commit()?)

@@ -150,7 +150,7 @@ impl TxPool {
     /// # Errors
     /// [`TxPoolError::AlreadyKnown`].
     pub fn check_new(&self, hash: &B256) -> Result<(), TxPoolError> {
-        if !lock(&self.pool).adopt(hash) {
+        if !self.adopt(hash) {
             return Ok(());
         }
         self.counters.refused(TxPoolError::AlreadyKnown.code());
@@ -420,6 +420,20 @@ impl TxPool {
     /// Everything in the pool, by sender.
     pub fn content(&self) -> Vec<SenderContent> {
         lock(&self.pool).content()
+    }
+
+    /// Returns at most so many transactions from this sender and nonce on, in that order.
+    pub fn starting_at(&self, sender: Address, nonce: u64, most: usize) -> Vec<Tx> {
+        lock(&self.pool)
+            .starting_at(sender, nonce)
+            .take(most)
+            .cloned()
+            .collect()
+    }
+
+    /// Makes a transaction this node's own, so that it reminds leaders of it. Returns whether it is in the pool.
+    pub fn adopt(&self, hash: &B256) -> bool {
+        lock(&self.pool).adopt(hash)
     }
 
     /// Returns a part of the pool, with why each transaction waits: see [`Pool::waiting`].

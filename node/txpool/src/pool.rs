@@ -187,6 +187,16 @@ impl Pool {
             .collect()
     }
 
+    /// Returns the transactions from this sender and nonce on, in that order.
+    pub fn starting_at(&self, sender: Address, nonce: u64) -> impl Iterator<Item = &Tx> {
+        self.senders
+            .range(sender..)
+            .flat_map(move |(other, queue)| {
+                let first = if *other == sender { nonce } else { 0 };
+                queue.txs.range(first..).map(|(_, pooled)| &pooled.tx)
+            })
+    }
+
     /// Returns `limit` transactions from `offset` on, by sender and nonce, with why each waits for a block with this base fee.
     pub fn waiting(&self, mut offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
         let mut transactions = Vec::new();

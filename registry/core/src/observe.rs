@@ -10,6 +10,7 @@ pub(crate) mod expiry;
 pub(crate) mod fences;
 pub(crate) mod forming;
 pub(crate) mod full_copies;
+pub(crate) mod handover;
 pub(crate) mod history;
 pub(crate) mod load;
 pub(crate) mod owners;

@@ -527,6 +527,7 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             failed: vec![node(3)],
         },
         Occurrence::Leaving {
+            unique_state: Some([Height(0), Height(1_200)]),
             node: node(3),
             how: Leaving::Drain,
             votes: true,

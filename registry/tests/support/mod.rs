@@ -325,6 +325,8 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         tx_pool_size: 3,
         tx_pool_queued: 0,
         base_fee: None,
+        pool_epoch: None,
+        state: None,
         data_lost: false,
         archive: false,
         params: None,

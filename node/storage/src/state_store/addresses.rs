@@ -11,7 +11,7 @@ use axolotl_ledger::Tx;
 use redb::{ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, WriteTransaction};
 
 use super::{ENTRY_BYTES, Pending, StateStore, StoreError, base::Base};
-use crate::schema::{ADDRESSES, ADDRESSES_FROM, META};
+use crate::schema::{ADDRESSES, ADDRESSES_FROM, META, read_height};
 
 /// Place of a transaction: the height of its block, and its index there.
 pub type TxPlace = (u64, u32);
@@ -74,10 +74,6 @@ impl AddressTable {
         let from = from.unwrap_or(height + 1);
         Ok(Some(Self { table, from }))
     }
-}
-
-fn read_height(bytes: &[u8]) -> Option<u64> {
-    bytes.try_into().ok().map(u64::from_be_bytes)
 }
 
 impl Pending {

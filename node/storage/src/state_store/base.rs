@@ -11,8 +11,9 @@ use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata}
 
 use super::{StoreError, StoreFile, addresses::AddressTable, hashes::HashIndex};
 use crate::schema::{
-    ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CODE, EPOCHS, LOGS, STORAGE,
-    STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_value, slot_key,
+    ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CODE, EPOCHS, FIRST_STATE, LOGS,
+    META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_height, read_value,
+    slot_key,
 };
 
 type Bytes32 = &'static [u8; 32];
@@ -24,6 +25,7 @@ pub struct Base {
     pub(super) file: StoreFile,
     height: u64,
     oldest: u64,
+    first_state: u64,
     leaves: u64,
     accounts: ReadOnlyTable<Bytes32, Slice>,
     storage: ReadOnlyTable<&'static [u8; 64], Slice>,
@@ -58,8 +60,12 @@ impl Base {
         let changes = read.open_table(CHANGES)?;
         let first = changes.first()?.map(|(height, _)| height.value());
         let (accounts, storage) = (read.open_table(ACCOUNTS)?, read.open_table(STORAGE)?);
+        let first_state = read.open_table(META)?.get(FIRST_STATE)?;
         Ok(Self {
             file: file.clone(),
+            first_state: first_state
+                .and_then(|value| read_height(value.value()))
+                .unwrap_or(0),
             height,
             oldest: first.map_or(height, |first| first.saturating_sub(1)),
             leaves: accounts.len()? + storage.len()?,
@@ -91,6 +97,11 @@ impl Base {
     /// Lowest height whose state can be read.
     pub fn oldest(&self) -> u64 {
         self.oldest
+    }
+
+    /// Height of the state that the store began with; 0 also where that is not known.
+    pub fn first_state(&self) -> u64 {
+        self.first_state
     }
 
     /// Number of accounts and slots.

@@ -12,7 +12,7 @@ use crate::{
         START_GRACE,
         lifecycle::{Managed, Starter},
     },
-    observe::{expiry, fences, snapshot},
+    observe::{expiry, fences, handover, snapshot},
     planner,
     planner::observed::Seat,
     recovery::Recovery,
@@ -152,10 +152,13 @@ impl Operator<'_> {
             ..node.record.clone()
         };
         self.state.nodes.put(record, self.out);
+        let verdicts = self.state.verdicts(self.out.at.now);
+        let unique_state = handover::unique_state(self.state, label, &verdicts);
         Ok(self.plan_response(&Occurrence::Leaving {
             node: label.clone(),
             how,
             votes: is_member,
+            unique_state,
         }))
     }
 

@@ -3,7 +3,7 @@
 use super::upgrading;
 use crate::{
     Now,
-    observe::{history, snapshot, spares},
+    observe::{handover, history, snapshot, spares},
     planner::{self, desired::Desired, observed::Observed},
     state::State,
     types::{plan::Plan, reason::Fence},
@@ -17,7 +17,10 @@ pub(crate) fn plan(state: &mut State, now: Now, fence: Option<Fence>) -> Plan {
     review_spares(state, &desired, &observed, now);
     let mut surplus = planner::surplus(&desired, &observed);
     let verdicts = state.verdicts(now);
-    surplus.retain(|label| !history::serves_history(state, label, &verdicts));
+    surplus.retain(|label| {
+        !history::serves_history(state, label, &verdicts)
+            && !handover::serves_pool(state, label, &verdicts)
+    });
     state.fleet.set_surplus(surplus, now);
     for candidate in &mut observed.candidates {
         candidate.surplus_since = state.fleet.surplus().get(&candidate.label).copied();

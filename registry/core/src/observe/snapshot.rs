@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axolotl_common::{NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
-    archives, brakes, candidates, candidates::stage, exits, expiry, forming, history, load, owners,
-    places, rollout, rule_changes, seats, spares,
+    archives, brakes, candidates, candidates::stage, exits, expiry, forming, handover, history,
+    load, owners, places, rollout, rule_changes, seats, spares,
 };
 use crate::{
     Now,
@@ -70,8 +70,10 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
     placement::sort(&mut candidates, &seats, rule, state.membership.target());
     let spares = spares::limits(state, &seats, &candidates);
     let dismissed = places::dismissed(state, &verdicts).into_iter();
-    let (serving, dismissed) =
-        dismissed.partition(|label| history::serves_history(state, label, &verdicts));
+    let (serving, dismissed) = dismissed.partition(|label| {
+        history::serves_history(state, label, &verdicts)
+            || handover::serves_pool(state, label, &verdicts)
+    });
 
     let mut observed = Observed {
         runs_nodes: state.fleet.runs_nodes(),

@@ -281,6 +281,9 @@ pub enum Occurrence {
         how: Leaving,
         /// Whether the node votes, or is about to.
         votes: bool,
+        /// First and last block whose state only this node holds.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        unique_state: Option<[Height; 2]>,
     },
     /// An operator kills a node, to see the network heal.
     KillRequested {
@@ -628,7 +631,12 @@ impl fmt::Display for Occurrence {
                 failed,
                 delay_s,
             } => scaled::describe(f, *have, *wanted, failed, *delay_s),
-            Self::Leaving { node, how, votes } => {
+            Self::Leaving {
+                node,
+                how,
+                votes,
+                unique_state,
+            } => {
                 match votes {
                     true => write!(f, "{node} will leave the validator set and then stop; ")?,
                     false => write!(f, "stopping {node}; ")?,
@@ -636,7 +644,15 @@ impl fmt::Display for Occurrence {
                 f.write_str(match how {
                     Leaving::Drain => "its data is kept",
                     Leaving::Delete => "its data is deleted if a registry created it",
-                })
+                })?;
+                match unique_state {
+                    Some([first, last]) => write!(
+                        f,
+                        ". Warning: no remaining node has the state of blocks {first} to {last}, and state sync does not copy it; \
+                         to keep their traces and calls, run an archive observer (ROLE=observer STATE_HISTORY=all)"
+                    ),
+                    None => Ok(()),
+                }
             }
             Self::KillRequested { node } => {
                 write!(f, "killing {node} on request, to simulate a crash")

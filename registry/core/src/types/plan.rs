@@ -301,7 +301,7 @@ pub enum Waiting {
         /// Label of the node.
         node: NodeId,
     },
-    /// A node that has left the validators runs on: others are fetching the older blocks, and too few hold them.
+    /// A node that has left the validators runs on: others are fetching its pool, or older blocks that too few hold.
     History {
         /// Label of the node.
         node: NodeId,
@@ -471,7 +471,7 @@ impl fmt::Display for Waiting {
             }
             Self::History { node } => write!(
                 f,
-                "{node} has left the validator set, and keeps running until other nodes have fetched the older blocks"
+                "{node} has left the validator set, and keeps running until other nodes have fetched the older blocks and its pending transactions"
             ),
             Self::AllStopped => f.write_str(
                 "every validator was stopped or removed manually: start them with `axolotl registry nodes start NODE...`",

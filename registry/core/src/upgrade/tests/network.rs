@@ -384,6 +384,8 @@ impl Network {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            pool_epoch: None,
+            state: None,
             data_lost: false,
             archive: false,
             params: None,
