@@ -3,6 +3,8 @@
 //! They are our own implementations of the published interfaces, so their code hashes differ from those on Ethereum. The
 //! sources lie in `standard_contracts/`; `tests/standard_contracts.rs` assembles them and compares the code.
 
+use std::str::FromStr;
+
 use alloy_primitives::{Address, Bytes, address};
 use serde_json::{Map, Value, json};
 
@@ -28,6 +30,49 @@ pub const MULTICALL3: StandardContract = StandardContract {
 };
 /// All of them.
 pub const ALL: [StandardContract; 2] = [CREATE2_DEPLOYER, MULTICALL3];
+
+/// Which of them a genesis gets, as `STANDARD_CONTRACTS` says it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Selection {
+    /// Neither.
+    #[default]
+    None,
+    /// Multicall3 alone. The deployer's address stays free for its keyless deployment, whose code Foundry expects.
+    Multicall3,
+    /// Both.
+    All,
+}
+
+impl Selection {
+    /// Each with its name.
+    pub const NAMES: [(&str, Self); 3] = [
+        ("false", Self::None),
+        ("true", Self::All),
+        ("multicall3", Self::Multicall3),
+    ];
+
+    /// Returns the contracts.
+    pub fn contracts(self) -> &'static [StandardContract] {
+        match self {
+            Self::None => &[],
+            Self::Multicall3 => &[MULTICALL3],
+            Self::All => &ALL,
+        }
+    }
+}
+
+impl FromStr for Selection {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let found = Self::NAMES
+            .into_iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(text.trim()));
+        found
+            .map(|(_, selection)| selection)
+            .ok_or("expected true, false or multicall3")
+    }
+}
 
 impl StandardContract {
     /// Returns its code.
@@ -55,9 +100,9 @@ fn has_code(account: &Value) -> bool {
     account["code"].as_str().is_some_and(|code| code != "0x")
 }
 
-/// Adds each contract to an `alloc` object, unless its address has code. An account there keeps its balance.
-pub fn add_to(alloc: &mut Map<String, Value>) {
-    for contract in ALL {
+/// Adds each selected contract to an `alloc` object, unless its address has code. An account there keeps its balance.
+pub fn add_to(alloc: &mut Map<String, Value>, selection: Selection) {
+    for contract in selection.contracts() {
         let name = contract.name_in(alloc).cloned();
         let name = name.unwrap_or_else(|| format!("{:#x}", contract.address));
         let mut account = contract.account();
@@ -71,13 +116,13 @@ pub fn add_to(alloc: &mut Map<String, Value>) {
 }
 
 /// Returns whether a genesis lacks code at one of the addresses; `false` for one whose accounts are in a file.
-pub fn are_missing_in(genesis: &Value) -> bool {
+pub fn are_missing_in(genesis: &Value, selection: Selection) -> bool {
     genesis["alloc"].as_object().is_some_and(|alloc| {
         let is_there = |contract: &StandardContract| {
             contract
                 .name_in(alloc)
                 .is_some_and(|name| has_code(&alloc[name]))
         };
-        !ALL.iter().all(is_there)
+        !selection.contracts().iter().all(is_there)
     })
 }

@@ -18,7 +18,7 @@ pub use self::review::{
 };
 use crate::{
     genesis::{ChainSpec, GenesisError},
-    standard_contracts,
+    standard_contracts::{self, Selection, StandardContract},
 };
 
 /// How far block 0 may lie in the future, seconds: clocks of machines differ a little.
@@ -52,8 +52,8 @@ pub struct StreamedAlloc {
     pub state_root: B256,
     /// Whether the permissions contract is among them.
     pub has_roles: bool,
-    /// Whether the addresses of all standard contracts have code.
-    pub has_standard_contracts: bool,
+    /// The standard contracts whose addresses have code.
+    pub standard_contracts: Vec<StandardContract>,
 }
 
 /// A template file: what a new chain is formed from, and what became of each field.
@@ -63,8 +63,8 @@ pub struct TemplateFile {
     pub template: GenesisTemplate,
     /// The parameters of a chain formed from it, with a stand-in validator.
     pub spec: Arc<ChainSpec>,
-    /// Whether it has the standard contracts, or its accounts are in memory, where they can be added.
-    pub can_have_standard_contracts: bool,
+    /// The standard contracts that it has; all if its accounts are in memory, where they can be added.
+    pub possible_contracts: Vec<StandardContract>,
     /// The file as releases up to c010081 put it into a genesis.
     verbatim: GenesisTemplate,
     findings: Vec<Finding>,
@@ -129,7 +129,9 @@ impl TemplateFile {
         Ok(Self {
             template,
             spec,
-            can_have_standard_contracts: alloc.is_none_or(|alloc| alloc.has_standard_contracts),
+            possible_contracts: alloc.map_or(standard_contracts::ALL.to_vec(), |alloc| {
+                alloc.standard_contracts.clone()
+            }),
             verbatim,
             findings,
         })
@@ -151,12 +153,18 @@ impl TemplateFile {
     /// Returns where the genesis of a chain is not one that this file gave, with this release or an earlier one, with
     /// the standard contracts or without.
     pub fn differences(&self, chain: &GenesisDocument) -> Vec<Difference> {
-        let mut extended = self.template.clone();
-        if let Some(alloc) = extended.alloc_mut() {
-            standard_contracts::add_to(alloc);
-        }
+        let with = |selection| {
+            let mut extended = self.template.clone();
+            if let Some(alloc) = extended.alloc_mut() {
+                standard_contracts::add_to(alloc, selection);
+            }
+            extended
+        };
         let gave = |template: &GenesisTemplate| template.differences(chain).is_empty();
-        match gave(&self.verbatim) || gave(&extended) {
+        match gave(&self.verbatim)
+            || gave(&with(Selection::All))
+            || gave(&with(Selection::Multicall3))
+        {
             true => Vec::new(),
             false => self.template.differences(chain),
         }

@@ -11,7 +11,7 @@ use alloy_dyn_abi::DynSolValue::{self, Array, Bool, Tuple};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_ledger::{
     CallOutcome, CallRequest, FlatState, StateOverrides, Unlimited, call,
-    standard_contracts::{self, CREATE2_DEPLOYER, MULTICALL3},
+    standard_contracts::{self, CREATE2_DEPLOYER, MULTICALL3, Selection},
     state::account_key,
 };
 use serde_json::json;
@@ -48,9 +48,15 @@ fn chain() -> TestChain {
         (PAYEE, contract("mstore(0, callvalue())\nreturn(0, 32)")),
         (MULTICALL3.address, json!({ "balance": "100" })),
     ]);
-    assert!(standard_contracts::are_missing_in(&document));
-    standard_contracts::add_to(document["alloc"].as_object_mut().unwrap());
-    assert!(!standard_contracts::are_missing_in(&document));
+    assert!(standard_contracts::are_missing_in(
+        &document,
+        Selection::All
+    ));
+    standard_contracts::add_to(document["alloc"].as_object_mut().unwrap(), Selection::All);
+    assert!(!standard_contracts::are_missing_in(
+        &document,
+        Selection::All
+    ));
     let mut chain = TestChain::of(document);
     chain.add(Vec::new());
     chain.add(Vec::new());

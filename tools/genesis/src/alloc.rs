@@ -14,7 +14,7 @@ use axolotl_common::{genesis::dev_alloc, json::repeated_key};
 use axolotl_ledger::{
     amount::Amount,
     review_accounts,
-    standard_contracts::{self, CREATE2_DEPLOYER},
+    standard_contracts::{self, CREATE2_DEPLOYER, Selection},
 };
 use axolotl_storage::data_dir::MAX_GENESIS_BYTES;
 use clap::Args;
@@ -38,8 +38,9 @@ pub struct AllocArgs {
     #[arg(long, value_name = "FILE")]
     pub(super) predeploy: Vec<PathBuf>,
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless a file puts code there.
-    #[arg(long)]
-    pub(super) standard_contracts: bool,
+    /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true")]
+    pub(super) standard_contracts: Option<Selection>,
     #[command(flatten)]
     pub(super) wallet: WalletArgs,
 }
@@ -117,10 +118,11 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         bail!(Usage(refusal.to_string()));
     }
     super::warn_of(&findings);
-    if args.standard_contracts {
-        standard_contracts::add_to(&mut alloc);
-        if alloc[&format!("{:#x}", CREATE2_DEPLOYER.address)]["code"]
-            == json!(CREATE2_DEPLOYER.code())
+    if let Some(selection) = args.standard_contracts {
+        standard_contracts::add_to(&mut alloc, selection);
+        if selection == Selection::All
+            && alloc[&format!("{:#x}", CREATE2_DEPLOYER.address)]["code"]
+                == json!(CREATE2_DEPLOYER.code())
         {
             super::warn_of_deployer();
         }

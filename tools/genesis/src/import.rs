@@ -29,7 +29,9 @@ use axolotl_client::{
     options::{self, OutputArgs, WalletArgs},
     output::{self, Usage},
 };
-use axolotl_ledger::{TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS};
+use axolotl_ledger::{
+    TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS, standard_contracts::Selection,
+};
 use axolotl_service::user_file;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish};
@@ -81,8 +83,9 @@ pub struct ImportArgs {
     #[arg(long)]
     unprotected_transactions: bool,
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless the old chain has code there.
-    #[arg(long)]
-    standard_contracts: bool,
+    /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", require_equals = true)]
+    standard_contracts: Option<Selection>,
     #[command(flatten)]
     parameters: ParameterArgs,
     #[command(flatten)]
@@ -102,7 +105,7 @@ struct Options {
     assignments: Vec<Assignment>,
     /// Roles beside those of the allow lists.
     members: Members,
-    standard_contracts: bool,
+    standard_contracts: Selection,
     at_block: Option<u64>,
 }
 
@@ -169,7 +172,7 @@ impl ImportArgs {
         Ok(Options {
             assignments,
             members: self.permissions.members(&self.wallet)?,
-            standard_contracts: self.standard_contracts,
+            standard_contracts: self.standard_contracts.unwrap_or_default(),
             at_block: self.at_block,
         })
     }
@@ -260,7 +263,7 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
         anyhow::Ok((report, warnings))
     };
     let (report, warnings) = write().inspect_err(|_| drop(fs::remove_file(&partial)))?;
-    if args.standard_contracts {
+    if args.standard_contracts == Some(Selection::All) {
         warn_of_deployer();
     }
     if args.output.json {

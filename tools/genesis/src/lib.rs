@@ -328,7 +328,7 @@ pub fn read_served(text: &[u8]) -> anyhow::Result<GenesisDocument> {
 pub fn warn_of_deployer() {
     output::note(
         "warning: `forge script` refuses this CREATE2 deployer for `new C{salt: s}()`, because it compares the code hash; \
-         see docs/ethereum-tools.md",
+         for Foundry use --standard-contracts=multicall3 (docs/ethereum-tools.md)",
     );
 }
 

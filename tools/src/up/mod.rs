@@ -74,8 +74,9 @@ pub struct UpArgs {
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
     genesis: Option<std::ffi::OsString>,
     /// Put a CREATE2 deployer and Multicall3 at their usual addresses into the genesis of a new chain.
-    #[arg(long, conflicts_with = "from_snapshot")]
-    standard_contracts: bool,
+    /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", conflicts_with = "from_snapshot")]
+    standard_contracts: Option<String>,
     /// Run in the background and return once the chain accepts transactions; stop it with `axolotl down`.
     #[arg(long)]
     detach: bool,
@@ -157,10 +158,7 @@ impl UpArgs {
             ("GATEWAY_PORT", Some(self.port.to_string())),
             ("REGISTRY_PORT", Some(self.registry_port.to_string())),
             ("MIN_NODES", self.min_nodes.clone()),
-            (
-                "STANDARD_CONTRACTS",
-                self.standard_contracts.then(|| "true".to_owned()),
-            ),
+            ("STANDARD_CONTRACTS", self.standard_contracts.clone()),
             ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
             (
                 "GENESIS_TEMPLATE_FILE",

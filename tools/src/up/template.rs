@@ -7,7 +7,10 @@ use anyhow::ensure;
 use axolotl_client::output;
 use axolotl_common::genesis::{DEV_CHAIN_ID, Difference, GenesisDocument};
 use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
-use axolotl_ledger::{findings_in, standard_contracts};
+use axolotl_ledger::{
+    findings_in,
+    standard_contracts::{self, Selection},
+};
 use axolotl_settings::{Role, Sources};
 use axolotl_storage::{
     files::{copy_text, create_private_dir},
@@ -98,14 +101,15 @@ pub(super) fn check(
         "the genesis file does not exist, and the chain here is a development chain; correct --genesis, or omit it"
     );
     let contracts = args.plan.text(Role::Registry, "STANDARD_CONTRACTS");
-    let wants_contracts =
-        contracts.is_some_and(|wanted| wanted.trim().eq_ignore_ascii_case("true"));
-    if wants_contracts && chain.is_none() {
+    let contracts = contracts.map(|text| text.parse::<Selection>()).transpose();
+    let contracts = contracts
+        .map_err(|why| anyhow::anyhow!("--standard-contracts: {why}"))?
+        .unwrap_or_default();
+    if contracts == Selection::All && chain.is_none() {
         warn_of_deployer();
     }
     ensure!(
-        !wants_contracts
-            || !chain.is_some_and(|chain| standard_contracts::are_missing_in(chain.value())),
+        !chain.is_some_and(|chain| standard_contracts::are_missing_in(chain.value(), contracts)),
         "the chain here was created without the standard contracts; omit --standard-contracts, or delete the chain with \
          `axolotl down --wipe`"
     );

@@ -11,7 +11,7 @@ use axolotl_ledger::{
     ACCOUNT_FIELDS, FieldFault, GenesisError,
     genesis::{AllocAccount, history_account, read_account, read_address, read_slot},
     permissions::{PERMISSIONS_ADDRESS, is_administrator},
-    standard_contracts,
+    standard_contracts::{self, StandardContract},
     state::account_key,
 };
 use serde::de::{DeserializeSeed, Deserializer as _, Error, MapAccess, Visitor};
@@ -34,8 +34,8 @@ pub(super) struct Parsed {
     pub(super) funds: Funds,
     /// Whether the permissions contract is among the accounts.
     pub(super) has_roles: bool,
-    /// Addresses of standard contracts that have code.
-    pub(super) standard_contracts: usize,
+    /// The standard contracts whose addresses have code.
+    pub(super) standard_contracts: Vec<StandardContract>,
     /// Path of the first field of an account that the ledger does not read.
     pub(super) unknown_field: Option<String>,
 }
@@ -56,7 +56,7 @@ pub(super) fn parse(
         has_history: false,
         permissions: account_key(&PERMISSIONS_ADDRESS),
         has_roles: false,
-        standard_contracts: 0,
+        standard_contracts: Vec::new(),
         has_administrator: false,
         unknown_field: None,
         dev_accounts: DEV_ACCOUNTS.iter().filter_map(|a| a.parse().ok()).collect(),
@@ -119,7 +119,7 @@ struct Pass {
     /// Key of the contract that holds the permissions.
     permissions: B256,
     has_roles: bool,
-    standard_contracts: usize,
+    standard_contracts: Vec<StandardContract>,
     has_administrator: bool,
     unknown_field: Option<String>,
     dev_accounts: Vec<Address>,
@@ -153,10 +153,11 @@ impl Pass {
         self.funds.has_dev_accounts |= self.dev_accounts.contains(address);
         self.has_history |= *address == self.history.address;
         self.has_roles |= *address == PERMISSIONS_ADDRESS;
-        let is_standard = standard_contracts::ALL
-            .iter()
-            .any(|known| known.address == *address);
-        self.standard_contracts += usize::from(is_standard && account.has_code());
+        let standard = standard_contracts::ALL
+            .into_iter()
+            .find(|known| known.address == *address);
+        self.standard_contracts
+            .extend(standard.filter(|_| account.has_code()));
         if self.unknown_field.is_none() {
             let mut names = fields.keys();
             let unknown = names.find(|field| !ACCOUNT_FIELDS.contains(&field.as_str()));

@@ -3,7 +3,7 @@
 use std::{fs, io::BufReader, path::Path};
 
 use axolotl_common::{Hash, genesis::MAX_TEMPLATE_BYTES};
-use axolotl_ledger::{StreamedAlloc, TemplateFile, standard_contracts};
+use axolotl_ledger::{StreamedAlloc, TemplateFile};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
@@ -70,7 +70,7 @@ pub(super) fn read(
         text: canonical::write_accounts(texts, out)?,
         state_root: accounts::build(read.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?,
         has_roles: read.has_roles,
-        has_standard_contracts: read.standard_contracts == standard_contracts::ALL.len(),
+        standard_contracts: read.standard_contracts,
     };
     read.fields.remove("alloc");
     let file = TemplateFile::read_streamed(&Value::Object(read.fields).to_string(), &alloc, now)

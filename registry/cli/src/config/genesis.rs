@@ -13,7 +13,10 @@ use axolotl_common::genesis::{
     DEV_CHAIN_ID, Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
     MAX_TEMPLATE_BYTES, Timing,
 };
-use axolotl_ledger::{Finding, TemplateError, TemplateFile, findings_in, standard_contracts};
+use axolotl_ledger::{
+    Finding, TemplateError, TemplateFile, findings_in,
+    standard_contracts::{self, Selection},
+};
 use axolotl_registry::service::wall_ms;
 use axolotl_registry_core::Warning;
 use axolotl_service::user_file;
@@ -39,12 +42,13 @@ pub struct GenesisArgs {
     /// CPU and disk.
     #[arg(long, env = "MIN_BLOCK_INTERVAL", default_value = "0s")]
     pub min_block_interval: String,
-    /// Whether the genesis of a new chain gets a CREATE2 deployer and Multicall3 at their usual addresses: true or false.
+    /// Whether the genesis of a new chain gets a CREATE2 deployer and Multicall3 at their usual addresses: true, false, or
+    /// multicall3 for that one alone.
     #[arg(
         long,
         env = "STANDARD_CONTRACTS",
         default_value = "false",
-        value_name = "BOOL"
+        value_name = "WHICH"
     )]
     pub standard_contracts: String,
 }
@@ -54,8 +58,8 @@ pub struct GenesisArgs {
 pub struct GenesisConfig {
     /// What a genesis formed here is made from.
     source: Source,
-    /// Whether it gets the standard contracts.
-    standard_contracts: bool,
+    /// The standard contracts that it gets.
+    standard_contracts: Selection,
 }
 
 #[derive(Clone, Debug)]
@@ -107,9 +111,11 @@ impl GenesisConfig {
         faults: &mut Faults,
     ) -> Option<Self> {
         let timing = timing(args, timer_divisor, faults);
-        let choices = [("false", false), ("true", true)];
-        let standard_contracts =
-            faults.choice("STANDARD_CONTRACTS", &args.standard_contracts, &choices);
+        let standard_contracts = faults.choice(
+            "STANDARD_CONTRACTS",
+            &args.standard_contracts,
+            &Selection::NAMES,
+        );
         let file = args.genesis_template_file.as_ref();
         let source = match file.filter(|name| !name.is_empty()).map(PathBuf::from) {
             None => Source::Development(timing?),
@@ -151,8 +157,8 @@ impl GenesisConfig {
         staged::complete(data_dir, chain)?;
         let differences = self.compare(chain)?;
         ensure!(
-            !self.standard_contracts || !standard_contracts::are_missing_in(chain.value()),
-            "STANDARD_CONTRACTS=true: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
+            !standard_contracts::are_missing_in(chain.value(), self.standard_contracts),
+            "STANDARD_CONTRACTS: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
              another directory"
         );
         warn_of(&findings_in(chain.value()));
@@ -242,15 +248,18 @@ impl GenesisConfig {
                 let file = staged::stage(path, data_dir, wall_ms() / 1_000);
                 let file = file.context("GENESIS_TEMPLATE_FILE")?;
                 ensure!(
-                    !self.standard_contracts || file.can_have_standard_contracts,
-                    "STANDARD_CONTRACTS=true: they cannot be added to a template above 2 MiB; pass --standard-contracts to \
+                    self.standard_contracts
+                        .contracts()
+                        .iter()
+                        .all(|wanted| file.possible_contracts.contains(wanted)),
+                    "STANDARD_CONTRACTS: they cannot be added to a template above 2 MiB; pass --standard-contracts to \
                      the command that writes the template"
                 );
                 checked(path, &file)?
             }
         };
-        if let Some(alloc) = template.alloc_mut().filter(|_| self.standard_contracts) {
-            standard_contracts::add_to(alloc);
+        if let Some(alloc) = template.alloc_mut() {
+            standard_contracts::add_to(alloc, self.standard_contracts);
         }
         Ok(template)
     }

@@ -14,7 +14,7 @@ use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use axolotl_ledger::{
     Account, FieldFault,
     genesis::history_account,
-    standard_contracts::{self, StandardContract},
+    standard_contracts::{Selection, StandardContract},
     state::{AccountsRoot, StorageRoot},
 };
 use axolotl_storage::{
@@ -204,7 +204,7 @@ impl Accounts {
         writer: &mut TemplateWriter<'_>,
         stated: Option<B256>,
         mut lists: Option<&mut AllowLists>,
-        with_contracts: bool,
+        wanted: Selection,
         report: &mut Report,
         progress: &ProgressBar,
     ) -> Result<Vec<StandardContract>, StateFault> {
@@ -212,11 +212,7 @@ impl Accounts {
             report.unsupported(&format!("alloc.*.{field}"), Reason::AccountField);
         }
         begin(progress, "writing", self.accounts + self.slots);
-        let mut missing = Vec::from_iter(
-            standard_contracts::ALL
-                .into_iter()
-                .filter(|_| with_contracts),
-        );
+        let mut missing = wanted.contracts().to_vec();
         let (mut records, mut by_key) = (self.records.sorted()?, Sorter::new(&self.scratch));
         let history = history_account();
         let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND] == SLOT;

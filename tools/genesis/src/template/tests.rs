@@ -64,7 +64,8 @@ fn limits_rewards_and_standard_contracts_have_flags() {
     assert_eq!(axolotl["blockReward"], "2000000000");
     assert_eq!(axolotl["feeRecipient"], OWNER);
     assert!(!axolotl_ledger::standard_contracts::are_missing_in(
-        &template
+        &template,
+        axolotl_ledger::standard_contracts::Selection::All
     ));
     TemplateFile::read(&template.to_string(), now()).unwrap();
     assert!(asked(&["--dev", "--block-reward=1"], &["4242", ""]).is_err());
