@@ -447,6 +447,14 @@ mod tests {
         all[0].note_head(head(8));
         sort_by_oldest(&mut order, &head(8));
         assert_eq!(names(&order), ["node1", "node4", "node2", "node3"]);
+        // A successor that has shown the newest head still comes after the nodes with the whole answer.
+        assert_eq!(
+            names(&nodes.for_histories(&head(8))),
+            ["node4", "node2", "node3", "node1"]
+        );
+        assert!(nodes.for_batches(&head(8))[0].holds_all());
+        all[1].set_ready(true);
+        assert_eq!(names(&nodes.for_pool(&head(8)))[0], "node2");
     }
 
     #[test]

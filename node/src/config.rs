@@ -198,7 +198,7 @@ pub struct NodeArgs {
     #[arg(long, env = "MEMPOOL_MAX_TRANSACTIONS", default_value = "20000")]
     mempool_max_transactions: Given<usize>,
     /// Maximum number of transactions per sender in the pool.
-    #[arg(long, env = "MEMPOOL_MAX_PER_SENDER", default_value = "1024")]
+    #[arg(long, env = "MEMPOOL_MAX_PER_SENDER", default_value = "2048")]
     mempool_max_per_sender: Given<usize>,
     /// Termination log path. After a failure that rules out a restart, the node writes the reason there and exits 0.
     /// Kubernetes reads /dev/termination-log.

@@ -53,6 +53,8 @@ pub struct Rules {
     pub gas_limit: Option<u64>,
     /// Rules of Osaka and a limit of logs, as new chains have, with the largest contracts; else those of a chain of an earlier release.
     pub osaka: bool,
+    /// Whether the base fee is fixed, instead of following EIP-1559.
+    pub fixed_fee: bool,
     /// Accounts of the genesis beside those of development.
     pub alloc: Map<String, Value>,
 }
@@ -379,6 +381,9 @@ fn document(members: &[Member], rules: Rules) -> anyhow::Result<Value> {
     }
     if rules.osaka {
         document["axolotl"]["maxCodeBytes"] = axolotl_common::limits::MAX_MAX_CODE_BYTES.into();
+    }
+    if rules.fixed_fee {
+        document["axolotl"]["maxBaseFeeMultiple"] = 1.into();
     }
     if let Some(gas_limit) = rules.gas_limit {
         document["gasLimit"] = gas_limit.into();

@@ -5,6 +5,7 @@
 //! [`Cluster::finish`]. A cluster that is dropped before that prints the ends of its logs; either
 //! way every process is killed. How many clusters run at once is set in `.config/nextest.toml`.
 
+pub mod application;
 pub mod binaries;
 mod calls;
 pub mod capture;

@@ -503,7 +503,7 @@ mod tests {
             ["axolotl.baseFeeFloor: 0, the chain has 1000000000"]
         );
         // The defaults, spelled out.
-        let defaults = json!({ "baseFeeFloor": 1_000_000_000, "unprotectedTransactions": false });
+        let defaults = json!({ "baseFeeFloor": 1_000_000_000, "maxBaseFeeMultiple": 1, "unprotectedTransactions": false });
         assert_eq!(
             differences(&|value| value["axolotl"] = defaults.clone()),
             [""; 0]

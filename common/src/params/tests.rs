@@ -187,3 +187,46 @@ fn the_encoding_of_a_change_is_pinned() {
         ["0601", "0602", "0603"]
     );
 }
+
+#[test]
+fn only_a_change_of_the_fee_multiple_needs_version_2() {
+    let change = set(
+        json!({ "base_fee_floor": 5, "max_base_fee_multiple": 1 }),
+        None,
+    );
+    let encoded = borsh::to_vec(&change).unwrap();
+    assert_eq!(
+        hex::encode(&encoded),
+        concat!(
+            "04",
+            "00000000",
+            "010500000000000000",
+            "0000000000",
+            "00",
+            "0100000000000000"
+        )
+    );
+    assert_eq!(borsh::from_slice::<ParamsChange>(&encoded).unwrap(), change);
+    assert_eq!(change.version(), 2);
+    assert_eq!(
+        set(json!({ "max_base_fee_multiple": 0 }), None).version(),
+        2
+    );
+    assert_eq!(set(json!({ "base_fee_floor": 5 }), None).version(), 1);
+}
+
+#[test]
+fn a_fee_multiple_is_read_as_people_type_it() {
+    let read = |text: &str| {
+        text.parse::<FeeMultiple>()
+            .map(|multiple| multiple.0.map(u64::from))
+    };
+    assert_eq!(
+        ["1", " 10X", "None"].map(read),
+        [Ok(Some(1)), Ok(Some(10)), Ok(None)]
+    );
+    assert_eq!(
+        ["", "0", "-1", "1.5", "2gwei"].map(read),
+        [Err(NoFeeMultiple); 5]
+    );
+}

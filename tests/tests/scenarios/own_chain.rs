@@ -1,5 +1,7 @@
 //! A chain of one's own, in one command: `axolotl up`, `axolotl down`.
 
+mod applications;
+mod fees;
 mod foreign_genesis;
 mod import;
 mod params;

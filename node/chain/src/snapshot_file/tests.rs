@@ -5,7 +5,7 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{Misplaced, RestartFault, Void, restart_record},
 };
-use axolotl_ledger::block::encode_record;
+use axolotl_ledger::{block::encode_record, failures::Failure};
 
 use crate::{
     tests::{
@@ -359,4 +359,65 @@ fn changes_of_a_larger_file_are_found_and_not_imported() {
             assert!(outcome.is_err(), "byte {at} changed: {outcome:?}");
         }
     }
+}
+
+/// Appends two blocks, each with a transaction that runs out of gas and one that reverts.
+fn fail_twice(chain: &Chain) {
+    for nonce in 0..2 {
+        let halts = Call {
+            gas: 23_000,
+            ..Call::store(0, nonce, 77, 1)
+        };
+        let reverts = Call {
+            to: alloy_eips::eip2935::HISTORY_STORAGE_ADDRESS,
+            ..Call::store(1, nonce, 1, 1)
+        };
+        let block = built(chain, vec![halts.sign(), reverts.sign()], Vec::new());
+        let certificate = decided(chain, &block, &[1, 2, 3]);
+        chain.append(block, certificate).unwrap();
+    }
+    chain.publish().unwrap();
+}
+
+fn has_both_failures(chain: &Chain) {
+    for height in [1, 2] {
+        let receipts = chain
+            .inner
+            .stored(Height(height))
+            .unwrap()
+            .unwrap()
+            .receipts;
+        let found: Vec<_> = receipts
+            .into_iter()
+            .map(|receipt| receipt.failure)
+            .collect();
+        assert_eq!(
+            found,
+            [Some(Failure::Halted), Some(Failure::Reverted(Vec::new()))],
+            "{height}"
+        );
+    }
+}
+
+#[test]
+fn failures_outlast_a_torn_log_and_a_snapshot() {
+    let [source, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    fail_twice(&open_four(source.path(), options()));
+    let segment = source.path().join("blocks/00000000000000000000.log");
+    let bytes = std::fs::read(&segment).unwrap();
+    std::fs::write(&segment, &bytes[..bytes.len() - 3]).unwrap();
+    let (file, _) = exported(&open_four(source.path(), options()), true);
+    has_both_failures(&imported(target.path(), &file).0);
+}
+
+#[test]
+fn a_snapshot_of_version_2_is_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    has_both_failures(
+        &imported(
+            dir.path(),
+            include_bytes!("../../../../tests/formats/snapshot2.bin"),
+        )
+        .0,
+    );
 }

@@ -156,3 +156,6 @@ fn take(handle: &Transactions, mut batch: Vec<Bytes>, adopts: bool) -> Result<()
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -14,10 +14,8 @@ fn call(from: u8, nonce: u64) -> Call {
     Call::transfer(from, nonce, signer(0).address(), 1)
 }
 
-#[tokio::test]
-async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
-    let directory = tempfile::tempdir().unwrap();
-    let chain = open(directory.path(), StorageOptions::default());
+async fn start(directory: &std::path::Path) -> (Transactions, TransactionTasks) {
+    let chain = open(directory, StorageOptions::default());
     let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
     let config = NetworkConfig {
         key: KeyPair::from_seed(&[1; 32]),
@@ -43,7 +41,31 @@ async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
     let status = Arc::new(move |_: &PublicKey| status.clone());
     let started = Network::start(config, status, &mut Default::default()).await;
     let (network, _events, _task) = started.unwrap();
-    let (handle, _tasks) = new(chain, txpool.clone(), network, Spans::default());
+    new(chain, txpool, network, Spans::default())
+}
+
+#[tokio::test]
+async fn a_transaction_that_overtakes_its_funding_is_pooled_after_the_block() {
+    let directory = tempfile::tempdir().unwrap();
+    let (handle, tasks) = start(directory.path()).await;
+    let (first, mut pooled) = (call(20, 0).sign(), handle.txpool.subscribe_new());
+    assert_eq!(handle.take(&[first.raw().clone()]), Content::Known);
+    append(
+        &handle.chain,
+        vec![Call::transfer(0, 0, first.sender(), 10_u128.pow(17)).sign()],
+        Vec::new(),
+    );
+    handle.chain.publish().unwrap();
+    tokio::spawn(early::retry(handle, tasks.early));
+    let pooled = tokio::time::timeout(Duration::from_secs(30), pooled.recv()).await;
+    assert_eq!(pooled.unwrap().unwrap().hash(), first.hash());
+}
+
+#[tokio::test]
+async fn a_batch_is_relayed_only_for_a_transaction_that_is_new() {
+    let directory = tempfile::tempdir().unwrap();
+    let (handle, _tasks) = start(directory.path()).await;
+    let txpool = &handle.txpool;
 
     let calls = [call(0, 0), call(1, 0), call(20, 0)].map(Call::sign);
     let [first, second, unfunded] = calls.each_ref().map(|tx| tx.raw().clone());

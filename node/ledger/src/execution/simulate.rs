@@ -258,6 +258,7 @@ fn simulate_block<'a>(
         *gas_left = gas_left.saturating_sub(gas_used);
         let tx = unsigned(spec.chain_id(), &call);
         receipts.push(Receipt {
+            failure: None,
             tx_type: tx.tx_type(),
             success,
             gas_used,

@@ -269,3 +269,45 @@ fn old_segments_go_and_chosen_blocks_stay() {
     append(&log, 41, true);
     check(&log, 41);
 }
+
+#[test]
+fn failures_stay_with_their_block_across_segments_restarts_and_pruning() {
+    use axolotl_ledger::failures::{Failure, encode};
+
+    let failed = |height: u64| {
+        [Receipt {
+            success: false,
+            failure: Some(Failure::Reverted(vec![1; 40 * height as usize])),
+            ..receipt(height)
+        }]
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let (log, _) = open(dir.path(), 0, 0);
+    for height in (1..40).step_by(2) {
+        let new = NewBlock {
+            height: Height(height),
+            block: &[1],
+            proof: &proof(height),
+            receipts: Some(&failed(height)),
+            senders: &[],
+        };
+        log.append(&new).unwrap();
+        append(&log, height + 1, true);
+    }
+    log.sync().unwrap();
+    drop(log);
+    let (log, report) = open(dir.path(), 0, 0);
+    assert_eq!(report, BlockLogReport::default());
+    assert!(
+        log.drop_below(Height(30), &|block| block.height() == Height(3))
+            .unwrap()
+    );
+    for height in 1..=40 {
+        let is_kept = height % 2 == 1 && (height == 3 || height >= log.oldest().0);
+        assert_eq!(
+            log.failures(Height(height)).unwrap(),
+            encode(&failed(height)).filter(|_| is_kept),
+            "{height}"
+        );
+    }
+}

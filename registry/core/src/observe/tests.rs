@@ -1,5 +1,6 @@
 mod backups;
 mod disks;
+mod handover;
 mod living;
 mod spares;
 

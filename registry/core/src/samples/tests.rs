@@ -155,3 +155,27 @@ fn when_too_many_nodes_run_validators_come_first() {
     let shown: Vec<_> = nodes.into_iter().map(|node| node.id).collect();
     assert_eq!(shown, [most + 5, most].map(NodeId::numbered));
 }
+
+#[test]
+fn base_fees_keep_three_digits_from_a_wei_to_an_ether() {
+    for (wei, error) in [
+        (0, 0),
+        (7, 0),
+        (1_000_000_000, 0),
+        (1_500_000, 1_500),
+        (10_u64.pow(18), 10_u64.pow(15)),
+    ] {
+        let mut samples = Samples::default();
+        take(
+            &mut samples,
+            1,
+            &[Heartbeat {
+                base_fee: Some(wei),
+                ..beat(1)
+            }],
+            1,
+        );
+        let found = shown(&samples, SampleRange::Hour, None).chain.base_fee_wei[1].unwrap();
+        assert!(found.abs_diff(wei) <= error, "{found} for {wei}");
+    }
+}

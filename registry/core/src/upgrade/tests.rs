@@ -105,6 +105,8 @@ fn parameters_change_between_releases_that_know_them() {
     network.upgrade("good", false).unwrap();
     network.run(LONG, Network::knows_next_fork);
     network.change(UpgradeChange::Pause).unwrap();
+    // This release follows the first version of parameter records only.
+    assert_eq!(code(network.fix_base_fee()), "params_unknown");
     assert_eq!(code(network.set_gas_limit(gas, Some(1))), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(Some(1), None)), "params_refused");
     assert_eq!(code(network.set_gas_limit(None, None)), "params_refused");

@@ -11,6 +11,7 @@ mod outages;
 mod regressions;
 mod shell;
 mod site;
+mod view;
 
 use anyhow::Context;
 use axolotl_tests::{dice::Dice, soak};

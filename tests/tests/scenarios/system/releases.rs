@@ -8,14 +8,16 @@ use std::{
     process::Stdio,
 };
 
+use alloy_primitives::TxKind;
 use anyhow::{Context, bail, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::{JsonRpc, quantity};
 use axolotl_common::{
     Height, NodeId,
     registry_api::{RuntimeInfo, StatusResponse},
 };
 use axolotl_storage::block_log::{BLOCK_LOG_OPTIONS, BlockLog};
 use axolotl_tests::{
+    application::Application,
     binaries,
     cluster::{CALL, START},
     docker::run,
@@ -298,6 +300,33 @@ async fn the_chain_of_c010081_changes_its_gas_limit() -> anyhow::Result<()> {
             .call("eth_getBlockByNumber", json!(["latest", false]))
             .await?;
         ensure!(head["gasLimit"] == format!("{:#x}", 30_000_000), "{head}");
+        home.check_answers(&gateway).await?;
+        home.stop().await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_chain_of_d929e6dd_replays_and_switches_to_a_fixed_fee() -> anyhow::Result<()> {
+    isolated("d929e6dd", async |home: &Released| {
+        // Without a state store, a node executes every block again and compares its roots.
+        home.shell("rm nodes/*/data/state.redb").await?;
+        let gateway = home.start().await?;
+        check_validators(home, VALIDATORS).await?;
+        let app = Application::funded(&gateway).await?;
+        let fee_after_a_full_block = async || {
+            let full = app.send(TxKind::Create, &[0xfe], 16_000_000).await?;
+            let history = gateway
+                .call("eth_feeHistory", json!([1, full["blockNumber"], []]))
+                .await?;
+            quantity(&history["baseFeePerGas"][1]).context("no fee")
+        };
+        ensure!(fee_after_a_full_block().await? > 1_000_000_000);
+        home.shell("axolotl registry params set max-base-fee-multiple=1 --data-dir registry")
+            .await?;
+        home.stop().await?;
+        home.start().await?;
+        ensure!(fee_after_a_full_block().await? == 1_000_000_000);
         home.check_answers(&gateway).await?;
         home.stop().await
     })

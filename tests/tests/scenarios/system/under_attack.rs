@@ -92,10 +92,20 @@ async fn attack(chain: &mut Chain, rows: &[Row], deadline: Duration) -> anyhow::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn honest_transfers_are_final_beside_every_hostile_transaction() -> anyhow::Result<()> {
+    every_hostile_transaction(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fixed_fee_bears_every_hostile_transaction() -> anyhow::Result<()> {
+    every_hostile_transaction(true).await
+}
+
+async fn every_hostile_transaction(fixed_fee: bool) -> anyhow::Result<()> {
     let rows = rows::rows(TRANSACTION_GAS_CAP);
     let mut chain = Chain::start(Rules {
         gas_limit: None,
         osaka: true,
+        fixed_fee,
         alloc: rows::alloc(&rows, slots()),
     })
     .await?;
@@ -117,6 +127,15 @@ async fn honest_transfers_are_final_beside_every_hostile_transaction() -> anyhow
 /// The long form has more code than a transaction may load, so each of ten is set aside.
 #[tokio::test(flavor = "multi_thread")]
 async fn honest_transfers_are_final_beside_the_largest_contracts() -> anyhow::Result<()> {
+    the_largest_contracts(false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fixed_fee_bears_the_largest_contracts() -> anyhow::Result<()> {
+    the_largest_contracts(true).await
+}
+
+async fn the_largest_contracts(fixed_fee: bool) -> anyhow::Result<()> {
     let contracts = if soak() { 1_200 } else { 64 };
     let rows = rows::long_code_rows(TRANSACTION_GAS_CAP, contracts);
     let mut alloc = rows::alloc(&rows, 1);
@@ -124,6 +143,7 @@ async fn honest_transfers_are_final_beside_the_largest_contracts() -> anyhow::Re
     let mut chain = Chain::start(Rules {
         gas_limit: None,
         osaka: true,
+        fixed_fee,
         alloc,
     })
     .await?;
@@ -144,6 +164,7 @@ async fn a_chain_of_an_earlier_release_bears_transactions_of_its_whole_block() -
     let mut chain = Chain::start(Rules {
         gas_limit: Some(OLDER_GAS),
         osaka: false,
+        fixed_fee: false,
         alloc: rows::alloc(&rows, 1),
     })
     .await?;

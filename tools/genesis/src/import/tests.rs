@@ -758,3 +758,13 @@ fn a_refused_import_leaves_no_file_and_replaces_none() {
         .spec;
     assert_eq!((spec.chain_id(), spec.osaka_time), (5, None));
 }
+
+#[test]
+fn only_a_fixed_base_fee_is_imported_as_one() {
+    for (is_fixed, expected) in [(true, json!(1)), (false, Value::Null)] {
+        let new = of(&with_config(
+            json!({ "londonBlock": 0, "fixedBaseFee": is_fixed }),
+        ));
+        assert_eq!(*new.axolotl("maxBaseFeeMultiple"), expected);
+    }
+}

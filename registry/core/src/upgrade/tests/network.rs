@@ -248,6 +248,13 @@ impl Network {
         answer.map(|answer| answer.code)
     }
 
+    pub(super) fn fix_base_fee(&mut self) -> Result<String, CallError> {
+        let request =
+            serde_json::from_str(r#"{ "values": { "max_base_fee_multiple": 1 } }"#).unwrap();
+        self.input(|core, at| core.set_params(at, request))
+            .map(|answer| answer.code)
+    }
+
     /// Whether the releases of all nodes know the next fork.
     pub(super) fn knows_next_fork(&self) -> bool {
         let mut nodes = self.core.state().nodes.all().values();

@@ -1,7 +1,8 @@
 //! What operators do and suffer. Each action checks its own effect, and leaves no fault behind.
 
 use anyhow::ensure;
-use axolotl_common::registry_api::{NodeState, Role, StatusResponse};
+use axolotl_client::json_rpc::JsonRpc;
+use axolotl_common::registry_api::{NodeState, NodeStatus, Role, StatusResponse};
 use axolotl_tests::{
     dice::Dice,
     processes::{self, Signal},
@@ -12,6 +13,7 @@ use super::{
     outages,
     shell::Kind,
     site::{REMOTE, Site, eventually, validators},
+    view::View,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +28,7 @@ pub(super) enum Action {
     RebuildEtcdMember,
     Drain,
     Remove,
+    ReplaceAll,
     Scale,
     SetParameter,
     Upgrade,
@@ -45,6 +48,7 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
         PowerCut,
         LoseNodes,
         LoseNodes,
+        ReplaceAll,
         Scale,
         SetParameter,
         Upgrade,
@@ -113,6 +117,7 @@ pub(super) async fn perform(
         }
         Action::Drain => take_out(site, "drain", dice).await?,
         Action::Remove => take_out(site, "remove", dice).await?,
+        Action::ReplaceAll => replace_all(site).await?,
         Action::Scale => scale(site, dice.pick(&[3, 5])).await?,
         Action::SetParameter => set_gas_limit(site, 20_000_000 + dice.below(1_000_000)).await?,
         Action::Upgrade => upgrade(site, dice.below(1_000_000)).await?,
@@ -144,7 +149,10 @@ async fn take_out(site: &mut Site, verb: &str, dice: &mut Dice) -> anyhow::Resul
             .iter()
             .all(|owner| owner.spares > 0 || Some(&owner.name) != node.owner.as_ref())
     });
-    let node = dice.pick(&able);
+    take_out_node(site, verb, dice.pick(&able)).await
+}
+
+async fn take_out_node(site: &mut Site, verb: &str, node: &NodeStatus) -> anyhow::Result<()> {
     site.operate(&format!("nodes {verb} {}", node.id)).await?;
     if let Some(unit) = site.unit_of(node) {
         site.units[unit].exited().await?;
@@ -164,6 +172,38 @@ async fn take_out(site: &mut Site, verb: &str, dice: &mut Dice) -> anyhow::Resul
         site.operate(&format!("nodes remove {}", node.id)).await?;
     }
     Ok(())
+}
+
+/// Gives every seat to a node that starts empty, while a client compares what it sees.
+pub(super) async fn replace_all(site: &mut Site) -> anyhow::Result<()> {
+    let http = site.http.clone();
+    let client = |url: &str| JsonRpc::over(http.clone(), url);
+    let before = super::checks::settled(site).await?;
+    let view = View::record(client(&site.units[site.all(Kind::Gateway)[0]].url)?).await?;
+    let is_everywhere = async |site: &Site| {
+        let status = super::checks::settled(site).await?;
+        let nodes = status.nodes.values().map(|node| client(&node.rpc_url));
+        view.is_held_by(&nodes.collect::<Result<Vec<_>, _>>()?)
+            .await
+    };
+    let replace = async {
+        for node in validators(&before) {
+            if let Some(unit) = site.unit_of(node) {
+                // A wipe is not planned, so nothing waits for the last successor's backfill.
+                is_everywhere(site).await?;
+                outages::rebuild_node(site, unit).await?;
+                site.start_stopped()?;
+            } else {
+                take_out_node(site, "drain", node).await?;
+            }
+        }
+        is_everywhere(site).await
+    };
+    tokio::select! {
+        replaced = Box::pin(replace) => replaced?,
+        Err(changed) = view.watch() => return Err(changed),
+    }
+    view.finish().await
 }
 
 /// Checks that a command is refused, and changes nothing.

@@ -101,7 +101,7 @@ impl Deployment {
             };
             let settings = format!(
                 "NODE_ID={name} BIND_ADDR={host} ADVERTISE_ADDR={host} PORT={p2p} HTTP_PORT={http} RPC_PORT={rpc} \
-                 JOIN_TOKEN_FILE=join_token {zone} {registry} {tls}"
+                 JOIN_TOKEN_FILE=join_token ADDRESS_INDEX=true {zone} {registry} {tls}"
             );
             shell.write_settings(&name, &settings).await?;
             units.push(Unit::new(
@@ -133,7 +133,7 @@ impl Deployment {
     async fn write_genesis(&self, shell: &Shell) -> anyhow::Result<()> {
         let funder = Account::dev(0).address();
         let mut line = format!(
-            "axolotl genesis template --chain-id 4242 --fund {funder}=1000ether --out chain.json"
+            "axolotl genesis template --chain-id 4242 --fund {funder}=1000000ether --out chain.json"
         );
         for number in (1..=VALIDATORS).filter(|_| self.owners) {
             line += &format!(
@@ -208,6 +208,7 @@ impl Deployment {
         let of_nodes = self
             .if_secure(TLS)
             .split_whitespace()
+            .chain(["ADDRESS_INDEX=true"])
             .chain(self.zones.then_some("ZONE=m0"));
         Ok(format!(
             "RUNTIME=process P2P_PORT_BASE={p2p} HTTP_PORT_BASE={http} RPC_PORT_BASE={rpc} NODE_REGISTRY_URL={urls} NODE_ENV={} {}",

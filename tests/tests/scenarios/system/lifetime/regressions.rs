@@ -176,3 +176,17 @@ async fn tls_faults_and_a_shutdown_are_named() -> anyhow::Result<()> {
     site.start_stopped()?;
     checks::finish(site).await
 }
+
+/// With a large genesis, successors join by state sync.
+#[tokio::test]
+async fn a_client_notices_no_replacement() -> anyhow::Result<()> {
+    let mut site = Site::start(Deployment {
+        managed: true,
+        large: true,
+        machines: vec![0; 4],
+        ..Deployment::default()
+    })
+    .await?;
+    actions::replace_all(&mut site).await?;
+    checks::finish(site).await
+}

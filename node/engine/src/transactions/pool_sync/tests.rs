@@ -1,0 +1,27 @@
+use alloy_primitives::hex;
+
+use super::*;
+
+#[test]
+fn the_encoding_of_a_page_is_pinned() {
+    let cursor = Cursor {
+        sender: [0x11; 20],
+        nonce: 2,
+    };
+    for (next, expected) in [
+        (None, "c505c382aabb".to_owned()),
+        (
+            Some(cursor),
+            format!("dc05c382aabbd694{}02", "11".repeat(20)),
+        ),
+    ] {
+        let page = Page {
+            height: 5,
+            transactions: vec![hex!("aabb").into()],
+            next,
+        };
+        let encoded = alloy_rlp::encode(&page);
+        assert_eq!(hex::encode(&encoded), expected);
+        assert_eq!(alloy_rlp::decode_exact(encoded), Ok(page));
+    }
+}
