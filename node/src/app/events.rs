@@ -90,7 +90,7 @@ impl Dispatch {
                 self.sync.serve_snapshot(request, reply);
             }
             NetworkEvent::PoolWanted { request, reply } => {
-                pool_sync::serve(&self.transactions, &request, reply)
+                pool_sync::serve(&self.transactions, &request, reply);
             }
             NetworkEvent::LockedWanted { block, reply } => {
                 // When all permits are taken, the peer gets no answer and asks another one.

@@ -43,8 +43,10 @@ pub const STOP_GRACE_WITH_SPARES: Duration = Duration::from_secs(1);
 /// How long a node that somebody is stopping may take to exit: the default timeout of `docker stop`. Nodes that are stopped together
 /// exit seconds apart on a busy machine, so nobody is replaced meanwhile.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Grace period in which an operator who starts a stopped validator may start the next one.
+/// Grace period after an operator has started a stopped validator.
 pub const START_GRACE: Duration = Duration::from_secs(5);
+/// The same while other validators are still stopped. Compose starts one container at a time, five seconds apart on a busy machine.
+pub const NEXT_START_GRACE: Duration = Duration::from_secs(20);
 
 /// The managed nodes.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +58,7 @@ pub struct Fleet {
     /// The store records a shutdown until the next start has brought every node back.
     is_shutdown_stored: bool,
     hands_off_until: Option<Now>,
+    next_start_until: Option<Now>,
     stop_grace: Duration,
     last_stop: Option<Now>,
     surplus: BTreeMap<NodeId, Now>,
@@ -140,7 +143,9 @@ impl Fleet {
     pub(crate) fn hands_off_until(&self) -> Option<Now> {
         let signals = self.managed.values().filter_map(Managed::signalled_at);
         let exits_until = signals.max().map(|at| at + EXIT_TIMEOUT);
-        self.hands_off_until.max(exits_until)
+        self.hands_off_until
+            .max(exits_until)
+            .max(self.next_start_until)
     }
 
     /// Returns the candidates that are not needed, and since when.
@@ -155,6 +160,12 @@ impl Fleet {
     /// Notes that somebody stopped or started a node: nobody is replaced during the pause.
     pub fn hands_off(&mut self, now: Now, pause: std::time::Duration) {
         self.hands_off_until = self.hands_off_until.max(Some(now + pause));
+    }
+
+    /// Notes that somebody started a stopped validator, and whether others are left to start.
+    pub(crate) fn note_start(&mut self, now: Now, are_others_stopped: bool) {
+        self.hands_off(now, START_GRACE);
+        self.next_start_until = are_others_stopped.then(|| now + NEXT_START_GRACE);
     }
 
     /// Notes that somebody stopped or removed a node, and may start it again.

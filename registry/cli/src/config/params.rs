@@ -107,7 +107,8 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             update.base_fee_floor = Some(floor.context("expected less than 2^64 wei (18 ether)")?);
         }
         Param::MaxBaseFeeMultiple => {
-            update.max_base_fee_multiple = Some(text.parse::<FeeMultiple>()?.0.map_or(0, u64::from))
+            update.max_base_fee_multiple =
+                Some(text.parse::<FeeMultiple>()?.0.map_or(0, u64::from));
         }
         Param::MinBlockInterval => update.min_block_interval_ms = Some(milliseconds()?),
         Param::EmptyBlockInterval => update.empty_block_interval_ms = Some(milliseconds()?),

@@ -7,7 +7,7 @@ use axolotl_common::{
 
 use crate::{
     MAX_NODE_NUMBER, Now,
-    fleet::{START_GRACE, backoff::Urgency, lifecycle::Managed},
+    fleet::{backoff::Urgency, lifecycle::Managed},
     observe::{archives, expiry, fences, refusals, snapshot},
     state::State,
     types::{
@@ -287,7 +287,13 @@ impl Instances<'_> {
             self.meet(&instance);
         }
         if self.state.fleet.seen(instance, since, self.out) && self.has_seat(&label) {
-            self.state.fleet.hands_off(self.out.at.now, START_GRACE);
+            let mut all = self.state.fleet.managed().iter();
+            let are_others_stopped = all.any(|(other, managed)| {
+                managed.record.stopped == Some(Stop::ByHand) && self.has_seat(other)
+            });
+            self.state
+                .fleet
+                .note_start(self.out.at.now, are_others_stopped);
         }
     }
 }

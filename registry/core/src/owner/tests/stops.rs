@@ -1,4 +1,4 @@
-//! Validators that are signalled together and exit apart.
+//! Validators that are signalled together and exit or start apart.
 
 use super::{
     cluster::{Cluster, disk},
@@ -63,4 +63,25 @@ fn an_ignored_signal_delays_a_replacement_only_until_the_timeout() {
     assert!(!plans_a_spawn(&mut cluster));
     cluster.without_the_last(None);
     assert!(plans_a_spawn(&mut cluster));
+}
+
+#[test]
+fn the_last_validator_of_a_slow_start_is_waited_for() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    for index in 0..4 {
+        exit(&mut cluster, index);
+    }
+    for index in 0..3 {
+        let found = cluster.machine[index].clone();
+        cluster.input(|core, at| core.changed(at, Change::Started(found)));
+    }
+    for seconds in [5, 10, 15, 20] {
+        cluster.without_the_last(None);
+        assert_eq!(
+            plans_a_spawn(&mut cluster),
+            seconds == 20,
+            "after {seconds} s"
+        );
+    }
 }
