@@ -464,7 +464,7 @@ impl Chain {
         let oldest = self.oldest_state();
         if height < oldest {
             let first = self.first_state();
-            // Once pruning has begun, the state would be gone in any case.
+            // Once pruning has started, the state would be gone in any case.
             if oldest <= first {
                 return Err(StateUnavailable::NeverHeld { height, first });
             }

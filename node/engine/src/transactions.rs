@@ -14,20 +14,19 @@ mod early;
 pub mod pool_sync;
 
 use std::{
-    cell::LazyCell,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use alloy_primitives::{B256, Bytes, keccak256};
+use alloy_primitives::{Address, B256, Bytes, keccak256};
 use axolotl_chain::Chain;
-use axolotl_common::{ChainParams, PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
-use axolotl_ledger::{FlatState, TransactionError, Tx};
+use axolotl_common::{PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
+use axolotl_ledger::{TransactionError, Tx};
 use axolotl_metrics::spans::Spans;
 use axolotl_network::{
     Fault, MessageToken, Network, PublishError, limits::MAX_QUEUED_TRANSACTION_BYTES,
 };
-use axolotl_txpool::{Origin, Recovered, TxPool, TxPoolError};
+use axolotl_txpool::{Origin, Recovered, SenderState, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
 use self::early::Early;
@@ -189,16 +188,13 @@ impl Transactions {
         sent(self.network.send_transactions(peer, &raws));
     }
 
-    /// Adds a transaction of a peer to the pool; `state` is that of the head, `params` those of the next block.
-    fn pool(&self, tx: Tx, state: &dyn FlatState, params: &ChainParams) -> Result<(), TxPoolError> {
-        let sender = sender_state(params, state, tx.sender());
+    /// Adds a transaction of a peer to the pool, judged by the current head: sync may replace the state within a batch.
+    fn pool(&self, tx: Tx) -> Result<(), TxPoolError> {
+        let sender = self.sender_state(tx.sender());
         let (hash, from) = (tx.hash(), tx.sender());
         let added = self.txpool.add(tx, Origin::Peer, sender);
-        if added.as_ref().is_ok_and(|added| !added.executable)
-            && let Ok(state) = self.chain.state(self.chain.head().height())
-        {
-            let sender = sender_state(&self.chain.next_params(), &*state, from);
-            self.txpool.advance(&from, sender);
+        if added.as_ref().is_ok_and(|added| !added.executable) {
+            self.txpool.advance(&from, self.sender_state(from));
         }
         match &added {
             Ok(_) => self.spans.pooled(hash.0),
@@ -209,10 +205,18 @@ impl Transactions {
         added.map(drop)
     }
 
+    /// Returns an account at the head; an empty one while there is no state.
+    fn sender_state(&self, address: Address) -> SenderState {
+        let head = self.chain.head();
+        let state = self.chain.state(head.height());
+        state.map_or_else(
+            |_| SenderState::default(),
+            |state| sender_state(&self.chain.params_above(&head), &*state, address),
+        )
+    }
+
     /// Decodes and pools a batch.
     fn take(&self, batch: &[Bytes]) -> Content {
-        let state = LazyCell::new(|| self.chain.state(self.chain.head().height()).ok());
-        let params = LazyCell::new(|| self.chain.next_params());
         let (mut new, mut is_malformed) = (Vec::new(), false);
         for raw in batch {
             let hash = keccak256(raw);
@@ -226,13 +230,10 @@ impl Transactions {
                 continue;
             }
             match self.txpool.decode(&hash, raw) {
-                Ok(tx) => {
-                    let Some(state) = &*state else { continue };
-                    match self.pool(Arc::clone(&tx), &**state, &params) {
-                        Ok(()) => new.push(hash),
-                        Err(refusal) => self.early.offer(tx, &refusal),
-                    }
-                }
+                Ok(tx) => match self.pool(Arc::clone(&tx)) {
+                    Ok(()) => new.push(hash),
+                    Err(refusal) => self.early.offer(tx, &refusal),
+                },
                 Err(error) => {
                     tracing::debug!(%error, "a transaction of a peer does not decode");
                     is_malformed = true;

@@ -232,10 +232,17 @@ impl Pool {
         if self.contains(&hash) {
             return Err(TxPoolError::AlreadyKnown);
         }
+        // A peer's transaction may come with a state from before its sender was funded, which must not evict the others.
+        let may_be_stale = |known: &SenderState| {
+            origin == Origin::Peer && (state.balance < known.balance || state.role < known.role)
+        };
+        let is_current = |known: &SenderState| {
+            known.nonce < state.nonce || (known.nonce == state.nonce && !may_be_stale(known))
+        };
         if self
             .senders
             .get(&sender)
-            .is_some_and(|q| q.state.nonce <= state.nonce)
+            .is_some_and(|queue| is_current(&queue.state))
         {
             self.refresh(&sender, state);
         }

@@ -231,6 +231,7 @@ pub const DECODERS: &[Decoder] = &[
         covers: &[
             "node/engine/src/sync/copy.rs",
             "node/engine/src/sync/copy/source.rs",
+            "node/engine/src/sync/failures.rs",
             "node/chain/src/snapshot_file/format.rs",
         ],
         samples: samples::snapshot_answers,

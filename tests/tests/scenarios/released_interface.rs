@@ -38,6 +38,8 @@ async fn add_command(surface: &mut Surface, command: &str) -> anyhow::Result<()>
     for line in help.lines() {
         let words = line.split_whitespace();
         let flags = words.take_while(|word| word.starts_with('-'));
+        // An optional value is shown as `--flag[=<VALUE>]`.
+        let flags = flags.filter_map(|flag| flag.split("[=").next());
         surface.extend(flags.map(|flag| format!("flag {command} {flag}")));
     }
     let variables = help.split("[env:").skip(1);

@@ -93,6 +93,7 @@ const NODE_MODULES: [(&str, &[&str]); 17] = [
     ("catch_up", &[]),
     ("config", &[]),
     ("history", &["config", "metrics"]),
+    ("pool_sync", &["admin", "node"]),
     ("metrics", &[]),
     (
         "node",
@@ -225,7 +226,8 @@ const PACKAGES: [(&str, &[&str]); 36] = [
     (
         "tools",
         &[
-            "chain", "client", "common", "genesis", "ledger", "service", "settings", "storage",
+            "chain", "client", "common", "genesis", "jsonrpc", "ledger", "service", "settings",
+            "storage",
         ],
     ),
     ("axolotl", &[ALL]),

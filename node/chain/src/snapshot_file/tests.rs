@@ -244,7 +244,7 @@ fn another_chain_and_another_version_are_refused() {
     file[8] += 1;
     let outcome = verify_snapshot(chain.spec(), &mut &file[..]);
     assert!(
-        matches!(outcome, Err(SnapshotFileError::Version(2))),
+        matches!(outcome, Err(SnapshotFileError::Version(3))),
         "{outcome:?}"
     );
 }

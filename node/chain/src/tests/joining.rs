@@ -127,7 +127,11 @@ fn begin(peer: &Chain, chain: &Chain) -> StateCopy {
     let head = served(peer, chain);
     let receipts = peer.raw_receipts(head.proof.height()).unwrap();
     let walk = walk(peer, chain, &head).of_peer(key(1).public(), Epoch(0));
-    walk.copy(&head, receipts.as_ref()).unwrap()
+    let mut copy = walk.copy(&head, receipts.as_ref()).unwrap();
+    if let Some(encoded) = peer.inner.blocks.failures(copy.height()).unwrap() {
+        copy.add_failures(&encoded);
+    }
+    copy
 }
 
 /// Copies so many parts at most, and returns how many there were. They are smaller than those that a node serves, or all

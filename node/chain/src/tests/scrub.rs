@@ -64,7 +64,7 @@ fn decided(dir: &Path) -> Chain {
 pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
     let raw = peer.raw_blocks(Height(height), 1, 1).unwrap().remove(0);
     Replacement {
-        failures: None,
+        failures: peer.inner.blocks.failures(Height(height)).unwrap(),
         block: raw.block,
         proof: raw.proof,
         receipts: peer.raw_receipts(Height(height)).unwrap(),

@@ -69,14 +69,11 @@ pub(super) async fn retry(handle: Transactions, mut waiting: Waiting) {
             tokio::time::sleep(pause).await;
             let handle = handle.clone();
             let tried = tokio::task::spawn_blocking(move || {
-                if let Ok(state) = handle.chain.state(handle.chain.head().height()) {
-                    let params = handle.chain.next_params();
-                    batch.retain(|(tx, _)| {
-                        handle
-                            .pool(tx.clone(), &*state, &params)
-                            .is_err_and(|refusal| depends_on_head(&refusal))
-                    });
-                }
+                batch.retain(|(tx, _)| {
+                    handle
+                        .pool(tx.clone())
+                        .is_err_and(|refusal| depends_on_head(&refusal))
+                });
                 batch
             });
             batch = tried.await.unwrap_or_default();

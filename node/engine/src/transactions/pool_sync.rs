@@ -9,6 +9,7 @@ use alloy_primitives::{Bytes, keccak256};
 use alloy_rlp::{RlpDecodable, RlpEncodable};
 use axolotl_common::{PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
 use axolotl_network::{BlocksReply, Fault, RequestError};
+use axolotl_txpool::DropReason;
 use tokio::time::{error::Elapsed, timeout};
 
 use super::{Content, Transactions};
@@ -144,7 +145,12 @@ async fn fetch(
 
 fn take(handle: &Transactions, mut batch: Vec<Bytes>, adopts: bool) -> Result<(), PoolSyncError> {
     // Otherwise nodes would keep handing each other what has expired.
-    batch.retain(|raw| handle.txpool.dropped(&keccak256(raw)).is_none());
+    batch.retain(|raw| {
+        !matches!(
+            handle.txpool.dropped(&keccak256(raw)),
+            Some(DropReason::Expired | DropReason::GivenUp)
+        )
+    });
     match handle.take(&batch) {
         Content::Malformed => return Err(PoolSyncError::Malformed),
         Content::New(new) if adopts => {

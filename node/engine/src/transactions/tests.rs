@@ -56,9 +56,16 @@ async fn a_transaction_that_overtakes_its_funding_is_pooled_after_the_block() {
         Vec::new(),
     );
     handle.chain.publish().unwrap();
-    tokio::spawn(early::retry(handle, tasks.early));
+    tokio::spawn(early::retry(handle.clone(), tasks.early));
     let pooled = tokio::time::timeout(Duration::from_secs(30), pooled.recv()).await;
     assert_eq!(pooled.unwrap().unwrap().hash(), first.hash());
+
+    // Another thread has read the sender before that block.
+    handle
+        .txpool
+        .add(call(20, 1).sign(), Origin::Peer, SenderState::default())
+        .unwrap();
+    assert_eq!(handle.txpool.len(), 2);
 }
 
 #[tokio::test]

@@ -324,11 +324,14 @@ async fn otterscan_finds_nonces_and_creators_in_the_state_or_the_index() {
     fixture.context.chain.close().unwrap();
     assert_eq!(fixture.context.chain.oldest_state(), Height(22));
     check().await;
+    assert_eq!(
+        ok(&rpc, "ots_getTransactionError", json!([scene.failure])).await,
+        "0xdeadbeef01"
+    );
     for (method, params) in [
         (CREATOR, json!([scene.child])),
         ("ots_traceTransaction", json!([scene.call])),
         ("ots_getInternalOperations", json!([scene.call])),
-        ("ots_getTransactionError", json!([scene.failure])),
         ("ots_hasCode", json!([scene.child, 2])),
     ] {
         assert_eq!(

@@ -110,7 +110,7 @@ pub(super) fn receipt() -> Value {
         "logsBloom": "bloom", "transactionHash": "hash", "transactionIndex": "quantity",
         "blockHash": "hash", "blockNumber": "quantity", "gasUsed": "quantity",
         "effectiveGasPrice": "quantity", "from": "address", "to": "address|null",
-        "contractAddress": "address|null",
+        "contractAddress": "address|null", "revertReason?": "data",
     })
 }
 
