@@ -80,12 +80,14 @@ LOG = record({
     **named("blockHash transactionHash", HASH),
     **named("blockNumber blockTimestamp transactionIndex logIndex", QUANTITY),
 })
-RECEIPT = record({
+RECEIPT_MEMBERS = {
     "type": {"enum": ["0x0", "0x1", "0x2", "0x4"]}, "status": {"enum": ["0x0", "0x1"]}, "logs": many(ref("log")),
     "logsBloom": bytes_of(256), "from": ADDRESS, **named("to contractAddress", one_of(ADDRESS, NULL)),
     **named("transactionHash blockHash", HASH),
     **named("transactionIndex blockNumber cumulativeGasUsed gasUsed effectiveGasPrice", QUANTITY),
-})
+}
+BESU_RECEIPT = {"revertReason": DATA}
+RECEIPT = record(RECEIPT_MEMBERS, BESU_RECEIPT)
 HEADER = {
     "miner": ADDRESS, "logsBloom": bytes_of(256), "extraData": DATA, "nonce": bytes_of(8),
     **named("hash parentHash sha3Uncles stateRoot transactionsRoot receiptsRoot mixHash withdrawalsRoot", HASH),

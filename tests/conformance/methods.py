@@ -105,10 +105,10 @@ SCHEMAS = {
     })),
     **named("ots_getBlockTransactions", record({
         "fullblock": record(OTS_BLOCK | {"transactions": many(TRANSACTION)}),
-        "receipts": many(record(RECEIPT["properties"] | named("logs logsBloom", NULL))),
+        "receipts": many(record(RECEIPT_MEMBERS | named("logs logsBloom", NULL), BESU_RECEIPT)),
     })),
     **named("ots_searchTransactionsBefore ots_searchTransactionsAfter", record({
-        "txs": many(TRANSACTION, minItems=1), "receipts": many(record(RECEIPT["properties"] | {"timestamp": COUNT})),
+        "txs": many(TRANSACTION, minItems=1), "receipts": many(record(RECEIPT_MEMBERS | {"timestamp": COUNT}, BESU_RECEIPT)),
         **named("firstPage lastPage", BOOL),
     })),
     **named("ots_getTransactionBySenderAndNonce", HASH),

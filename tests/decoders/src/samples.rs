@@ -420,13 +420,14 @@ pub(crate) fn snapshot_answers() -> Vec<Vec<u8>> {
         slots: (number > 9).then(|| vec![([number; 32], vec![number])]),
     });
     vec![
-        borsh(
-            &SnapshotAnswer::Failures(vec![None, Some(vec![1, 0, 0, 0, 0])]),
-            SnapshotAnswer::Head(block.clone()),
-        ),
+        borsh(&SnapshotAnswer::Head(block.clone())),
         borsh(&SnapshotAnswer::Epochs(vec![block])),
         borsh(&SnapshotAnswer::Part(Part::Accounts(accounts.collect()))),
         borsh(&SnapshotAnswer::Part(Part::Code(vec![vec![0xfe; 30]]))),
+        borsh(&SnapshotAnswer::Failures(vec![
+            None,
+            Some(vec![1, 0, 0, 0, 0]),
+        ])),
     ]
 }
 

@@ -87,7 +87,7 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 17] = [
+const NODE_MODULES: [(&str, &[&str]); 18] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
