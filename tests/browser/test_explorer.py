@@ -286,7 +286,9 @@ def test_missing_indexes_and_pruned_state_are_explained(page, shop):
     expect(visit(page, f"address/{shop.holder}")).to_contain_text("ADDRESS_INDEX=true")
     expect(field(page, "Balance")).to_have_text("1.5 ETH")
     visit(page, f"tx/{shop.custom}")
-    expect(page.locator("[data-section=error]")).to_contain_text("STATE_HISTORY")
+    expect(page.locator("[data-section=calls]")).to_contain_text("STATE_HISTORY")
+    # The receipt has the reason, which needs no state.
+    expect(page.locator("[data-section=error]")).to_contain_text(shop.owner[2:8], ignore_case=True)
     expect(field(page, "From")).to_have_text(shop.owner)
     expect(visit(page, "tx/0x12")).to_contain_text("Enter a block number")
     expect(visit(page, "tx/0x" + "12" * 32)).to_contain_text("No pool or block holds this hash")
@@ -321,6 +323,7 @@ def test_abis_are_read_as_tools_save_them(page):
         "Combined": ("d.json", {"contracts": {"C:/src/A.sol:Combined": {"abi": text}}, "version": "0.7.6"}),
         "Printed": ("e.txt", f"\r\n======= A.sol:Printed =======\r\nBinary:\r\n6080\r\nContract JSON ABI\r\n{text}\r\n".encode()),
         "Meta": ("f.txt", f"======= A.sol:Meta =======\nMetadata:\n{json.dumps({'output': {'abi': abi}}, indent=2)}\n".encode()),
+        "Lines": ("Lines.txt", b"constructor(address owner)\r\n// Pays.\r\nfunction pay(\r\n  uint256 amount\r\n)\r\n  external\r\n"),
         "Readable": ("Readable.json", ["function pay((address to, uint[] parts)[2] memory orders) external view returns (bool)"]),
     }
     refused = {
@@ -337,6 +340,10 @@ def test_abis_are_read_as_tools_save_them(page):
         return {name: data if isinstance(data, bytes) else json.dumps(data).encode() for name, data in cases.values()}
 
     visit(page, "abis")
+    both = ["function pay(uint256 amount)", "event Paid(uint256 amount)"]
+    read = "async (text) => (await import('/dashboard/modules/explorer/artifacts.js')).readContracts(text, 'a').contracts[0].abi"
+    for separator in ["; ", ", ", " ", ";\n"]:
+        assert page.evaluate(read, separator.join(both) + ";") == both
     expect(upload(page, files(accepted))).to_have_text([f"{name}: Added {added}." for added, (name, _) in accepted.items()])
     expect(upload(page, files(refused))).to_contain_text(list(refused))
     page.reload()

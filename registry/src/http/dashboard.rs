@@ -134,7 +134,7 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
 /// Returns the Content-Security-Policy: everything comes from the registry, except for answers of the gateway. Scripts
 /// and styles come from files only, so that a text which reached the page as markup could not run.
 fn policy(gateway: Option<&str>) -> String {
-    let gateway = gateway.map(|origin| format!(" {origin}"));
+    let gateway = gateway.map(|url| format!(" {}", super::gateway::policy_source(url)));
     format!(
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'{}; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

@@ -15,25 +15,36 @@ pub enum GatewayAddress {
     Unset,
     /// At this port of the host at which they found the registry.
     Port(u16),
-    /// At this origin.
+    /// At this URL.
     Origin {
-        /// Scheme, host and port.
+        /// Scheme, host and port, and the path behind a proxy.
         origin: String,
     },
 }
 
 impl GatewayAddress {
-    /// Returns the gateway at a URL without a path; `None` for any other text.
+    /// Returns the gateway at a URL without credentials or a query; `None` for any other text.
     pub fn of_url(url: &str) -> Option<Self> {
-        let url = url.trim_end_matches('/');
-        let (scheme, authority) = url.split_once("://")?;
-        let is_origin = ["http", "https"].contains(&scheme) && is_authority(authority);
-        is_origin.then(|| Self::Origin {
-            origin: url.to_owned(),
+        let (scheme, rest) = url.split_once("://")?;
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let is_plain = path
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte));
+        // To a proxy, `/rpc` and `/rpc/` are different paths.
+        let rest = if path.trim_matches('/').is_empty() {
+            authority
+        } else {
+            rest
+        };
+        let scheme = scheme.to_ascii_lowercase();
+        let is_valid =
+            ["http", "https"].contains(&scheme.as_str()) && is_authority(authority) && is_plain;
+        is_valid.then(|| Self::Origin {
+            origin: format!("{scheme}://{rest}"),
         })
     }
 
-    /// Returns the gateway's origin for a browser that found the registry at `host`, which is its `Host` header.
+    /// Returns the gateway's URL for a browser that found the registry at `host`, which is its `Host` header.
     pub fn seen_from(&self, host: Option<&str>) -> Option<String> {
         let gateway_port = match self {
             Self::Origin { origin } => return Some(origin.clone()),
@@ -49,9 +60,33 @@ impl GatewayAddress {
     }
 }
 
+/// Returns the source of a Content-Security-Policy that allows a URL. Its grammar has no IPv6 addresses, so for those it is any
+/// host at that port.
+pub(super) fn policy_source(url: &str) -> String {
+    let origin = url.split('/').take(3).collect::<Vec<_>>().join("/");
+    match origin.split_once('[').zip(origin.split_once(']')) {
+        Some(((scheme, _), (_, port))) => format!("{scheme}*{port}"),
+        None => origin,
+    }
+}
+
 /// Whether a text is a host with or without a port. It becomes part of a Content-Security-Policy, which blanks, commas
 /// and semicolons would change.
 fn is_authority(text: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
     !text.is_empty() && text.len() <= MAX_AUTHORITY_BYTES && text.bytes().all(allowed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_source_has_no_path_and_no_ipv6_address() {
+        assert_eq!(
+            policy_source("https://chain.example/rpc"),
+            "https://chain.example"
+        );
+        assert_eq!(policy_source("http://[::1]:8545"), "http://*:8545");
+    }
 }

@@ -82,6 +82,8 @@ export function parse(text) {
   if (!KINDS.includes(kind) || !NAME.test(name)) return null;
   try {
     const inputs = parameters(tokens, 0);
+    // A second declaration must not vanish in silence.
+    if (tokens.some((token, at) => KINDS.includes(token) && tokens[at - 2] === "(")) return null;
     if (tokens.includes("anonymous") && kind === "event") return null;
     const returns = tokens.lastIndexOf("returns");
     const outputs = returns < 0 ? [] : parameters(tokens.slice(0, returns), 0);

@@ -68,6 +68,27 @@ function printed(text, name) {
   return abi ? [{ name, abi }] : metadata ? search(json(metadata), name, 2) : [];
 }
 
+/** Splits Solidity declarations at semicolons, and at line ends outside of parentheses. @param {string} text */
+function declarations(text) {
+  const found = [""];
+  let depth = 0;
+  for (const [part] of text.matchAll(/\/\/.*|\/\*[^]*?(?:\*\/|$)|[^/();\r\n]+|[^]/g)) {
+    if (/^\/[/*]/.test(part)) continue;
+    if (found.length > MAX_ENTRIES + 1) break;
+    if (part === "(" || part === ")") depth += part === "(" ? 1 : -1;
+    // A keyword also ends a declaration whose parenthesis was never closed.
+    const isStart = /^[\s,]*(function|event|error) +\S/.test(part);
+    if (part === ";" || isStart || (/^[\r\n]$/.test(part) && depth <= 0)) {
+      if (found.at(-1)) found.push("");
+      depth = 0;
+      if (!isStart) continue;
+    }
+    if (!found.at(-1) && found.length > 1 && /^\s*(external|public|view|pure|payable|returns)\b/.test(part)) found.pop();
+    found[found.length - 1] += found.at(-1) ? part : part.replace(/^[\s,]+/, "");
+  }
+  return found.filter(Boolean);
+}
+
 /** @param {string} text @param {string} name @returns {Candidate[]} */
 function candidates(text, name) {
   if (!text) throw new AbiError("abi_empty");
@@ -75,7 +96,7 @@ function candidates(text, name) {
   const [, ...sections] = text.split(/^======= (.{1,500}) =======$/m);
   if (sections.length) return sections.flatMap((path, at) => (at % 2 ? [] : printed(sections[at + 1], baseName(path))));
   if (/^(╭|\+-|\| *Type)/.test(text)) throw new AbiError("abi_table");
-  if (/^(function|event|error) /.test(text)) return [{ name, abi: text.split("\n").filter((line) => line.trim()) }];
+  if (/^(function|event|error|constructor|fallback|receive|struct)\b|^\/[/*]/.test(text)) return [{ name, abi: declarations(text) }];
   const document = json(text);
   if (Array.isArray(document)) return [{ name, abi: document }];
   if (typeof document?._format === "string" && document._format.startsWith("hh-sol-dbg")) throw new AbiError("abi_debug_file");
