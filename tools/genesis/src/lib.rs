@@ -253,49 +253,111 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
         GenesisCommand::Make(args) => make(&args)?,
         GenesisCommand::Template(args) => template::run(*args)?,
         GenesisCommand::Import(args) => import::run(&args)?,
-        GenesisCommand::Show(args) => {
-            let (spec, funds) = read(&args.file)?;
-            match args.output.json {
-                true => output::print_json(&summary(&spec, &funds))?,
-                false => output::print(&render(&spec, &funds))?,
+        GenesisCommand::Show(args) => match read_either(&args.file)? {
+            Either::Template(template) => show_template(&template, &args)?,
+            Either::Genesis(spec, funds) if args.output.json => {
+                output::print_json(&summary(&spec, &funds))?;
             }
-        }
-        GenesisCommand::Check(args) if is_template(&args.file) => {
-            let template = read_template(&args.file)?;
-            let warnings = template
-                .for_new_chain()
-                .with_context(|| args.file.display().to_string())?;
-            check(
-                &template.spec,
-                true,
-                warnings.iter().map(ToString::to_string).collect(),
-                &args,
-            )?;
-        }
-        GenesisCommand::Check(args) => {
-            let (spec, _) = read(&args.file)?;
-            let findings = findings_in(spec.genesis.value());
-            let slow = check_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
-            let warnings = findings.iter().map(ToString::to_string);
-            check(
-                &spec,
-                false,
-                warnings.chain(slow.map(|slow| slow.to_string())).collect(),
-                &args,
-            )?;
-        }
+            Either::Genesis(spec, funds) => output::print(&render(&spec, &funds))?,
+        },
+        GenesisCommand::Check(args) => match read_either(&args.file)? {
+            Either::Template(template) => {
+                let warnings = template
+                    .for_new_chain()
+                    .with_context(|| args.file.display().to_string())?;
+                check(
+                    &template.spec,
+                    true,
+                    warnings.iter().map(ToString::to_string).collect(),
+                    &args,
+                )?;
+            }
+            Either::Genesis(spec, _) => {
+                let findings = findings_in(spec.genesis.value());
+                let slow = check_time(spec.gas_limit, &spec.genesis.axolotl().timing).err();
+                let warnings = findings.iter().map(ToString::to_string);
+                check(
+                    &spec,
+                    false,
+                    warnings.chain(slow.map(|slow| slow.to_string())).collect(),
+                    &args,
+                )?;
+            }
+        },
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether a file names no validators.
-fn is_template(path: &Path) -> bool {
-    if is_large(path) {
-        return has_validators(path) == Some(false);
+/// A file with or without validators.
+enum Either {
+    Template(Box<TemplateFile>),
+    Genesis(Arc<ChainSpec>, Funds),
+}
+
+/// Reads a genesis or a template. A pipe is read once.
+fn read_either(path: &Path) -> anyhow::Result<Either> {
+    let (spec, funds) = if is_large(path) {
+        if has_validators(path) == Some(false) {
+            return Ok(Either::Template(read_template(path)?.into()));
+        }
+        read(path)?
+    } else {
+        let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
+        if serde_json::from_str::<Value>(&text)
+            .is_ok_and(|document| document.pointer("/axolotl/validators").is_none())
+        {
+            let template =
+                TemplateFile::read(&text, now()).with_context(|| path.display().to_string())?;
+            return Ok(Either::Template(template.into()));
+        }
+        parse(path, &text)?
+    };
+    Ok(Either::Genesis(spec, funds))
+}
+
+/// Prints what a template decides. Validators, hashes and time are known only once a chain is formed from it.
+fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()> {
+    let spec = &template.spec;
+    // The accounts of a large template are not in memory.
+    let funds = (!is_large(&args.file)).then(|| funded(spec));
+    let params = axolotl_common::params::ChainParams::of_genesis(&spec.genesis);
+    if args.output.json {
+        let axolotl = spec.genesis.axolotl();
+        return output::print_json(&json!({
+            "template": true,
+            "chain_id": spec.chain.id,
+            "gas_limit": spec.gas_limit,
+            "quorum_rule": axolotl.quorum,
+            "offline_keys": axolotl.offline_keys,
+            "funded_accounts": funds.as_ref().map(|funds| funds.accounts),
+            "funded_wei": funds.as_ref().map(|funds| funds.wei.to_string()),
+            "params": params,
+        }));
     }
-    let text = axolotl_client::read_file(path, MAX_TEMPLATE_BYTES as u64).unwrap_or_default();
-    let document = serde_json::from_str::<Value>(&text);
-    document.is_ok_and(|document| document.pointer("/axolotl/validators").is_none())
+    let params: Vec<_> = params
+        .entries()
+        .into_iter()
+        .map(|(param, value)| (param.to_string(), value))
+        .collect();
+    let mut facts = vec![
+        (
+            "Template",
+            "validators and hashes follow when a chain is formed".to_owned(),
+        ),
+        ("Chain id", spec.chain.id.to_string()),
+    ];
+    facts.extend(funds.map(|funds| {
+        (
+            "Funded accounts",
+            format!("{}, with {}", funds.accounts, ether(funds.wei)),
+        )
+    }));
+    facts.extend(
+        params
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.clone())),
+    );
+    output::print(&table::facts(&facts))
 }
 
 /// Reads a template that the user named.
@@ -468,10 +530,14 @@ pub fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
         let spec = ChainSpec::with_state_root(head.document, head.state_root);
         return Ok((spec.with_context(name)?, head.funds));
     }
-    let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
+    parse(path, &axolotl_client::read_file(path, MAX_GENESIS_BYTES)?)
+}
+
+fn parse(path: &Path, text: &str) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+    let name = || path.display().to_string();
     let spec =
         spec_of(GenesisDocument::parse(text.as_bytes()).with_context(name)?).with_context(name)?;
-    if let Some(field) = axolotl_common::json::repeated_key(&text)? {
+    if let Some(field) = axolotl_common::json::repeated_key(text)? {
         anyhow::bail!(
             "{}: genesis field `{field}` appears twice; keep one",
             name()
