@@ -21,6 +21,16 @@ impl Tasks {
         self.0.join_next().await
     }
 
+    /// Waits for the end of a task that should run for ever, and returns the reason.
+    pub(crate) async fn failure(&mut self) -> anyhow::Error {
+        match self.join_next().await {
+            Some(Ok(Ok(()))) => anyhow::anyhow!("a task of the node exited unexpectedly"),
+            Some(Ok(Err(error))) => error,
+            Some(Err(error)) => error.into(),
+            None => std::future::pending().await,
+        }
+    }
+
     /// Aborts all tasks, and waits until they have ended.
     pub(crate) async fn shutdown(&mut self) {
         self.0.shutdown().await;

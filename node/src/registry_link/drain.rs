@@ -1,8 +1,6 @@
 //! `POST /drain` on the control socket: the user that runs a node takes it out in order, without a token. The registry gives its
 //! seat to another node and then stops it, as for an operator of its own.
 
-use std::sync::{Arc, OnceLock};
-
 use axolotl_common::registry_api::Notice;
 use axum::{
     Json, Router,
@@ -13,19 +11,18 @@ use axum::{
 };
 
 use super::{CallError, RegistryClient, RegistryLink};
-use crate::{admin::problem, node::Node};
+use crate::admin::{StatusSource, problem};
 
 #[derive(Clone)]
 struct Leaving {
     registry: Option<RegistryClient>,
-    /// Set once the node has started.
-    node: Arc<OnceLock<Arc<Node>>>,
+    status: StatusSource,
 }
 
 /// Returns the route.
-pub(crate) fn route(registry: Option<&RegistryLink>, node: Arc<OnceLock<Arc<Node>>>) -> Router {
+pub(crate) fn route(registry: Option<&RegistryLink>, status: StatusSource) -> Router {
     let registry = registry.map(|link| link.client.clone());
-    let leaving = Leaving { registry, node };
+    let leaving = Leaving { registry, status };
     Router::new()
         .route("/drain", post(drain))
         .with_state(leaving)
@@ -36,11 +33,11 @@ async fn drain(State(leaving): State<Leaving>) -> Response {
         let text = "this node has no registry that could replace it; stop its process";
         return problem(StatusCode::CONFLICT, Notice::new("no_registry", text));
     };
-    let Some(node) = leaving.node.get() else {
+    let Some(label) = (leaving.status)().and_then(|status| status.node_id) else {
         let why = Notice::new("not_started", "not started");
         return problem(StatusCode::SERVICE_UNAVAILABLE, why);
     };
-    match registry.drain(&node.label()).await {
+    match registry.drain(&label).await {
         Ok(decided) => (StatusCode::ACCEPTED, Json(decided)).into_response(),
         Err(CallError::Refused(why)) => {
             let status = StatusCode::from_u16(why.status).unwrap_or(StatusCode::BAD_GATEWAY);

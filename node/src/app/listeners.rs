@@ -1,0 +1,187 @@
+//! The node's ports and control socket. Probes are answered from the first moment on, long before the chain is open.
+
+use std::{io::ErrorKind, net::SocketAddr, sync::Arc};
+
+use anyhow::Context;
+use axolotl_common::ProcessId;
+use axolotl_service::{control_socket, http_server, watchdog::Watchdog};
+use axolotl_storage::DataDir;
+use tokio::{net::TcpListener, sync::watch};
+use tokio_util::sync::CancellationToken;
+
+use super::server_runtime;
+use crate::{
+    admin::{self, Readiness, Starting},
+    config::Config,
+    metrics::Metrics,
+    node::Node,
+    registry_link::{Identity, RegistryLink, drain},
+    tasks::Tasks,
+};
+
+/// What the servers report on, once the node has started.
+#[derive(Clone)]
+struct Running {
+    node: Arc<Node>,
+    metrics: Arc<Metrics>,
+}
+
+/// The servers that run while the node starts, and the addresses under which others know it.
+pub(super) struct Listeners {
+    pub(super) readiness: watch::Sender<Readiness>,
+    /// Where the network is to listen.
+    pub(super) p2p: SocketAddr,
+    /// That address as it is advertised.
+    pub(super) multiaddr: String,
+    pub(super) registry: Option<RegistryLink>,
+    pub(super) tasks: Tasks,
+    running: watch::Sender<Option<Running>>,
+    _watchdog: Watchdog,
+}
+
+impl Listeners {
+    /// Binds all ports, so that a conflict is reported before the registry counts on this node. Returns that of JSON-RPC too,
+    /// which is served later.
+    pub(super) async fn bind(
+        config: &Config,
+        data: &DataDir,
+        shutdown: &CancellationToken,
+    ) -> anyhow::Result<(Self, TcpListener)> {
+        let http = http_server::bind(config.http).map_err(taken(
+            "the node's HTTP server",
+            config.http,
+            "HTTP_PORT",
+        ))?;
+        let rpc =
+            http_server::bind(config.rpc).map_err(taken("JSON-RPC", config.rpc, "RPC_PORT"))?;
+        // For PORT=0 the system chooses here, because the port is advertised before the network starts.
+        let p2p = TcpListener::bind(config.p2p)
+            .await
+            .map_err(taken("libp2p", config.p2p, "PORT"))?
+            .local_addr()?;
+        let (host, http_address) = (&config.advertise_host, http.local_addr()?);
+        tracing::info!(address = %http_address, "HTTP server is listening");
+        let scheme = config.rpc_tls.as_ref().map_or("http", |_| "https");
+        let authority = |port: u16| {
+            host.parse().map_or_else(
+                |_| format!("{host}:{port}"),
+                |ip| SocketAddr::new(ip, port).to_string(),
+            )
+        };
+        let identity = Identity {
+            key: data.key().clone(),
+            volume_id: data.volume_id(),
+            incarnation: data.incarnation(),
+            process: ProcessId::generate(),
+            http_url: format!("http://{}", authority(http_address.port())),
+            rpc_url: format!("{scheme}://{}", authority(rpc.local_addr()?.port())),
+            address: multiaddr(host, p2p.port()),
+        };
+        let running = watch::Sender::new(None);
+        let mut listeners = Self {
+            readiness: watch::Sender::new(Readiness::Starting(Starting::JustStarted)),
+            p2p,
+            multiaddr: identity.address.clone(),
+            registry: config
+                .registry
+                .as_ref()
+                .map(|settings| RegistryLink::new(settings, config, identity))
+                .transpose()?,
+            tasks: Tasks::default(),
+            _watchdog: watchdog(running.subscribe()),
+            running,
+        };
+        listeners.serve(config, data, http, shutdown.clone());
+        Ok((listeners, rpc))
+    }
+
+    fn serve(
+        &mut self,
+        config: &Config,
+        data: &DataDir,
+        http: TcpListener,
+        shutdown: CancellationToken,
+    ) {
+        let running = self.running.subscribe();
+        let running = move || running.borrow().clone();
+        let sampled = running.clone();
+        let status: admin::StatusSource = Arc::new(move || Some(running()?.node.status()));
+        let metrics: admin::MetricsSource = Arc::new(move || {
+            sampled().map_or_else(String::new, |Running { node, metrics }| {
+                metrics.text(Some(&node.sample()))
+            })
+        });
+        let routes = |token| {
+            admin::router(
+                self.readiness.subscribe(),
+                Arc::clone(&status),
+                Arc::clone(&metrics),
+                token,
+            )
+        };
+        // The user of the control socket needs no token.
+        let (own, public) = (routes(None), routes(config.read_token.clone()));
+        let own = own.merge(drain::route(self.registry.as_ref(), status));
+        let control = control_socket::serve(data.path().to_owned(), own, shutdown.clone());
+        self.tasks.spawn(async {
+            control.await;
+            Ok(())
+        });
+        let server = server_runtime::run("http", 1, http, |listener| {
+            Ok(admin::server().serve(listener, public, shutdown))
+        });
+        self.tasks
+            .spawn(async { server.await.context("the node's HTTP server failed") });
+    }
+
+    /// Has status, metrics and watchdog report on the started node.
+    pub(super) fn publish(&self, node: Arc<Node>, metrics: Arc<Metrics>) {
+        self.running.send_replace(Some(Running { node, metrics }));
+    }
+
+    pub(super) async fn stop(&mut self) {
+        self.tasks.shutdown().await;
+    }
+}
+
+/// Notifies systemd while the consensus thread responds and the locks behind the node's status can be taken.
+fn watchdog(running: watch::Receiver<Option<Running>>) -> Watchdog {
+    Watchdog::start(move || {
+        let running = running.borrow().clone();
+        async move {
+            let node = running?.node;
+            node.engine.ping().await;
+            Some(node.status())
+        }
+    })
+}
+
+/// Returns the error for an address that cannot be listened on.
+fn taken(
+    what: &'static str,
+    address: SocketAddr,
+    flag: &'static str,
+) -> impl FnOnce(std::io::Error) -> anyhow::Error {
+    move |error| {
+        let advice = match error.kind() {
+            ErrorKind::AddrNotAvailable => {
+                "BIND_ADDR is not an address of this machine; 0.0.0.0 listens on all interfaces"
+                    .into()
+            }
+            ErrorKind::PermissionDenied => {
+                format!("Choose another {flag}: this user may not listen on it")
+            }
+            _ => format!("is another node running? Choose another {flag}"),
+        };
+        anyhow::anyhow!("{what} cannot listen on {address}: {error}; {advice}")
+    }
+}
+
+/// The libp2p address of a host name or an IP address.
+fn multiaddr(host: &str, port: u16) -> String {
+    match host.parse() {
+        Ok(std::net::IpAddr::V4(ip)) => format!("/ip4/{ip}/tcp/{port}"),
+        Ok(std::net::IpAddr::V6(ip)) => format!("/ip6/{ip}/tcp/{port}"),
+        Err(_) => format!("/dns4/{host}/tcp/{port}"),
+    }
+}

@@ -1,0 +1,47 @@
+//! The metrics and trace spans of all parts, in one registry.
+
+use std::sync::Arc;
+
+use axolotl_engine::engine::EngineMetrics;
+use axolotl_metrics::{Catalog, spans::Spans};
+use axolotl_rpc::RpcMetrics;
+use prometheus_client::registry::Registry;
+
+use super::storage::Storage;
+use crate::{config::Config, metrics::Metrics};
+
+/// What the parts record into.
+pub(super) struct Meters {
+    pub(super) spans: Spans,
+    pub(super) engine: EngineMetrics,
+    pub(super) rpc: RpcMetrics,
+    /// What a scrape reads.
+    pub(super) exported: Arc<Metrics>,
+}
+
+impl Meters {
+    /// Adds the other parts' metrics to a registry that has the network's.
+    pub(super) fn new(config: &Config, storage: &Storage, mut registry: Registry) -> Self {
+        let spans = config
+            .traces
+            .as_ref()
+            .map_or_else(Spans::default, |traces| Spans::new(traces.share));
+        let engine = EngineMetrics::default().traced_by(spans.clone());
+        let rpc = RpcMetrics::default().traced_by(spans.clone());
+        let mut catalog = Catalog::new(&mut registry);
+        storage.txpool.counters().declare(&mut catalog);
+        storage.chain.metrics().declare(&mut catalog);
+        engine.declare(&mut catalog);
+        rpc.declare(&mut catalog);
+        spans.declare(&mut catalog);
+        if let Some(tls) = &config.rpc_tls {
+            tls.expiry().declare(&mut catalog);
+        }
+        Self {
+            spans,
+            engine,
+            rpc,
+            exported: Metrics::new(registry, storage.data.path().to_owned()),
+        }
+    }
+}

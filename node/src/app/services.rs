@@ -1,0 +1,219 @@
+//! What runs on top of consensus: JSON-RPC, the link to the registry, and the upkeep of the node's data.
+
+use std::{sync::Arc, time::SystemTime};
+
+use anyhow::Context;
+use axolotl_engine::engine::HANDOVER_TIMEOUT;
+use axolotl_rpc::RpcContext;
+use tokio::{net::TcpListener, runtime::Handle, sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    admission::{self, Admission},
+    consensus::Consensus,
+    events,
+    listeners::Listeners,
+    rpc_node::RpcNode,
+    server_runtime, state,
+    storage::Storage,
+};
+use crate::{
+    backfill,
+    catch_up::Pace,
+    config::Config,
+    history::History,
+    node::Node,
+    pool_sync, prune,
+    registry_link::{RegistryLink, peers::PeerList, reports::Report},
+    resources::ResourceMeter,
+    scrub,
+    tasks::Tasks,
+    traces, vote_paths,
+};
+
+/// The running services.
+pub(super) struct Services {
+    pub(super) tasks: Tasks,
+    node: Arc<Node>,
+    /// Cancelled when JSON-RPC has answered its last call.
+    answered: CancellationToken,
+}
+
+impl Services {
+    pub(super) fn start(
+        config: &Config,
+        listeners: &Listeners,
+        storage: &Storage,
+        consensus: &Consensus,
+        rpc: TcpListener,
+        started: SystemTime,
+        shutdown: &CancellationToken,
+    ) -> anyhow::Result<Self> {
+        let Storage { data, chain, .. } = storage;
+        let (history, history_requests) = History::open(config.retention, Arc::clone(data));
+        let node = Arc::new(assemble(config, storage, consensus, history));
+        let node = || Arc::clone(&node);
+        listeners.publish(node(), Arc::clone(&consensus.meters.exported));
+        let mut services = Self {
+            tasks: Tasks::default(),
+            node: node(),
+            answered: CancellationToken::new(),
+        };
+        let (readiness, rpc_address) = (&listeners.readiness, rpc.local_addr()?);
+        services.join(
+            config,
+            storage,
+            listeners.registry.clone(),
+            shutdown.clone(),
+        )?;
+        services.serve_rpc(config, storage, consensus, rpc, shutdown.clone());
+
+        let tasks = &mut services.tasks;
+        if let Some(settings) = &config.traces {
+            tasks.spawn(traces::run(
+                &settings.endpoint,
+                consensus.meters.spans.clone(),
+                node(),
+                started,
+                readiness.subscribe(),
+            )?);
+        }
+        tasks.spawn(pool_sync::run(
+            node(),
+            consensus.transactions.clone(),
+            readiness.subscribe(),
+        ));
+        tasks.spawn(vote_paths::run(node()));
+        tasks.spawn(backfill::run(node()));
+        tasks.spawn(state::build_missing(
+            node(),
+            Arc::clone(data),
+            listeners.registry.clone(),
+        ));
+        tasks.spawn(prune::run(node(), history_requests));
+        tasks.spawn(scrub::run(
+            chain.clone(),
+            consensus.network.clone(),
+            data.clone(),
+            config.scrub_interval,
+        ));
+        tasks.spawn(scrub::watch_store(chain.clone()));
+        tasks.spawn(events::readiness(node(), readiness.clone()));
+        tracing::info!(node = %storage.label, rpc = %rpc_address, height = chain.head().header.number, "node is up");
+        Ok(services)
+    }
+
+    /// Starts admitting peers, and reporting to the registry, which names them.
+    fn join(
+        &mut self,
+        config: &Config,
+        storage: &Storage,
+        registry: Option<RegistryLink>,
+        shutdown: CancellationToken,
+    ) -> anyhow::Result<()> {
+        let data = Arc::clone(&storage.data);
+        let orders = match &registry {
+            Some(registry) => registry.directive_context(storage.authority.as_ref(), &data)?,
+            None => None,
+        };
+        let peers = Arc::new(PeerList::open(Arc::clone(&data), orders.as_ref()));
+        self.tasks.spawn(admission::run(Admission {
+            chain: storage.chain.clone(),
+            network: self.node.network.clone(),
+            registered: peers.subscribe(),
+            configured: admission::configured(config)?,
+        }));
+        if let Some(registry) = registry {
+            self.tasks.spawn(registry.report(Report {
+                node: Arc::clone(&self.node),
+                peers,
+                orders,
+                consensus_timeout: config.consensus_timeout,
+                data,
+                shutdown,
+            }));
+        }
+        Ok(())
+    }
+
+    fn serve_rpc(
+        &mut self,
+        config: &Config,
+        storage: &Storage,
+        consensus: &Consensus,
+        listener: TcpListener,
+        shutdown: CancellationToken,
+    ) {
+        let context = RpcContext {
+            chain: storage.chain.clone(),
+            txpool: storage.txpool.clone(),
+            node: Arc::new(RpcNode {
+                node: Arc::clone(&self.node),
+                transactions: consensus.transactions.clone(),
+                authority: storage.authority.clone(),
+            }),
+            limits: config.rpc_limits.clone(),
+            origins: config.rpc_origins.clone(),
+            access: config.rpc_access.clone(),
+            metrics: consensus.meters.rpc.clone(),
+        };
+        let tls = config.rpc_tls.clone();
+        let serve = |listener| axolotl_rpc::serve(listener, tls, context, shutdown);
+        let server = server_runtime::run(
+            "json-rpc",
+            Handle::current().metrics().num_workers(),
+            listener,
+            serve,
+        );
+        let serving = self.answered.clone().drop_guard();
+        self.tasks.spawn(async {
+            let outcome = server.await.context("JSON-RPC failed");
+            drop(serving);
+            outcome
+        });
+    }
+
+    /// Waits until the last calls are answered, and blocks hold the transactions that they brought.
+    pub(super) async fn drain(&self) {
+        let settled = async {
+            self.answered.cancelled().await;
+            self.node.clients_settled().await;
+        };
+        if timeout(HANDOVER_TIMEOUT, settled).await.is_err() {
+            tracing::info!(
+                "some client transactions are not in a block yet; leaving them to the other nodes"
+            );
+        }
+    }
+
+    pub(super) async fn stop(&mut self) {
+        self.tasks.shutdown().await;
+    }
+}
+
+fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: History) -> Node {
+    let (data, meters) = (&storage.data, &consensus.meters);
+    Node {
+        label: watch::Sender::new(storage.label.clone()),
+        volume_id: data.volume_id(),
+        incarnation: data.incarnation(),
+        key: data.key().public(),
+        chain: storage.chain.clone(),
+        txpool: storage.txpool.clone(),
+        network: consensus.network.clone(),
+        engine: consensus.engine.clone(),
+        sync: consensus.sync.clone(),
+        trust: consensus.trust.clone(),
+        history,
+        keeps_all_state: config.lookups.is_archive(),
+        data: Arc::clone(data),
+        pace: Pace::default(),
+        pool_epoch: watch::Sender::default(),
+        resources: ResourceMeter::new(
+            data.path().to_owned(),
+            meters.engine.finality().clone(),
+            meters.rpc.reads().clone(),
+        ),
+        commits: meters.engine.commits().clone(),
+    }
+}

@@ -1,0 +1,144 @@
+//! What the node keeps on disk: the chain, the transaction pool and the consensus log.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use axolotl_chain::Chain;
+use axolotl_common::NodeId;
+use axolotl_consensus::agent::Unfitness;
+use axolotl_engine::transactions::Readmission;
+use axolotl_ledger::ChainSpec;
+use axolotl_storage::{ConsensusLog, DataDir, data_dir::CONFLICT_RECORD, record_log::OpenReport};
+use axolotl_txpool::{JournalOptions, TxPool, TxPoolLimits};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    genesis::{self, Obtained},
+    state,
+};
+use crate::{
+    admin::{Readiness, Starting},
+    config::Config,
+    registry_link::{ObeyedAuthority, directives::last_directive},
+};
+
+/// The open stores.
+pub(super) struct Storage {
+    pub(super) data: Arc<DataDir>,
+    pub(super) label: NodeId,
+    pub(super) chain: Chain,
+    pub(super) txpool: TxPool,
+    pub(super) authority: Option<ObeyedAuthority>,
+}
+
+/// What consensus takes over from the previous run.
+pub(super) struct Recovered {
+    pub(super) log: ConsensusLog,
+    pub(super) unfit: Option<Unfitness>,
+    pub(super) readmission: Readmission,
+}
+
+impl Storage {
+    /// Opens the stores and replays their logs. Returns `None` when the node is stopped meanwhile.
+    pub(super) async fn open(
+        config: &Config,
+        data: &Arc<DataDir>,
+        genesis: Obtained,
+        readiness: &watch::Sender<Readiness>,
+        shutdown: &CancellationToken,
+    ) -> anyhow::Result<Option<(Self, Recovered)>> {
+        let Obtained {
+            head,
+            label,
+            loading,
+        } = genesis;
+        let spec = ChainSpec::with_state_root(head.document, head.state_root)?;
+        genesis::warn_about(&spec, head.funds.has_dev_accounts);
+        let replaying = Starting::ReplayingBlocks { done: 0, total: 0 };
+        readiness.send_replace(Readiness::Starting(replaying));
+        let Some(chain) =
+            state::open_chain(config, &spec, data, loading, readiness, shutdown).await?
+        else {
+            return Ok(None);
+        };
+        genesis::check_trusted(&chain, config.trusted_block)?;
+
+        let (log, report) = ConsensusLog::open(&data.consensus_dir())?;
+        let unfit = fitness(data, &report)?;
+        if let Some(reason) = &unfit {
+            tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting; wipe its data directory to let it rejoin");
+        }
+        readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));
+        let (txpool, readmission) = open_pool(config, data, &chain).await?;
+        let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.generation)
+            .map(|authority| authority.following(chain.subscribe()));
+        let storage = Self {
+            data: Arc::clone(data),
+            label,
+            chain,
+            txpool,
+            authority,
+        };
+        Ok(Some((
+            storage,
+            Recovered {
+                log,
+                unfit,
+                readmission,
+            },
+        )))
+    }
+
+    /// Flushes the journal, and writes a checkpoint so that the next start has nothing to replay.
+    pub(super) async fn close(self) {
+        let close = move || {
+            if let Err(error) = self.txpool.flush() {
+                tracing::warn!(%error, "the transaction journal lacks the most recent transactions");
+            }
+            anyhow::Ok(self.chain.close()?)
+        };
+        let closed = tokio::task::spawn_blocking(close).await;
+        if let Err(error) = closed.unwrap_or_else(|error| Err(error.into())) {
+            tracing::warn!(%error, "no checkpoint was written; the next start replays blocks");
+        }
+    }
+}
+
+/// Opens the pool, and adds the transactions of its journal, on the blocking pool: senders are
+/// recovered.
+async fn open_pool(
+    config: &Config,
+    data: &DataDir,
+    chain: &Chain,
+) -> anyhow::Result<(TxPool, Readmission)> {
+    let limits = TxPoolLimits {
+        max_count: config.mempool_max_transactions,
+        max_per_sender: config.mempool_max_per_sender,
+        ..TxPoolLimits::default()
+    };
+    let (path, chain) = (data.pool_journal_path(), chain.clone());
+    let opened = tokio::task::spawn_blocking(move || {
+        let spec = Arc::clone(chain.spec());
+        let (txpool, recovered) = TxPool::open(spec, limits, &path, JournalOptions::default());
+        let readmission = Readmission::begin(&chain, &txpool, recovered);
+        (txpool, readmission)
+    });
+    opened.await.context("the pool cannot be opened")
+}
+
+/// Why this node must not vote in any epoch: its log is not the one that belongs to its key, or lost
+/// records, or its chain contradicts a record of the authority. Whether an epoch names this volume is for
+/// consensus to see, epoch by epoch.
+fn fitness(data: &DataDir, report: &OpenReport) -> anyhow::Result<Option<Unfitness>> {
+    Ok(if !data.log_matches_volume() {
+        Some(Unfitness::MissingLog)
+    } else if !report.damage.is_empty() {
+        Some(Unfitness::DamagedLog)
+    } else {
+        let conflict = data.record(CONFLICT_RECORD)?;
+        conflict.map(|why| Unfitness::Conflict {
+            detail: String::from_utf8_lossy(&why).into_owned(),
+        })
+    })
+}
