@@ -7,6 +7,7 @@
 #
 # `docker compose down` does not know the replacements that the registry started. `axolotl down --docker` stops them too.
 
+# The lists of settings, and the mounts of their files, are generated: see axolotl/src/settings/tests/lists.rs.
 x-node-settings: &node-settings
   ADDRESS_INDEX:
   ALLOW_PEERS:

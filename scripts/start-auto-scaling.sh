@@ -78,13 +78,16 @@ fi
 [[ $mode == local ]] || need_docker
 need_program
 if [[ $mode == docker ]]; then
-    exec "$program" up --docker --home "$home" --compose-file "$repository/docker-compose.registry.yml" "${options[@]}"
+    "$program" up --docker --home "$home" --compose-file "$repository/docker-compose.registry.yml" "${options[@]}"
+else
+    "$program" up --detach --home "$home" "${options[@]}"
 fi
-"$program" up --detach --home "$home" "${options[@]}"
 say ""
+say "To call the program as 'axolotl' in this shell:"
+say "  export PATH=$(printf %q "$(dirname "$program")"):\$PATH"
 say "Try next:"
-say "  $program status"
-say "  $program bench --rate 100 --duration 10s"
+say "  axolotl status"
+say "  axolotl logs -f"
+say "  axolotl bench --rate 100 --duration 10s"
 say "  curl -s http://localhost:${REGISTRY_PORT:-9090}/status | jq .healthy_nodes"
-say "  tail -f $home/registry.log"
 say "  ${AXOLOTL_HOME:+AXOLOTL_HOME=$(printf %q "$home") }./scripts/stop-auto-scaling.sh"

@@ -1,58 +1,50 @@
-//! The command line of `axolotl`.
+//! Every command of `axolotl`: its declaration, its place in the help, and what it runs.
+
+use std::process::ExitCode;
 
 use axolotl_bench::BenchArgs;
 use axolotl_client::wallet::WalletCommandArgs;
-use axolotl_gateway::GatewayArgs;
+
 use axolotl_genesis::GenesisArgs;
-use axolotl_node::config::NodeArgs;
-use axolotl_registry_cli::config::with_environment;
+use axolotl_settings::Role;
 use axolotl_tools::{
     authority::AuthorityArgs,
     backup::BackupArgs,
     balance::BalanceArgs,
     block::BlockArgs,
-    config::ConfigCommand,
+    config::{ConfigCommand, Settings},
     conflict::ConflictArgs,
     contract::ContractArgs,
     doctor::DoctorArgs,
     health::HealthArgs,
     keys::KeysArgs,
+    locate,
     log_level::LogLevelArgs,
+    logs::LogsArgs,
     nodes::NodesArgs,
+    operate::{
+        self, VerbArgs, params::ParamsArgs, recover::RecoverArgs, scale::ScaleArgs,
+        upgrade::UpgradeArgs,
+    },
     owner::OwnerArgs,
+    registry::RegistryCommand,
     send::SendArgs,
     snapshot::SnapshotArgs,
     status::StatusArgs,
     tx::TxArgs,
     up::{BuildImagesArgs, DownArgs, PruneArgs, SiteArgs, SuperviseArgs, UpArgs},
 };
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::Subcommand;
 
-use crate::{completions::CompletionsArgs, manual::ManualArgs, settings::config_flag};
+use crate::{
+    completions::{self, CompletionsArgs},
+    help::{self, ACCOUNTS, CREATE, DIAGNOSE, GOVERN, OPERATE, RECOVER, RUN, SERVICES, SHELL},
+    manual::{self, ManualArgs},
+    services::ServiceKind,
+    settings::{self, config_flag},
+};
 
-/// A permissioned Ethereum-compatible chain that regrows its nodes.
-#[derive(Parser, Debug)]
-#[command(
-    name = "axolotl",
-    version,
-    about,
-    arg_required_else_help = true,
-    after_help = "First steps:
-  axolotl up                                a chain of four nodes on this machine
-  axolotl status                            nodes, health and current leader
-  axolotl wallet create alice               create an account
-  axolotl send --dev 0 alice 5ether         fund it, on a development chain
-  axolotl balance alice
-
-Exit codes: 0 success, 1 the command failed or found a problem, 2 usage error."
-)]
-pub(crate) struct Cli {
-    /// What to do.
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
-
-/// Everything that the program does.
+/// Everything that the program does, besides its [services](crate::services). `display_order` is the group in the help.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
     /// Run a local chain: registry, nodes and JSON-RPC gateway.
@@ -65,6 +57,7 @@ pub(crate) enum Command {
   axolotl up --nodes 1 --json               # for tests: prints one JSON document when ready
   axolotl up --from-snapshot backups/axolotl-20260101T030000Z \\
     --password-file backup.pass --accept-data-loss      # after the loss of all validators")]
+    #[command(display_order = RUN)]
     Up(Box<UpArgs>),
     /// Restart the registry and the gateway of a home when they exit or hang. Started by `up`.
     #[command(hide = true)]
@@ -73,38 +66,75 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:
   axolotl down
   axolotl down --wipe                       # also deletes the chain's data")]
+    #[command(display_order = RUN)]
     Down(DownArgs),
     /// Remove a local chain's old logs and the leftovers of removed nodes.
     #[command(after_help = "Examples:
   axolotl prune --dry-run                   # lists what would be removed
   axolotl prune
-The registry deletes removed nodes' data after the retention period. To do so now: axolotl registry nodes prune.")]
+The registry deletes removed nodes' data after the retention period. To do so now: axolotl nodes prune.")]
+    #[command(display_order = RUN)]
     Prune(PruneArgs),
     /// Show or check the settings.
     #[command(subcommand)]
+    #[command(display_order = RUN)]
     Config(ConfigCommand),
     /// Build the Docker images axolotl-node and axolotl-registry from this binary.
     #[command(after_help = "Example:
   axolotl build-images --tag 0.1.0")]
+    #[command(display_order = RUN)]
     BuildImages(BuildImagesArgs),
-    #[command(flatten)]
-    Service(Service),
+    /// Run or administer the registry of a network.
+    #[command(subcommand)]
+    #[command(display_order = SERVICES)]
+    Registry(Box<RegistryCommand>),
     /// Show the network's status as reported by the registry, and check the gateway.
     #[command(after_help = "Examples:
   axolotl status
   axolotl status --json | jq .healthy_nodes")]
+    #[command(display_order = OPERATE)]
     Status(StatusArgs),
-    /// List the nodes, as reported by the registry or, failing that, by one node.
+    /// List the nodes, or drain, start, remove and approve them.
     #[command(after_help = "Examples:
   axolotl nodes
-  axolotl nodes --json | jq -r '.nodes[].rpc_url'")]
-    Nodes(NodesArgs),
+  axolotl nodes --json | jq -r '.nodes[].rpc_url'
+  axolotl nodes drain node2")]
+    #[command(display_order = OPERATE)]
+    Nodes(Box<NodesArgs>),
+    /// Print the log of the registry, the gateway or a node.
+    #[command(after_help = "Examples:
+  axolotl logs -f
+  axolotl logs node2
+For a chain or node on another machine, this prints the registry's events.")]
+    #[command(display_order = OPERATE)]
+    Logs(LogsArgs),
+    /// Set the number of validators or observers.
+    #[command(after_help = "Examples:
+  axolotl scale 5
+  axolotl scale --observers 2")]
+    #[command(display_order = OPERATE)]
+    Scale(ScaleArgs<VerbArgs>),
+    /// Upgrade all nodes, one at a time, while the chain keeps running.
+    #[command(after_help = "Examples:
+  axolotl upgrade /opt/axolotl-0.2/axolotl  # processes: a binary
+  axolotl upgrade axolotl-node:0.2          # containers and pods: an image")]
+    #[command(display_order = OPERATE)]
+    Upgrade(Box<UpgradeArgs>),
+    /// Show or change the gas limit, sizes, block intervals, fees and permissions of the running chain.
+    #[command(display_order = OPERATE)]
+    Params(Box<ParamsArgs>),
+    /// Continue a chain that has lost too many validators for an automatic recovery.
+    #[command(after_help = "This is the last resort: read docs/disasters.md first.")]
+    #[command(display_order = RECOVER)]
+    Recover(RecoverArgs),
     /// Create, list, import and export accounts.
+    #[command(display_order = ACCOUNTS)]
     Wallet(WalletCommandArgs),
     /// Show account balances.
     #[command(after_help = "Examples:
   axolotl balance                           # every account of the wallet
   axolotl balance alice 0x70997970C51812dc3A010C7d01b50e0d17dc79C8")]
+    #[command(display_order = ACCOUNTS)]
     Balance(BalanceArgs),
     /// Send ether or call data, and wait for the final receipt.
     #[command(after_help = "Examples:
@@ -112,34 +142,41 @@ The registry deletes removed nodes' data after the retention period. To do so no
   axolotl send alice 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 20gwei --password-file alice.pass
   axolotl send --dev 0 alice 5ether         # from a development account
   axolotl send alice 0x5FbDB2315678afecb367f032d93F642f64180aa3 0 --data 0xd09de08a")]
+    #[command(display_order = ACCOUNTS)]
     Send(SendArgs),
     /// Deploy a contract, call it, or send it transactions, by its ABI.
+    #[command(display_order = ACCOUNTS)]
     Contract(Box<ContractArgs>),
     /// Show a block.
     #[command(after_help = "Examples:
   axolotl block
   axolotl block 12
   axolotl block latest --json | jq -r .hash")]
+    #[command(display_order = ACCOUNTS)]
     Block(BlockArgs),
     /// Show a transaction and its receipt.
     #[command(after_help = "Example:
   axolotl tx 0x50f2…                        # the full hash, as printed by `send`")]
+    #[command(display_order = ACCOUNTS)]
     Tx(TxArgs),
     /// Diagnose problems with the local node.
     #[command(after_help = "Examples:
   axolotl doctor
   docker exec node1 axolotl doctor          # reads the container's environment")]
+    #[command(display_order = DIAGNOSE)]
     Doctor(DoctorArgs),
     /// Liveness check of the local node; exits 0 if it is alive.
     #[command(after_help = "Examples:
   axolotl health                            # liveness
   axolotl health --ready                    # readiness")]
+    #[command(display_order = DIAGNOSE)]
     Health(HealthArgs),
     /// Change the log level of a running node or registry until it restarts.
     #[command(after_help = "Examples:
   axolotl log-level debug --data-dir .axolotl/registry
   axolotl log-level info,axolotl_engine=debug --data-dir /var/lib/axolotl
   docker exec node1 axolotl log-level info  # back to the default")]
+    #[command(display_order = DIAGNOSE)]
     LogLevel(LogLevelArgs),
     /// Measure throughput and latency of a running network.
     #[command(after_help = "Examples:
@@ -147,10 +184,13 @@ The registry deletes removed nodes' data after the retention period. To do so no
   axolotl bench --workload swap --in-flight 50 --plot swap.svg
   axolotl bench --find-max                  # takes several minutes
   axolotl bench --rate 0 --duration 60s     # the idle system")]
-    Bench(BenchArgs),
+    #[command(display_order = DIAGNOSE)]
+    Bench(Box<BenchArgs>),
     /// Create and manage node keys.
+    #[command(display_order = CREATE)]
     Keys(KeysArgs),
     /// Create, show and validate genesis documents.
+    #[command(display_order = CREATE)]
     Genesis(GenesisArgs),
     /// Back up chain and registry while they run, once or on a schedule.
     #[command(after_help = "Examples:
@@ -158,13 +198,16 @@ The registry deletes removed nodes' data after the retention period. To do so no
   axolotl backup backups --docker --every 6h --keep 8
   axolotl backup backups --registry https://10.0.0.9:9443 --ca ca.pem --admin-token-file token
 `axolotl up --from-snapshot` restores one. With --every, --json prints one line for each backup.")]
+    #[command(display_order = RECOVER)]
     Backup(Box<BackupArgs>),
     /// Export, verify and import state snapshots.
+    #[command(display_order = RECOVER)]
     Snapshot(SnapshotArgs),
     /// Use a chain's offline keys: appoint a new authority, approve changes, accept data loss.
     #[command(after_help = "Examples:
   axolotl authority new-key offline1.key    # on an offline machine
   axolotl authority changes                 # pending validator set changes")]
+    #[command(display_order = GOVERN)]
     Authority(AuthorityArgs),
     /// Act as the owner of validator seats: endorse and revoke nodes, and approve changes.
     #[command(after_help = "Examples:
@@ -172,94 +215,134 @@ The registry deletes removed nodes' data after the retention period. To do so no
   axolotl owner endorse node6,0xKEY,0xVOLUME --key owner.key --genesis genesis.json
   axolotl owner changes                     # changes that are waiting for the owners
   axolotl owner approve 0xRECORD --key owner.key")]
+    #[command(display_order = GOVERN)]
     Owner(OwnerArgs),
     /// Show or clear a conflict between a node's chain and an authority record, which stops the node from voting.
     #[command(after_help = "Examples:
   axolotl conflict show --data-dir /var/lib/axolotl
   axolotl conflict clear --data-dir /var/lib/axolotl    # with the node stopped")]
+    #[command(display_order = RECOVER)]
     Conflict(ConflictArgs),
     /// Print a shell completion script.
     #[command(after_help = "Examples:
   axolotl completions bash > ~/.local/share/bash-completion/completions/axolotl
   axolotl completions zsh  > ~/.zfunc/_axolotl
   axolotl completions fish > ~/.config/fish/completions/axolotl.fish")]
+    #[command(display_order = SHELL)]
     Completions(CompletionsArgs),
     /// Write man pages for all commands to a directory.
     #[command(after_help = "Example:
   axolotl manual ~/.local/share/man/man1    # then: man axolotl-send")]
+    #[command(hide = true)]
     Manual(ManualArgs),
-}
-
-/// The commands that run until they are stopped, and those of the registry.
-#[derive(Subcommand, Debug)]
-pub(crate) enum Service {
-    /// Run a node.
-    #[command(after_help = "Examples:
-  axolotl node --registry-url http://127.0.0.1:9090 --join-token-file join_token
-  axolotl node --node-id node1 --genesis-file genesis.json \\
-    --bootstrap-peers /dns4/node2/tcp/50051/p2p/12D3KooW…    # without a registry")]
-    Node(Box<NodeArgs>),
-    /// Run the JSON-RPC gateway (load balancing and failover).
-    #[command(after_help = "Examples:
-  axolotl gateway                           # nodes of the registry on this machine
-  axolotl gateway --nodes http://10.0.0.1:8545,http://10.0.0.2:8545    # without a registry")]
-    Gateway(Box<GatewayArgs>),
-    /// Run or administer the registry of a network.
-    #[command(subcommand)]
-    Registry(Box<axolotl_registry_cli::config::Command>),
 }
 
 impl Command {
     /// Returns the chain that the command is about, if that chain keeps settings.
-    pub(crate) fn site(&self) -> Option<&SiteArgs> {
+    pub(crate) fn site(&self) -> Option<SiteArgs> {
         match self {
-            Self::Up(args) => Some(&args.site),
+            Self::Up(args) => Some(args.site.clone()),
             // A stop must work whatever has become of the settings file, unless that names the containers.
-            Self::Down(args) => Some(&args.site).filter(|site| site.is_docker()),
-            Self::Config(command) => command.site(),
+            Self::Down(args) => Some(args.site.clone()).filter(SiteArgs::is_docker),
+            Self::Config(command) => command.site().cloned(),
             Self::Backup(args) => args.site(),
             _ => None,
         }
     }
-}
 
-/// Returns the command line as it is declared.
-pub(crate) fn declared() -> clap::Command {
-    Cli::command().arg(config_flag())
-}
-
-/// Returns as much of the command line as one that begins with this word needs. The code that declares the other commands
-/// would stay in a service's resident memory.
-pub(crate) fn declared_for(first: &str) -> clap::Command {
-    if !Service::has_subcommand(first) {
-        return declared();
-    }
-    Service::augment_subcommands(clap::Command::new("axolotl")).arg(config_flag())
-}
-
-/// Returns the command line, with the rules of all programs for variables.
-pub(crate) fn command() -> clap::Command {
-    with_environment(declared())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_command_line_is_consistent() {
-        command().debug_assert();
-    }
-
-    #[test]
-    fn a_service_has_the_same_help_without_the_other_commands() {
-        for service in ["node", "gateway", "registry"] {
-            let help = |line: clap::Command| {
-                let read = line.try_get_matches_from(["axolotl", service, "--help"]);
-                read.unwrap_err().to_string()
-            };
-            assert!(declared_for(service).find_subcommand("send").is_none());
-            assert_eq!(help(declared_for(service)), help(declared()));
+    pub(crate) fn run(self, settings: Settings) -> anyhow::Result<ExitCode> {
+        use axolotl_tools as tools;
+        let sources = &settings.sources;
+        match self {
+            Self::Up(args) => block_on(tools::up::run(*args, settings, settings::environment())),
+            Self::Supervise(args) => block_on(tools::up::supervise(args)),
+            Self::Down(args) => block_on(tools::up::down(args, settings)),
+            Self::Prune(args) => tools::up::prune(&args),
+            Self::Config(command) => tools::config::run(&command, &settings),
+            Self::BuildImages(args) => tools::up::build_images(&args),
+            Self::Registry(args) => block_on(tools::registry::run(*args, sources)),
+            Self::Status(args) => block_on(tools::status::run(args, sources)),
+            Self::Nodes(args) => block_on(tools::nodes::run(*args, sources)),
+            Self::Logs(args) => block_on(tools::logs::run(args, sources)),
+            Self::Scale(args) => block_on(operate::scale::run(args, sources)),
+            Self::Upgrade(args) => block_on(operate::upgrade::run(*args, sources)),
+            Self::Params(args) => block_on(operate::params::run(*args, sources)),
+            Self::Recover(args) => block_on(operate::recover::run(args, sources)),
+            Self::Balance(args) => block_on(tools::balance::run(args, sources)),
+            Self::Send(args) => block_on(tools::send::run(args, sources)),
+            Self::Contract(args) => block_on(tools::contract::run(*args, sources)),
+            Self::Block(args) => block_on(tools::block::run(args, sources)),
+            Self::Tx(args) => block_on(tools::tx::run(args, sources)),
+            Self::Doctor(args) => block_on(tools::doctor::run(args, sources)),
+            Self::LogLevel(args) => block_on(tools::log_level::run(args, sources)),
+            Self::Backup(args) => block_on(tools::backup::run(*args, sources)),
+            Self::Authority(args) => block_on(tools::authority::run(args, sources)),
+            Self::Owner(args) => block_on(tools::owner::run(args, sources)),
+            Self::Health(args) => block_on(tools::health::run(args)),
+            Self::Bench(args) => {
+                block_on(axolotl_bench::run(*args, tools::up::gateway_at, &|args| {
+                    locate::registry(args, sources)
+                }))
+            }
+            Self::Wallet(args) => axolotl_client::wallet::run(args),
+            Self::Keys(args) => tools::keys::run(args),
+            Self::Genesis(args) => axolotl_genesis::run(args),
+            Self::Snapshot(args) => tools::snapshot::run(args),
+            Self::Conflict(args) => tools::conflict::run(args),
+            Self::Completions(args) => completions::run(args),
+            Self::Manual(args) => manual::run(&args),
         }
     }
 }
+
+/// Returns the role whose table in the settings file applies to a command.
+pub(crate) fn role_of(command: &str) -> Role {
+    match command {
+        "registry" => Role::Registry,
+        "health" | "doctor" | "keys" | "snapshot" | "conflict" => Role::Node,
+        "up" | "down" | "config" => Role::Launcher,
+        _ => Role::Client,
+    }
+}
+
+/// Runs a command that queries a system: it waits for one answer at a time.
+fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?;
+    runtime.block_on(command)
+}
+
+/// Returns the whole command line.
+pub(crate) fn command() -> clap::Command {
+    let command = Command::augment_subcommands(clap::Command::new("axolotl"))
+        .subcommands(
+            [ServiceKind::Node, ServiceKind::Gateway]
+                .map(|service| service.command().display_order(SERVICES)),
+        )
+        .mut_subcommand("registry", |registry| {
+            registry.subcommand(ServiceKind::Registry.command().display_order(0))
+        });
+    help::overview(as_program(command))
+}
+
+/// Returns the command line of the link `axolotl-registry`.
+pub(crate) fn registry_alone(name: &'static str) -> clap::Command {
+    as_program(RegistryCommand::augment_subcommands(
+        clap::Command::new(name).subcommand(ServiceKind::Registry.command()),
+    ))
+}
+
+fn as_program(command: clap::Command) -> clap::Command {
+    help::hide_values(
+        command
+            .version(env!("CARGO_PKG_VERSION"))
+            .subcommand_required(true)
+            .arg_required_else_help(true)
+            .arg(config_flag()),
+    )
+}
+
+#[cfg(test)]
+mod tests;

@@ -325,7 +325,7 @@ tests:
               severity: warning
             exp_annotations:
               summary: An upgrade can neither continue nor roll back
-              description: 'registry:9090: axolotl registry upgrade status names the node'
+              description: 'registry:9090: axolotl upgrade status names the node'
               runbook: docs/runbooks.md#axolotlupgradehalted
   - interval: 15s
     input_series:

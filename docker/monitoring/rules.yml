@@ -236,7 +236,7 @@ groups:
           severity: warning
         annotations:
           summary: An upgrade can neither continue nor roll back
-          description: "{{ $labels.instance }}: axolotl registry upgrade status names the node"
+          description: "{{ $labels.instance }}: axolotl upgrade status names the node"
           runbook: docs/runbooks.md#axolotlupgradehalted
       - alert: AxolotlSparesMissing
         expr: >-

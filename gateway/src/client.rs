@@ -1,8 +1,8 @@
 //! Single HTTP calls to nodes and the registry. Only nodes of the pinned chain count as answering.
 
 use std::{
-    ffi::OsStr,
     io,
+    path::Path,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -287,10 +287,10 @@ impl Client {
     pub(crate) async fn registry_status(
         &self,
         urls: &RegistryUrls,
-        token_file: Option<&OsStr>,
+        token_file: Option<&Path>,
     ) -> Result<StatusResponse, StatusError> {
         // Read each time: a registry that starts beside the gateway may not have made the file yet.
-        let token = token_file.map(|file| user_file::read(file.as_ref()));
+        let token = token_file.map(user_file::read);
         let token = token.transpose()?;
         let request = |url: &str| {
             let request = self.http.get(format!("{url}/status"));

@@ -1,20 +1,38 @@
 //! Settings of the gateway.
 
-use std::{error::Error, ffi::OsString, net::IpAddr, path::Path, str::FromStr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
+use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
     bearer::BearerToken,
+    http_client::Trust,
     origins::Origins,
-    registry_urls::{InvalidUrl, RegistryUrls},
-    rpc_access::{AllowedMethods, JwtSecret, RpcAccess},
-    telemetry::{LogFormat, check_filter},
-    tls::{CertificateFault, ServerTls},
-    user_file,
+    registry_urls::RegistryUrls,
+    rpc_access::{AllowedMethods, RpcAccess},
+    telemetry::{LogFormat, parse_filter},
+    tls::ServerTls,
 };
-use clap::{Args, ValueEnum};
+use axolotl_settings::{
+    Faults, Role, Service, Sources,
+    marks::{Chart, Input, NonEmpty, Security, Unused},
+    path::is_pipe,
+    value,
+};
+use clap::Args;
 
 /// Default address of the registry.
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
+/// Requests for receipts wait this long at most.
+const MAX_RECEIPT_DELAY: Duration = Duration::from_secs(5);
+const DEV_ACCOUNTS: [(&str, DevAccounts); 3] = [
+    ("auto", DevAccounts::Auto),
+    ("always", DevAccounts::Always),
+    ("never", DevAccounts::Never),
+];
 
 /// Arguments of `axolotl gateway`.
 #[derive(Args, Clone, Debug)]
@@ -26,6 +44,7 @@ pub struct GatewayArgs {
         default_value_t = 8545,
         value_name = "PORT"
     )]
+    #[arg(value_parser = value::port(), add = Chart(""))]
     pub port: u16,
     /// Address to listen on; 0.0.0.0 inside a container.
     #[arg(
@@ -34,10 +53,12 @@ pub struct GatewayArgs {
         default_value = "127.0.0.1",
         value_name = "ADDR"
     )]
+    #[arg(value_parser = value::ip(), add = Unused::LISTENER)]
     pub bind_addr: IpAddr,
     /// Registry URL for node discovery, or those of its replicas, comma-separated [default: http://127.0.0.1:9090, unless --nodes is set].
-    #[arg(long, env = "REGISTRY_URL", value_parser = registry_urls, value_name = "URL")]
-    pub registry_url: Option<String>,
+    #[arg(long, env = "REGISTRY_URL", value_name = "URL")]
+    #[arg(add = Unused::WIRING, add = Chart("registry.service.clusterIP"))]
+    pub registry_url: Option<RegistryUrls>,
     /// Comma-separated JSON-RPC URLs of nodes, for use without a registry.
     #[arg(
         long,
@@ -45,35 +66,28 @@ pub struct GatewayArgs {
         value_delimiter = ',',
         value_name = "URLS"
     )]
+    #[arg(add = Unused::WIRING)]
     pub nodes: Vec<String>,
     /// Directory in which the gateway keeps its chain's genesis hash and node list across restarts; unset: in memory only.
     #[arg(long, env = "GATEWAY_DATA_DIR", value_name = "DIR")]
-    pub data_dir: Option<OsString>,
+    #[arg(add = Unused::DIRECTORY, add = Chart(""))]
+    pub data_dir: Option<PathBuf>,
     /// Allowed CORS origins, comma-separated: `local` (this machine), origins such as https://app.example, `*` (all) or
     /// `none`. Browser wallets are always allowed.
-    #[arg(
-        long,
-        env = "RPC_CORS",
-        default_value = "local",
-        value_name = "ORIGINS"
-    )]
+    #[arg(long, env = "RPC_CORS", default_value = "local", value_name = "ORIGINS", add = Security)]
     pub rpc_cors: Origins,
     /// File with the token that clients must send as `Authorization: Bearer …`; if unset, no token is required.
-    #[arg(
-        long = "token-file",
-        env = "GATEWAY_TOKEN_FILE",
-        value_parser = secret_in::<BearerToken>,
-        value_name = "FILE"
-    )]
-    pub token: Option<BearerToken>,
+    #[arg(long = "token-file", env = "GATEWAY_TOKEN_FILE", value_name = "FILE")]
+    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    pub token: Option<PathBuf>,
     /// File with the secret for JSON Web Tokens (HS256, 32 bytes in hex), which the gateway then also accepts.
     #[arg(
         long = "jwt-secret-file",
         env = "GATEWAY_JWT_SECRET_FILE",
-        value_parser = secret_in::<JwtSecret>,
         value_name = "FILE"
     )]
-    pub jwt_secret: Option<JwtSecret>,
+    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    pub jwt_secret: Option<PathBuf>,
     /// Allowed methods, comma-separated: full names, prefixes such as `eth_`, or `*` for all.
     #[arg(
         long,
@@ -81,27 +95,24 @@ pub struct GatewayArgs {
         default_value = "*",
         value_name = "METHODS"
     )]
+    #[arg(add = Security)]
     pub methods: AllowedMethods,
     /// File with the nodes' JSON-RPC token.
-    #[arg(
-        long = "node-token-file",
-        env = "RPC_TOKEN_FILE",
-        value_parser = secret_in::<BearerToken>,
-        value_name = "FILE"
-    )]
-    pub node_token: Option<BearerToken>,
+    #[arg(long = "node-token-file", env = "RPC_TOKEN_FILE", value_name = "FILE")]
+    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    pub node_token: Option<PathBuf>,
     /// File with the registry's read token.
-    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE")]
-    pub read_token_file: Option<OsString>,
+    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE", add = Input::File, add = Security)]
+    pub read_token_file: Option<PathBuf>,
     /// How long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has expired. With
     /// `0s`, receipts are neither held back nor waited for.
     #[arg(
         long,
         env = "RECEIPT_DELAY",
         default_value = "250ms",
-        value_parser = short_time,
         value_name = "TIME"
     )]
+    #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY))]
     pub receipt_delay: Duration,
     /// Sign for the ten development accounts, whose keys are public (eth_accounts, eth_sendTransaction, the faucet):
     /// `auto` on chain 7777, `always` or `never`.
@@ -111,26 +122,28 @@ pub struct GatewayArgs {
         default_value = "auto",
         value_name = "WHEN"
     )]
+    #[arg(value_parser = value::choice(&DEV_ACCOUNTS), add = Security)]
     pub dev_accounts: DevAccounts,
     /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS. Reloaded without a restart.
-    #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE")]
-    pub tls_cert_file: Option<OsString>,
+    #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
+    pub tls_cert_file: Option<PathBuf>,
     /// TLS private key file (PEM).
-    #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE")]
-    pub tls_key_file: Option<OsString>,
+    #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
+    pub tls_key_file: Option<PathBuf>,
     /// CA bundle (PEM) for HTTPS connections to the registry and nodes [default: the system's CAs].
-    #[arg(long, env = "CA_FILE", value_name = "FILE")]
-    pub ca: Option<OsString>,
+    #[arg(long, env = "CA_FILE", value_name = "FILE", add = Input::File, add = Security)]
+    pub ca: Option<PathBuf>,
     /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text", value_name = "FORM")]
     pub log_format: LogFormat,
     /// Log filter, such as `info` or `axolotl_gateway=debug`.
-    #[arg(long, env = "RUST_LOG", default_value = "info", value_parser = filter, value_name = "FILTER")]
+    #[arg(long, env = "RUST_LOG", default_value = "info", value_name = "FILTER")]
+    #[arg(value_parser = parse_filter)]
     pub log: String,
 }
 
 /// When the gateway signs for the development accounts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DevAccounts {
     /// On the development chain.
     Auto,
@@ -140,74 +153,68 @@ pub enum DevAccounts {
     Never,
 }
 
-impl GatewayArgs {
-    /// Reads the certificate, if one is named.
-    ///
-    /// # Errors
-    /// When the files are no certificate with its key.
-    pub fn tls(&self) -> Result<Option<ServerTls>, CertificateFault> {
-        ServerTls::from_settings(self.tls_cert_file.as_deref(), self.tls_key_file.as_deref())
-    }
+/// The checked configuration of a gateway.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub(crate) listen: SocketAddr,
+    /// The registry, if one is to be asked.
+    pub(crate) registry: Option<RegistryUrls>,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) rpc_cors: Origins,
+    pub(crate) access: RpcAccess,
+    pub(crate) node_token: Option<BearerToken>,
+    /// Read at each use: the registry may create it later.
+    pub(crate) read_token_file: Option<PathBuf>,
+    pub(crate) receipt_delay: Duration,
+    pub(crate) dev_accounts: DevAccounts,
+    pub(crate) tls: Option<ServerTls>,
+    pub(crate) trust: Trust,
+    pub(crate) log_format: LogFormat,
+    pub(crate) log: String,
+}
 
-    /// Returns who may call, and what.
-    pub(crate) fn access(&self) -> RpcAccess {
-        RpcAccess {
-            token: self.token.clone(),
-            jwt: self.jwt_secret.clone(),
-            methods: self.methods.clone(),
+impl Service for GatewayArgs {
+    const ROLE: Role = Role::Gateway;
+    type Config = Config;
+
+    fn validate(self, _: &Sources, faults: &mut Faults) -> Option<Config> {
+        let default = DEFAULT_REGISTRY_URL
+            .parse()
+            .ok()
+            .filter(|_| self.nodes.is_empty());
+        let tls = ServerTls::from_settings(self.tls_cert_file, self.tls_key_file);
+        let trust = self.ca.map_or(Ok(Trust::System), |file| {
+            Trust::from_file(&file, ca_hash_in)
+        });
+        if let Some(file) = self.read_token_file.as_deref().filter(|file| is_pipe(file)) {
+            faults.invalid(
+                "READ_TOKEN_FILE",
+                file.display(),
+                "it is read for each request, so it cannot be a pipe",
+            );
         }
+        Some(Config {
+            listen: SocketAddr::new(self.bind_addr, self.port),
+            registry: self.registry_url.or(default),
+            nodes: self.nodes,
+            data_dir: self.data_dir,
+            rpc_cors: self.rpc_cors,
+            access: RpcAccess {
+                token: faults.content("GATEWAY_TOKEN_FILE", self.token.as_deref()),
+                jwt: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
+                methods: self.methods,
+            },
+            node_token: faults.content("RPC_TOKEN_FILE", self.node_token.as_deref()),
+            read_token_file: self.read_token_file,
+            receipt_delay: self.receipt_delay,
+            dev_accounts: self.dev_accounts,
+            tls: faults
+                .check_transient("TLS_CERT_FILE, TLS_KEY_FILE", tls)
+                .flatten(),
+            trust: faults.check_transient("CA_FILE", trust)?,
+            log_format: self.log_format,
+            log: self.log,
+        })
     }
-
-    /// Returns the data directory, if one is set.
-    pub(crate) fn data_dir(&self) -> Option<&Path> {
-        self.data_dir
-            .as_ref()
-            .filter(|name| !name.is_empty())
-            .map(Path::new)
-    }
-
-    /// Returns the URLs of the registry, if one is to be asked.
-    pub(crate) fn registry(&self) -> Option<RegistryUrls> {
-        let named = self.registry_url.as_deref().filter(|url| !url.is_empty());
-        let usual = self.named_nodes().next().is_none();
-        let list = named.or(usual.then_some(DEFAULT_REGISTRY_URL))?;
-        Some(
-            list.parse()
-                .expect("checked when the arguments were parsed"),
-        )
-    }
-
-    /// Returns the addresses of nodes that were named.
-    pub(crate) fn named_nodes(&self) -> impl Iterator<Item = &str> {
-        let nodes = self.nodes.iter().map(|url| url.trim());
-        nodes.filter(|url| !url.is_empty())
-    }
-}
-
-/// Checks the URLs of the registry; an empty value counts as unset.
-fn registry_urls(list: &str) -> Result<String, InvalidUrl> {
-    if !list.is_empty() {
-        list.parse::<RegistryUrls>()?;
-    }
-    Ok(list.to_owned())
-}
-
-/// Parses the delay of receipts: requests wait as long.
-fn short_time(text: &str) -> Result<Duration, &'static str> {
-    let time = user_file::value::duration(text).ok();
-    time.filter(|time| *time <= Duration::from_secs(5))
-        .ok_or("expected a time up to 5s, such as 250ms")
-}
-
-/// Reads the secret in a file.
-fn secret_in<T>(file: &str) -> anyhow::Result<T>
-where
-    T: FromStr,
-    T::Err: Error + Send + Sync + 'static,
-{
-    Ok(user_file::read(file.as_ref())?.parse()?)
-}
-
-fn filter(text: &str) -> Result<String, impl Error + Send + Sync + use<>> {
-    check_filter(text).map(|()| text.to_owned())
 }

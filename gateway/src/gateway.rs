@@ -35,7 +35,7 @@ use crate::{
     blocks::BlockReader,
     call::{Call, Calls, Kind},
     client::Client,
-    config::{DevAccounts, GatewayArgs},
+    config::{Config, DevAccounts},
     dev::{Accounts, Signer},
     pending::{PendingFeed, PoolFilter},
     receipts::Receipts,
@@ -111,7 +111,7 @@ impl Deref for Gateway {
 }
 
 impl Gateway {
-    pub(crate) fn new(args: &GatewayArgs, client: Client) -> Self {
+    pub(crate) fn new(config: &Config, client: Client) -> Self {
         // A connection is two files: the client's, and one to a node.
         let total = share_of_open_files(3, MIN_CONNECTIONS..=MAX_CONNECTIONS);
         let connections = Connections::new(ConnectionLimits {
@@ -136,13 +136,13 @@ impl Gateway {
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
         let shared = Arc::new(Shared {
-            origins: args.rpc_cors.clone(),
-            access: args.access(),
+            origins: config.rpc_cors.clone(),
+            access: config.access.clone(),
             bodies,
             sockets,
             // The rest is left to HTTP.
             websockets: SocketPlaces::new(total / 4 * 3),
-            receipts: Receipts::new(Arc::clone(&blocks), args.receipt_delay),
+            receipts: Receipts::new(Arc::clone(&blocks), config.receipt_delay),
             blocks,
             pending: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             warnings: watch::Sender::default(),
@@ -150,7 +150,7 @@ impl Gateway {
             filters: Filters::default(),
             subscriptions: Subscriptions::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
             accounts: Accounts::default(),
-            dev_accounts: args.dev_accounts,
+            dev_accounts: config.dev_accounts,
             connections,
         });
         Self { shared, relay }

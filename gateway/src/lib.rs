@@ -61,6 +61,6 @@ mod warnings;
 mod watch;
 mod websocket;
 
-pub use config::{DevAccounts, GatewayArgs};
+pub use config::{Config, DevAccounts, GatewayArgs};
 pub use metrics::declared_metrics;
 pub use process::run;

@@ -3,16 +3,15 @@
 use std::{io::ErrorKind, net::SocketAddr, process::ExitCode, time::Duration};
 
 use anyhow::Context;
-use axolotl_common::{error_chain, tokens::ca_hash_in};
+use axolotl_common::error_chain;
 use axolotl_service::{
-    http_client::Trust,
     http_server::{self, HttpServer},
     log_files, signals, telemetry,
     watchdog::Watchdog,
 };
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-use crate::{client::Client, config::GatewayArgs, gateway::Gateway, http, pin::Pin, watch::Watch};
+use crate::{client::Client, config::Config, gateway::Gateway, http, pin::Pin, watch::Watch};
 
 /// Fewest threads: recovering the senders of a large batch keeps one busy for tens of milliseconds.
 const MIN_THREADS: usize = 2;
@@ -22,8 +21,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs the gateway until it is stopped by a signal.
-pub fn run(args: GatewayArgs) -> ExitCode {
-    telemetry::init(args.log_format, "", &args.log);
+pub fn run(config: Config) -> ExitCode {
+    telemetry::init(config.log_format, "", &config.log);
     // The usual limit is meant for programs without clients; if it stays, fewer find a place.
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
@@ -35,7 +34,7 @@ pub fn run(args: GatewayArgs) -> ExitCode {
         .build();
     let ended = runtime
         .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(serve(args)));
+        .and_then(|runtime| runtime.block_on(serve(config)));
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -45,26 +44,27 @@ pub fn run(args: GatewayArgs) -> ExitCode {
     }
 }
 
-async fn serve(args: GatewayArgs) -> anyhow::Result<()> {
+async fn serve(config: Config) -> anyhow::Result<()> {
     let requested = signals::stop_requested()?;
-    let tls = args.tls()?;
-    if args.node_token.is_some() && args.token.is_none() && args.jwt_secret.is_none() {
+    let tls = config.tls.clone();
+    if config.node_token.is_some() && config.access.token.is_none() && config.access.jwt.is_none() {
         tracing::warn!(
             "the nodes require a token, but this gateway serves anybody; set GATEWAY_TOKEN_FILE to close it"
         );
     }
-    let ca = args.ca.as_deref().filter(|name| !name.is_empty());
-    let trust = match ca {
-        Some(file) => Trust::from_file(file.as_ref(), ca_hash_in).context("CA_FILE")?,
-        None => Trust::System,
-    };
-    let address = SocketAddr::new(args.bind_addr, args.port);
+    let address = config.listen;
     let listener = http_server::bind(address).map_err(|error| taken(address, &error))?;
     let address = listener.local_addr()?;
-    let pin = args.data_dir().map(Pin::load).transpose()?.flatten();
+    let pin = config
+        .data_dir
+        .as_deref()
+        .map(Pin::load)
+        .transpose()?
+        .flatten();
     let genesis = pin.as_ref().map(|pin| pin.genesis_hash);
-    let client = Client::new(trust, args.node_token.clone(), genesis).context("the HTTP client")?;
-    let gateway = Gateway::new(&args, client);
+    let client = Client::new(config.trust.clone(), config.node_token.clone(), genesis)
+        .context("the HTTP client")?;
+    let gateway = Gateway::new(&config, client);
     if let Some(tls) = &tls {
         gateway.relay.metrics.add_expiry(tls.expiry());
     }
@@ -81,7 +81,7 @@ async fn serve(args: GatewayArgs) -> anyhow::Result<()> {
     let probed = gateway.clone();
     let _watchdog = Watchdog::start(move || std::future::ready(probed.relay.nodes.count()));
     let expiry = tls.as_ref().map(|tls| tls.expiry().clone());
-    let watch = Watch::new(gateway.clone(), &args, pin, expiry.unwrap_or_default());
+    let watch = Watch::new(gateway.clone(), &config, pin, expiry.unwrap_or_default());
     let watching = tokio::spawn(watch.run());
     let routes = http::routes(gateway);
     let serving = match tls {

@@ -24,6 +24,7 @@ use axolotl_service::{
     http_server::{self, ConnectionLimits, Connections, HttpServer},
     request_id::REQUEST_ID_HEADER,
 };
+use axolotl_settings::Service;
 use axum::{
     Json, Router,
     extract::State,
@@ -31,12 +32,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use clap::Parser;
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::{GatewayArgs, call::Sent, gateway::Gateway, http, watch::Watch};
+use crate::{Config, GatewayArgs, call::Sent, gateway::Gateway, http, watch::Watch};
 
 /// Timeout for what comes about by itself.
 const SOON: Duration = Duration::from_secs(20);
@@ -287,12 +287,6 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
     (shown, text.to_string()).into_response()
 }
 
-#[derive(Parser)]
-struct Line {
-    #[command(flatten)]
-    args: GatewayArgs,
-}
-
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let begun = Instant::now();
     while !holds() {
@@ -313,16 +307,16 @@ impl Client {
         Self::with(nodes, |_| {}).await
     }
 
-    async fn with(nodes: &[&Node], change: impl FnOnce(&mut GatewayArgs)) -> Self {
+    async fn with(nodes: &[&Node], change: impl FnOnce(&mut Config)) -> Self {
         let urls: Vec<String> = nodes
             .iter()
             .map(|node| format!("http://{}", node.address))
             .collect();
-        let mut line = Line::try_parse_from(["gateway", "--nodes", &urls.join(",")]).unwrap();
-        change(&mut line.args);
-        let client = crate::client::Client::new(Trust::System, line.args.node_token.clone(), None);
-        let gateway = Gateway::new(&line.args, client.unwrap());
-        tokio::spawn(Watch::new(gateway.clone(), &line.args, None, Default::default()).run());
+        let mut config = GatewayArgs::from_flags(&["--nodes", &urls.join(",")]).unwrap();
+        change(&mut config);
+        let client = crate::client::Client::new(Trust::System, config.node_token.clone(), None);
+        let gateway = Gateway::new(&config, client.unwrap());
+        tokio::spawn(Watch::new(gateway.clone(), &config, None, Default::default()).run());
         let (address, _, _) = serve(http::routes(gateway.clone()));
         until("all nodes answer", || {
             gateway.relay.nodes.count() == nodes.len()
@@ -618,9 +612,9 @@ async fn a_filter_waits_for_blocks_that_no_node_has() {
 async fn clients_show_a_token_and_nodes_get_their_own() {
     let node = Node::start(1);
     let client = Client::with(&[&node], |args| {
-        args.token = Some("a-token-of-clients".parse().unwrap());
+        args.access.token = Some("a-token-of-clients".parse().unwrap());
         args.node_token = Some("a-token-of-nodes".parse().unwrap());
-        args.methods = "eth_blockNumber".parse().unwrap();
+        args.access.methods = "eth_blockNumber".parse().unwrap();
     })
     .await;
     let post = async |token: &str, body: &Value| {

@@ -1,7 +1,6 @@
 //! Polls registry and nodes, keeps the pin on disk, and reports warnings.
 
 use std::{
-    ffi::OsString,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -13,7 +12,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
     client::Probe,
-    config::GatewayArgs,
+    config::Config,
     gateway::Gateway,
     nodes::{Node, Place},
     pin::Pin,
@@ -36,7 +35,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 pub(crate) struct Watch {
     gateway: Gateway,
     registry: Option<RegistryUrls>,
-    token_file: Option<OsString>,
+    token_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
     certificate: Expiry,
     /// Nodes from the configuration.
@@ -54,22 +53,22 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn new(
         gateway: Gateway,
-        args: &GatewayArgs,
+        config: &Config,
         saved: Option<Pin>,
         certificate: Expiry,
     ) -> Self {
-        let named = args.named_nodes().map(|url| Place {
+        let named = config.nodes.iter().map(|url| Place {
             name: url.to_owned(),
             urls: vec![url.to_owned()],
             peer_id: None,
             is_observer: false,
         });
-        let listed = args.registry().and(saved.as_ref());
+        let listed = config.registry.as_ref().and(saved.as_ref());
         Self {
             gateway,
-            registry: args.registry(),
-            token_file: args.read_token_file.clone().filter(|file| !file.is_empty()),
-            data_dir: args.data_dir().map(Into::into),
+            registry: config.registry.clone(),
+            token_file: config.read_token_file.clone(),
+            data_dir: config.data_dir.clone(),
             certificate,
             named: named.collect(),
             listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),

@@ -4,17 +4,14 @@ use std::{io, num::NonZero, path::Path, process::ExitCode, thread};
 
 use axolotl_common::error_chain;
 use axolotl_service::telemetry;
+use axolotl_settings::Faults;
 use rustix::{
     fs::statvfs,
     process::{Resource, getrlimit, setrlimit},
     thread::disable_transparent_huge_pages,
 };
 
-use crate::{
-    app,
-    config::{self, ConfigError, NodeArgs},
-    registry_link::is_final,
-};
+use crate::{app, config::Config, registry_link::is_final};
 
 /// Libraries that log every vote and every connection at `info`; a filter that names them wins.
 const QUIET_LIBRARIES: &str = "info,arc_malachitebft_core_consensus=warn,arc_malachitebft_core_driver=warn,libp2p_gossipsub=error,libp2p_swarm=warn";
@@ -23,26 +20,14 @@ const EXIT_CONFIG: u8 = 2;
 /// Most threads of the node's shared runtime; consensus, execution, storage and the HTTP servers have their own.
 const MAX_THREADS: usize = 2;
 
-/// Runs a node to its end. `faults` are those of the command line, one line each: they are reported together with
-/// wrong values, and the node does not start.
-pub fn run(args: NodeArgs, mut faults: Vec<String>) -> ExitCode {
-    let config = match args.into_config() {
-        Ok(config) if faults.is_empty() => config,
-        outcome => {
-            faults.extend(outcome.err().map(|error| error.to_string()));
-            eprintln!(
-                "axolotl node: invalid configuration:\n{}\nSee `axolotl node --help`.",
-                faults.join("\n")
-            );
-            return ExitCode::from(EXIT_CONFIG);
-        }
-    };
+/// Runs a node to its end. `warnings` about its settings go to its log.
+pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     telemetry::init(config.log_format, QUIET_LIBRARIES, &config.log);
     // A huge page of which little is used stays resident as a whole. Where this is not possible
     // (a kernel without huge pages), there is nothing to turn off.
     let _ = disable_transparent_huge_pages(true);
-    for unknown in config::unknown_variables() {
-        tracing::warn!("{unknown}");
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
     if let Err(fault) = open_files() {
         tracing::error!("{fault}");
@@ -69,7 +54,7 @@ pub fn run(args: NodeArgs, mut faults: Vec<String>) -> ExitCode {
                     Err(error) => tracing::error!(%error, "END_MESSAGE_FILE {}", file.display()),
                 }
             }
-            match error.downcast_ref::<ConfigError>() {
+            match error.downcast_ref::<Faults>() {
                 Some(_) => ExitCode::from(EXIT_CONFIG),
                 None if is_disk_full(&error, &data_dir) => ExitCode::from(disk_full_code.get()),
                 None => ExitCode::FAILURE,

@@ -94,7 +94,7 @@ pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
 async fn report_failures(registry: &Registry, mut failures: Receiver<Option<String>>) {
     while failures.changed().await.is_ok() {
         let failure = failures.borrow_and_update().clone();
-        registry.report_delivery(failure).await;
+        registry.note(move |core| core.note_delivery(failure)).await;
     }
 }
 

@@ -56,7 +56,9 @@ impl Duties {
                     tasks.spawn(local_lease::void(registry.clone(), Arc::clone(&runtime)).boxed());
                 }
             } else if runtime.keeps_lease() {
-                registry.read_local_lease(None).await?;
+                registry
+                    .with_core(move |core, _| core.read_local_lease(None))
+                    .await?;
                 tasks.spawn(local_lease::keep(registry.clone(), Arc::clone(&runtime)).boxed());
             }
             let reconciler =

@@ -49,7 +49,9 @@ pub(crate) async fn void(registry: Registry, runtime: Arc<dyn Runtime>) {
 async fn renew(registry: &Registry, runtime: &dyn Runtime) -> anyhow::Result<()> {
     let named = load(runtime).await?;
     loop {
-        let wanted = registry.read_local_lease(named).await?;
+        let wanted = registry
+            .with_core(move |core, _| core.read_local_lease(named))
+            .await?;
         sleep(POLL_INTERVAL).await;
         if let Some(ballot) = wanted.filter(|_| wanted != named) {
             // Another registry may have written it meanwhile.

@@ -109,7 +109,11 @@ impl Reconciler {
     async fn take(&mut self, change: Option<Change>) -> Result<(), ServiceError> {
         match change {
             Some(Change::Look) | None => self.looked = None,
-            Some(change) => self.registry.changed(change).await?,
+            Some(change) => {
+                self.registry
+                    .input(move |core, at| core.changed(at, change))
+                    .await?;
+            }
         }
         self.take_waiting().await
     }
@@ -119,7 +123,11 @@ impl Reconciler {
         for _ in 0..CHANGES_PER_PASS {
             match self.changes.try_recv() {
                 Ok(Change::Look) => self.looked = None,
-                Ok(change) => self.registry.changed(change).await?,
+                Ok(change) => {
+                    self.registry
+                        .input(move |core, at| core.changed(at, change))
+                        .await?;
+                }
                 Err(_) => break,
             }
         }
@@ -153,11 +161,17 @@ impl Reconciler {
         }
         match self.registry.begin(action).await? {
             Some(Command::Spawn(spec)) => match self.runtime.spawn(&spec).await {
-                Ok(instance) => self.registry.spawned(instance).await,
+                Ok(instance) => {
+                    self.registry
+                        .input(move |core, at| core.spawned(at, instance))
+                        .await
+                }
                 Err(error) => {
                     self.count(&error);
                     let fault = error.notice();
-                    self.registry.spawn_failed(spec.node, fault).await
+                    self.registry
+                        .input(move |core, at| core.spawn_failed(at, &spec.node, fault))
+                        .await
                 }
             },
             Some(Command::Stop(instance)) => {
@@ -166,11 +180,19 @@ impl Reconciler {
             }
             Some(Command::Remove { node, running }) => self.remove(node, running).await,
             Some(Command::DestroyKey(node)) => match self.runtime.destroy_key(&node).await {
-                Ok(()) => self.registry.key_destroyed(node).await,
+                Ok(()) => {
+                    self.registry
+                        .input(move |core, at| core.key_destroyed(at, &node))
+                        .await
+                }
                 Err(error) => self.leave_data(node, &error).await,
             },
             Some(Command::Erase(node)) => match self.runtime.erase(&node).await {
-                Ok(()) => self.registry.erased(node).await,
+                Ok(()) => {
+                    self.registry
+                        .input(move |core, at| core.erased(at, &node))
+                        .await
+                }
                 Err(error) => self.leave_data(node, &error).await,
             },
             None => Ok(()),
@@ -200,7 +222,11 @@ impl Reconciler {
             tracing::warn!(node = %label, %error, "cannot remove {label}; will retry");
         }
         match removed {
-            Ok(has_data) => self.registry.removed(label, has_data).await,
+            Ok(has_data) => {
+                self.registry
+                    .input(move |core, at| core.removed(at, &label, has_data))
+                    .await
+            }
             Err(error) => {
                 self.count(&error);
                 Ok(())
@@ -211,15 +237,21 @@ impl Reconciler {
     async fn leave_data(&self, label: NodeId, error: &RuntimeError) -> Result<(), ServiceError> {
         self.count(error);
         tracing::warn!(node = %label, %error, "cannot clean up the data of {label}; retrying in a minute");
-        self.registry.data_stays(label).await
+        self.registry
+            .input(move |core, at| core.data_stays(at, &label))
+            .await
     }
 
     /// Asks the runtime whether it could start a new node, so that a fault shows before a validator fails.
     async fn check(&self) -> Result<(), ServiceError> {
-        let release = self.registry.release().await?;
+        let release = self
+            .registry
+            .with_core(|core, _| core.state().upgrades.proven().map(str::to_owned))
+            .await?;
         let fault = self.runtime.check(release.as_deref()).await.err();
+        let fault = fault.map(|error| error.notice());
         self.registry
-            .runtime_checked(fault.map(|error| error.notice()))
+            .input(move |core, at| core.runtime_checked(at, fault))
             .await
     }
 
@@ -231,7 +263,7 @@ impl Reconciler {
         }
         self.stale_check_due = now + STALE_CHECK_INTERVAL;
         match self.runtime.stale().await {
-            Ok(nodes) => self.registry.report_stale(nodes).await,
+            Ok(nodes) => self.registry.note(move |core| core.note_stale(nodes)).await,
             Err(error) => tracing::debug!(%error, "cannot check the settings of running nodes"),
         }
     }
@@ -263,15 +295,21 @@ impl Reconciler {
                 self.looked = None;
                 let text = format!("the {} runtime: {error}", self.runtime.name());
                 let fault = Notice::new(error.fault.code(), text);
-                self.registry.runtime_fault(Some(fault)).await?;
+                self.registry
+                    .input(move |core, at| core.runtime_fault(at, Some(fault)))
+                    .await?;
                 return Ok(false);
             }
         };
         self.registry.metrics().runtime_answers(true);
-        self.registry.runtime_fault(None).await?;
+        self.registry
+            .input(move |core, at| core.runtime_fault(at, None))
+            .await?;
         if missed {
             let runtime = self.runtime.capabilities();
-            self.registry.meet_runtime(runtime).await?;
+            self.registry
+                .input(move |core, at| core.meet_runtime(at, runtime))
+                .await?;
         }
         for double in self.registry.observe(found, data, missed).await? {
             tracing::warn!(node = %double.node, "stopping an unexpected instance of {}", double.node);
@@ -292,13 +330,22 @@ async fn expand_volumes(
     loop {
         sleep(tick).await;
         let mut faults = Vec::new();
-        for volume in registry.short_volumes().await? {
+        for volume in registry
+            .with_core(|core, at| core.short_volumes(at.now))
+            .await?
+        {
             match runtime.expand(&volume).await {
-                Ok(Some(bytes)) => registry.volume_expanding(volume.node, bytes).await?,
+                Ok(Some(bytes)) => {
+                    registry
+                        .input(move |core, at| core.volume_expanding(at, volume.node, bytes))
+                        .await?;
+                }
                 Ok(None) => {}
                 Err(fault) => faults.push((volume.node, Notice::new(fault.code(), &fault))),
             }
         }
-        registry.report_unexpanded(faults).await;
+        registry
+            .note(move |core| core.note_unexpanded(faults))
+            .await;
     }
 }

@@ -5,6 +5,9 @@
 //! that is ahead of the store. When a write fails, no later effect is performed, every later input is
 //! refused, and the process ends. Inputs run on the blocking pool, so that a caller who disconnects does not
 //! interrupt one half-way.
+//!
+//! Callers pass their input as a closure to [`Registry::call`], [`Registry::input`] or [`Registry::with_core`]. A method of its own
+//! exists only where the shell adds something: the store, a signature, randomness or a fencing check.
 
 mod backups;
 mod data;
@@ -28,15 +31,14 @@ use axolotl_common::{
     NodeId, PublicKey,
     recovery::StartId,
     registry_api::{
-        ConsensusFailure, ControlAnswer, DiscoverResponse, Event, HealthResponse, Heartbeat,
-        IncidentsResponse, MembershipResponse, Notice, RegisterRequest, RegisterResponse,
-        SampleRange, SamplesResponse, SignedDirective, StatusResponse,
+        ConsensusFailure, Event, HealthResponse, MembershipResponse, Notice, RegisterRequest,
+        RegisterResponse, SignedDirective, StatusResponse,
     },
     tokens::{TokenId, TokenKey},
 };
 use axolotl_registry_core::{
     CallError, ControlStream, Core, Moment, Now, Outcome, Sent, Settings, Signed,
-    instance::{Capabilities, Change, Command, Found, Instance},
+    instance::{Command, Found, Instance},
     plan::{Action, Plan},
 };
 use axolotl_service::bearer::BearerToken;
@@ -220,8 +222,13 @@ impl Registry {
         Self(Arc::clone(&self.0), lane)
     }
 
+    /// Returns the handle for views that anybody may ask for.
+    pub(crate) fn for_readers(&self) -> Self {
+        self.in_lane(Lane::Readers)
+    }
+
     /// Returns the handle for the inputs of a node.
-    fn of_node(&self, key: &PublicKey) -> Self {
+    pub(crate) fn of_node(&self, key: &PublicKey) -> Self {
         self.in_lane(match self.trusts(key) {
             true => Lane::Trusted,
             false => Lane::Strangers,
@@ -291,8 +298,27 @@ impl Registry {
         done.unwrap_or(Err(ServiceError::Ending))
     }
 
+    /// Uses the core for something that has no effects, such as a view.
+    pub async fn with_core<T: Send + 'static>(
+        &self,
+        view: impl FnOnce(&mut Core, Moment) -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        self.run(|owned, outside| Ok(view(&mut owned.core, outside.at())))
+            .await
+    }
+
+    /// Passes the core a fact that only `GET /status` shows.
+    pub async fn note(&self, note: impl FnOnce(&mut Core) + Send + 'static) {
+        let noted = self.run(move |owned, _| {
+            note(&mut owned.core);
+            Ok(())
+        });
+        // An error means that the registry is shutting down, and serves no status any more.
+        let _ = noted.await;
+    }
+
     /// Passes the core an input that it always answers.
-    async fn input<T: Send + 'static>(
+    pub async fn input<T: Send + 'static>(
         &self,
         input: impl FnOnce(&mut Core, Moment) -> Outcome<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
@@ -304,7 +330,7 @@ impl Registry {
     }
 
     /// Passes the core an input that it may refuse. A refused input may have effects, too.
-    async fn call<T: Send + 'static>(
+    pub async fn call<T: Send + 'static>(
         &self,
         input: impl FnOnce(&mut Core, Moment) -> Outcome<Result<T, CallError>> + Send + 'static,
     ) -> Result<T, ServiceError> {
@@ -345,17 +371,6 @@ impl Registry {
         caller.with_proof(answer, key, process).await
     }
 
-    /// `POST /health`.
-    pub async fn heartbeat(
-        &self,
-        signed: Signed,
-        beat: Heartbeat,
-    ) -> Result<HealthResponse, ServiceError> {
-        self.of_node(&signed.key)
-            .call(move |core, at| core.heartbeat(at, signed, beat))
-            .await
-    }
-
     /// `GET /health`.
     pub async fn bare_heartbeat(
         &self,
@@ -378,18 +393,6 @@ impl Registry {
         signed
             .map_or_else(|| self.clone(), |by| self.of_node(&by.key))
             .call(move |core, at| core.consensus_failure(at, signed, &report))
-            .await
-    }
-
-    /// Opens the control stream of the node that signed; `after` is the number of the last directive that it
-    /// accepted.
-    pub async fn open_control(
-        &self,
-        signed: Signed,
-        after: u64,
-    ) -> Result<ControlStream, ServiceError> {
-        self.of_node(&signed.key)
-            .call(move |core, at| core.open_control(at, signed, after))
             .await
     }
 
@@ -418,24 +421,13 @@ impl Registry {
             .input(move |core, at| core.close_control(at, &stream))
             .await;
     }
-
-    /// `POST /control/answers`.
-    pub async fn control_answer(
-        &self,
-        signed: Signed,
-        answer: ControlAnswer,
-    ) -> Result<(), ServiceError> {
-        self.of_node(&signed.key)
-            .call(move |core, at| core.control_answer(at, signed, answer))
-            .await
-    }
 }
 
 /// Views of the state.
 impl Registry {
     /// `GET /status`.
     pub async fn status(&self) -> Result<StatusResponse, ServiceError> {
-        self.in_lane(Lane::Readers)
+        self.for_readers()
             .run(|owned, outside| {
                 let decisions = owned.store.newest_decisions(DECISIONS_SHOWN)?;
                 let steps = owned.recovery_steps()?;
@@ -445,47 +437,13 @@ impl Registry {
             .await
     }
 
-    /// `GET /discover`.
-    pub async fn discover(&self) -> Result<DiscoverResponse, ServiceError> {
-        self.in_lane(Lane::Readers)
-            .run(|owned, outside| Ok(owned.core.discover(outside.at().now)))
-            .await
-    }
-
     /// `GET /membership`.
     pub async fn membership(&self) -> Result<MembershipResponse, ServiceError> {
-        self.in_lane(Lane::Readers)
+        self.for_readers()
             .run(|owned, _| {
                 let steps = owned.recovery_steps()?;
                 Ok(owned.core.membership_shown(steps))
             })
-            .await
-    }
-
-    /// `GET /incidents`.
-    pub async fn incidents(&self) -> Result<IncidentsResponse, ServiceError> {
-        self.in_lane(Lane::Readers)
-            .run(|owned, _| Ok(owned.core.incidents()))
-            .await
-    }
-
-    /// `GET /samples`.
-    pub async fn samples(
-        &self,
-        range: SampleRange,
-        nodes: Option<Vec<NodeId>>,
-    ) -> Result<SamplesResponse, ServiceError> {
-        self.in_lane(Lane::Readers)
-            .run(move |owned, outside| {
-                Ok(owned.core.samples(outside.at(), range, nodes.as_deref()))
-            })
-            .await
-    }
-
-    /// Returns the genesis document, once formed.
-    pub async fn genesis(&self) -> Result<Option<serde_json::Value>, ServiceError> {
-        self.in_lane(Lane::Readers)
-            .run(|owned, _| Ok(owned.core.genesis().cloned()))
             .await
     }
 
@@ -501,7 +459,7 @@ impl Registry {
 
     /// Returns events after `id`, oldest first, a limited number at a time.
     pub async fn events_after(&self, id: u64) -> Result<Vec<Event>, ServiceError> {
-        self.in_lane(Lane::Readers)
+        self.for_readers()
             .run(move |owned, _| Ok(owned.store.events_after(id, EVENTS_PER_READ)?))
             .await
     }
@@ -517,20 +475,8 @@ impl Owned {
     }
 }
 
-/// The runtime, for the reconciler: see the methods of [`Core`] with the same names.
+/// The runtime, for the reconciler.
 impl Registry {
-    /// Handles an answer of the runtime after its start or a fault.
-    pub async fn meet_runtime(&self, runtime: Capabilities) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.meet_runtime(at, runtime))
-            .await
-    }
-
-    /// Records the fault of the runtime, or that there is none.
-    pub async fn runtime_fault(&self, fault: Option<Notice>) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.runtime_fault(at, fault))
-            .await
-    }
-
     /// Handles a listing of all instances. Returns those that must be stopped.
     pub async fn observe(
         &self,
@@ -549,18 +495,6 @@ impl Registry {
         Ok(unexpected)
     }
 
-    /// Returns the release of a node that is added now; `None`: the one of the settings.
-    pub async fn release(&self) -> Result<Option<String>, ServiceError> {
-        self.run(|owned, _| Ok(owned.core.state().upgrades.proven().map(str::to_owned)))
-            .await
-    }
-
-    /// Records why the runtime could not start a new node now, or that it could.
-    pub async fn runtime_checked(&self, fault: Option<Notice>) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.runtime_checked(at, fault))
-            .await
-    }
-
     /// Returns the alerts that earlier processes left open, and when this one knows which nodes have failed.
     pub(crate) async fn open_alerts(&self) -> Result<(Journal, Now), ServiceError> {
         self.run(|owned, _| {
@@ -575,31 +509,6 @@ impl Registry {
     pub(crate) async fn store_open_alerts(&self, journal: Journal) -> Result<(), ServiceError> {
         self.run(move |owned, _| Ok(owned.store.set_open_alerts(&journal)?))
             .await
-    }
-
-    /// Records why the webhook receiver did not accept an alert; `None` clears the warning.
-    pub async fn report_delivery(&self, failure: Option<String>) {
-        self.note(move |core| core.note_delivery(failure)).await;
-    }
-
-    /// Records the running nodes whose settings are outdated; an empty list clears the warning.
-    pub async fn report_stale(&self, nodes: Vec<NodeId>) {
-        self.note(move |core| core.note_stale(nodes)).await;
-    }
-
-    /// Passes the core a fact that only `GET /status` shows.
-    async fn note(&self, note: impl FnOnce(&mut Core) + Send + 'static) {
-        let noted = self.run(move |owned, _| {
-            note(&mut owned.core);
-            Ok(())
-        });
-        // An error means that the registry is shutting down, and serves no status any more.
-        let _ = noted.await;
-    }
-
-    /// Handles one change.
-    pub async fn changed(&self, change: Change) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.changed(at, change)).await
     }
 
     /// Returns the plan for now.
@@ -619,23 +528,6 @@ impl Registry {
             self.confirm_writer().await?;
         }
         Ok(command)
-    }
-
-    /// Records that the runtime started an instance.
-    pub async fn spawned(&self, instance: Instance) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.spawned(at, instance)).await
-    }
-
-    /// Records that the runtime could not start a node.
-    pub async fn spawn_failed(&self, label: NodeId, fault: Notice) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.spawn_failed(at, &label, fault))
-            .await
-    }
-
-    /// Records that a node was removed, and whether data of it is left.
-    pub async fn removed(&self, label: NodeId, has_data: bool) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.removed(at, &label, has_data))
-            .await
     }
 }
 

@@ -9,30 +9,30 @@ use std::{
 
 use crate::support::{TestRegistry, wait_for};
 use axolotl_registry::store::{self, Store};
-use axolotl_registry_cli::{
-    backup,
-    config::{BackUpArgs, Cli, Command},
-};
+use axolotl_settings::Sources;
+use axolotl_tools::registry::backup::{self, BackUpArgs};
 use clap::Parser;
 use serde_json::json;
 
 /// A port at which no registry can answer.
 const NO_PORT: u16 = 1;
 
+#[derive(Parser)]
+struct Line {
+    #[command(flatten)]
+    args: BackUpArgs,
+}
+
 fn args(what: &str, dir: &Path, data_dir: &str, port: u16) -> BackUpArgs {
     let path = |name: &str| dir.join(name).display().to_string();
     let words = [
-        "axolotl-registry".to_owned(),
         what.to_owned(),
         path("registry.backup"),
         format!("--password-file={}", path("password")),
         format!("--data-dir={}", path(data_dir)),
         format!("--port={port}"),
     ];
-    match Cli::try_parse_from(words).unwrap().command {
-        Command::Backup(args) | Command::Restore(args) => args,
-        other => panic!("{other:?}"),
-    }
+    Line::parse_from(words).args
 }
 
 async fn refused(dir: &Path, data_dir: &str, port: u16, expected: &str) {
@@ -56,7 +56,7 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
     // The user that runs a registry calls it by its socket, and needs no token.
     fs::remove_file(&api.admin_token).unwrap();
     wait_for("a back-up", || async {
-        backup::back_up(&args("backup", dir, "data", port)).await
+        backup::back_up(&args("backup", dir, "data", port), &Sources::default()).await
     })
     .await;
     let file = fs::read(dir.join("registry.backup")).unwrap();
@@ -148,13 +148,13 @@ async fn a_stopped_registry_is_backed_up_from_its_directory() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();
     fs::write(dir.join("password"), "a password\n").unwrap();
-    let nothing = backup::back_up(&args("backup", dir, "data", NO_PORT)).await;
+    let nothing = backup::back_up(&args("backup", dir, "data", NO_PORT), &Sources::default()).await;
     let nothing = nothing.unwrap_err().to_string();
     assert!(nothing.contains("no registry found"), "{nothing}");
     TestRegistry::start(dir, &[]).await.stop().await;
     // The store is closed a moment after the end.
     wait_for("a back-up", || async {
-        backup::back_up(&args("backup", dir, "data", NO_PORT)).await
+        backup::back_up(&args("backup", dir, "data", NO_PORT), &Sources::default()).await
     })
     .await;
     // As root, the directory is that of a service; other users can have only their own.

@@ -9,7 +9,7 @@ use axolotl_common::{
     registry_api::RegisterResponse,
 };
 use axolotl_registry::{authority::write_key, http::MAX_EVENT_STREAMS};
-use axolotl_registry_cli::adopt::adopt;
+use axolotl_registry_server::adopt::adopt;
 use axolotl_storage::genesis_file::GenesisSummary;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,6 +7,8 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use axolotl_node::config::NodeArgs;
+use axolotl_settings::{Catalogue, catalogue::command_of, plan::nodes_inherit};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
@@ -29,7 +31,11 @@ pub struct Setting {
 impl Setting {
     /// Whether a registry's nodes get it when it is given to all roles.
     pub fn is_inherited(&self) -> bool {
-        axolotl_settings::plan::nodes_inherit(&self.name)
+        let declared = command_of::<NodeArgs>();
+        nodes_inherit(
+            &Catalogue::new(&[(axolotl_settings::Role::Node, &declared)]),
+            &self.name,
+        )
     }
 }
 

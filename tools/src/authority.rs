@@ -1,36 +1,29 @@
 //! `axolotl authority`: what the holders of a chain's offline keys decide, and signatures for a registry without a key.
 
-mod records;
 mod sign;
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    options::{OutputArgs, RpcArgs, advise},
+    options::{OutputArgs, RpcArgs},
     output,
-    password::PasswordArgs,
     table::{self, plain},
-    wallet::store::write_new,
 };
 use axolotl_common::{
-    Appointment, Approval, Authorities, ChainRef, Decision, Epoch, KeyPair, PublicKey,
-    SignedRecord,
-    genesis::GenesisDocument,
-    key_file,
-    membership::RecordKind,
-    registry_api::{ChangeReport, NodeSelfStatus},
+    Appointment, Approval, Authorities, Decision, Epoch, PublicKey, genesis::GenesisDocument,
+    registry_api::ChangeReport,
 };
 use axolotl_service::user_file;
+use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use zeroize::Zeroizing;
 
-pub use self::{records::RecordsArgs, sign::SignArgs};
+pub use self::sign::SignArgs;
+use crate::approvals::{
+    Approver, ChangesArgs, NewKeyArgs, Pending, RecordsArgs, new_key, read_decision, read_key,
+    read_restart, write_decision,
+};
 
 /// Arguments of `axolotl authority`.
 #[derive(Args, Clone, Debug)]
@@ -74,25 +67,6 @@ pub enum AuthorityCommand {
   exec ssh signer@vault axolotl authority sign --key authority.key"
     )]
     Sign(SignArgs),
-}
-
-/// Arguments of `new-key`.
-#[derive(Args, Clone, Debug)]
-pub struct NewKeyArgs {
-    /// File for the key; it must not exist.
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
-/// Arguments of `changes`.
-#[derive(Args, Clone, Debug)]
-pub struct ChangesArgs {
-    #[command(flatten)]
-    rpc: RpcArgs,
-    #[command(flatten)]
-    output: OutputArgs,
 }
 
 /// Arguments of `approve`.
@@ -167,13 +141,13 @@ pub struct AcceptLossArgs {
 ///
 /// # Errors
 /// When a file cannot be read or written, a key is not one of the chain's, or the node cannot be asked.
-pub async fn run(args: AuthorityArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         AuthorityCommand::NewKey(args) => new_key(&args, |key| {
             ("For a genesis", format!("--offline-key {key}"))
         })?,
-        AuthorityCommand::Changes(args) => changes(&args).await?,
-        AuthorityCommand::Approve(args) => approve(&args).await?,
+        AuthorityCommand::Changes(args) => changes(&args, sources).await?,
+        AuthorityCommand::Approve(args) => approve(&args, sources).await?,
         AuthorityCommand::Appoint(args) => appoint(&args)?,
         AuthorityCommand::AcceptLoss(args) => accept_loss(&args)?,
         AuthorityCommand::ApproveRestart(args) => approve_restart(&args)?,
@@ -182,48 +156,7 @@ pub async fn run(args: AuthorityArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Creates a key file; `shown` returns the line with its public key.
-pub(crate) fn new_key(
-    args: &NewKeyArgs,
-    shown: fn(PublicKey) -> (&'static str, String),
-) -> anyhow::Result<()> {
-    let key = KeyPair::generate();
-    let text = Zeroizing::new(format!("{}\n", hex::encode(*key.seed())));
-    write_new(&args.file, text.as_bytes(), 0o600)?;
-    let public = key.public();
-    match args.output.json {
-        true => output::print_json(&json!({ "file": args.file, "public_key": public })),
-        false => output::print(&table::facts(&[
-            ("Key file", args.file.display().to_string()),
-            shown(public),
-        ])),
-    }
-}
-
-/// Reads an offline key or an authority key.
-pub(crate) fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
-    read_key_with(path, &PasswordArgs::default())
-}
-
-/// As [`read_key`]; the password may lie in a file.
-fn read_key_with(path: &Path, password: &PasswordArgs) -> anyhow::Result<KeyPair> {
-    let name = || path.display().to_string();
-    let text = Zeroizing::new(user_file::read(path).with_context(name)?);
-    // An encrypted key is asked for its password: its holder sits at the terminal.
-    let password = match key_file::is_encrypted(&text) {
-        true => Some(password.existing(&name())?),
-        false => None,
-    };
-    let password = password.as_ref().map(|password| password.as_str());
-    key_file::read(&text, password).with_context(name)
-}
-
 // Decisions that a node passes on.
-
-pub(crate) async fn status(rpc: &RpcArgs) -> anyhow::Result<NodeSelfStatus> {
-    let status = rpc.client()?.call("axolotl_status", json!([])).await;
-    Ok(serde_json::from_value(status.map_err(advise)?)?)
-}
 
 /// Returns what a record changes about forks or parameters, or the first owners that it names.
 fn rules(change: &ChangeReport) -> Option<String> {
@@ -238,8 +171,8 @@ fn rules(change: &ChangeReport) -> Option<String> {
     fork.or_else(|| change.params.as_ref().map(ToString::to_string))
 }
 
-async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
-    let changes = status(&args.rpc).await?.changes;
+async fn changes(args: &ChangesArgs, sources: &Sources) -> anyhow::Result<()> {
+    let changes = Pending::at(&args.rpc, sources).await?.changes;
     if args.output.json {
         return output::print_json(&changes);
     }
@@ -274,14 +207,14 @@ async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
     output::print(&table::render(headings, &rows, false))
 }
 
-async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
+async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
     let key = read_key(&args.key)?;
-    let status = status(&args.rpc).await?;
+    let pending = Pending::at(&args.rpc, sources).await?;
     let epoch = Epoch(args.epoch);
     let is_meant = |change: &&ChangeReport| {
         change.epoch == epoch && args.record.is_none_or(|record| record == change.record)
     };
-    let mut meant = status.changes.iter().filter(is_meant);
+    let mut meant = pending.changes.iter().filter(is_meant);
     let Some(change) = meant.next() else {
         let which = args
             .record
@@ -299,7 +232,7 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     if let Some(rules) = rules(change) {
         output::note(&format!("Epoch {epoch}: {rules}"));
     }
-    let approval = send_approval(&args.rpc, &status, change, &key).await?;
+    let approval = pending.approve(change, &key).await?;
     match args.output.json {
         true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),
         false => output::print(&format!(
@@ -309,44 +242,12 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
     }
 }
 
-/// Approves a pending record at the node whose status lists it.
-pub(crate) async fn send_approval(
-    rpc: &RpcArgs,
-    status: &NodeSelfStatus,
-    change: &ChangeReport,
-    key: &KeyPair,
-) -> anyhow::Result<Approval> {
-    let (id, genesis) = status
-        .chain_id
-        .zip(status.genesis_hash)
-        .context("the node knows no chain yet")?;
-    let chain = ChainRef {
-        id: axolotl_common::ChainId(id),
-        genesis,
-    };
-    let decision = Decision::Record {
-        hash: change.record,
-    };
-    let approval = Approval::new(&chain, &decision, key);
-    let params = json!([change.record, [approval]]);
-    let client = rpc.client()?;
-    let taken = client.call("axolotl_approveChange", params).await;
-    if taken.map_err(advise)? != true {
-        let epoch = change.epoch;
-        bail!(
-            "approval of epoch {epoch}: the node is busy; try again, or specify another with --rpc"
-        );
-    }
-    Ok(approval)
-}
-
 // Decisions in files.
 
 /// A chain and the keys that may decide about it.
 struct Holder {
-    chain: ChainRef,
+    approver: Approver,
     authorities: Authorities,
-    key: KeyPair,
 }
 
 impl Holder {
@@ -357,7 +258,8 @@ impl Holder {
             .into_bytes();
         let document = GenesisDocument::parse(&text).with_context(name)?;
         let authorities = document.axolotl().authorities();
-        let key = read_key(&args.key)?;
+        let approver = Approver::new(document.chain(), &args.key)?;
+        let key = &approver.key;
         let Some(offline) = &authorities.offline else {
             bail!("{}: the genesis names no offline keys", name());
         };
@@ -369,15 +271,9 @@ impl Holder {
             name()
         );
         Ok(Self {
-            chain: document.chain(),
+            approver,
             authorities,
-            key,
         })
-    }
-
-    /// Adds this holder's approval.
-    fn approve(&self, decision: &Decision, approvals: &mut Vec<Approval>) {
-        add_approval(approvals, Approval::new(&self.chain, decision, &self.key));
     }
 
     /// Returns how many approvals are still missing.
@@ -391,7 +287,7 @@ impl Holder {
         let valid = approvals
             .iter()
             .filter(|approval| holders.contains(&approval.key))
-            .filter(|approval| approval.verify(&self.chain, decision))
+            .filter(|approval| approval.verify(&self.approver.chain, decision))
             .count();
         let needed = self.authorities.offline.as_ref().map_or(0, |o| o.threshold);
         needed.saturating_sub(valid)
@@ -407,41 +303,6 @@ impl Holder {
             k => format!("{} needs {k} more holders.\n", args.file.display()),
         })
     }
-}
-
-/// Adds an approval in the place of an earlier one of its key: nodes expect one of each key at most.
-pub(crate) fn add_approval(approvals: &mut Vec<Approval>, approval: Approval) {
-    approvals.retain(|earlier| earlier.key != approval.key);
-    approvals.push(approval);
-}
-
-/// Reads the record of a restart.
-pub(crate) fn read_restart(file: &Path) -> anyhow::Result<SignedRecord> {
-    let signed: Option<SignedRecord> = read_decision(file)?;
-    let signed = signed.filter(|signed| signed.record.kind == RecordKind::Restart);
-    signed.with_context(|| {
-        format!(
-            "{}: it is not a restart record; specify the file that `axolotl snapshot restart sign` wrote",
-            file.display()
-        )
-    })
-}
-
-/// Reads what an earlier holder wrote.
-pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
-    path: &Path,
-) -> anyhow::Result<Option<T>> {
-    let name = || path.display().to_string();
-    match user_file::read(path).map(String::into_bytes) {
-        Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(name),
-    }
-}
-
-pub(crate) fn write_decision(path: &Path, decision: &impl serde::Serialize) -> anyhow::Result<()> {
-    let text = format!("{}\n", serde_json::to_string_pretty(decision)?);
-    fs::write(path, text).with_context(|| path.display().to_string())
 }
 
 fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
@@ -460,10 +321,10 @@ fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
         appointment.key,
         appointment.generation
     );
-    let (key, chain) = (&args.holder.key, &holder.chain);
+    let (key, chain) = (&args.holder.key, &holder.approver.chain);
     args.records.reserve_generation(key, chain, &appointment)?;
     let decision = appointment.decision();
-    holder.approve(&decision, &mut appointment.approvals);
+    holder.approver.add(&decision, &mut appointment.approvals);
     write_decision(file, &appointment)?;
     holder.report(
         &args.holder,
@@ -473,12 +334,7 @@ fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
 
 fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
     let holder = Holder::new(&args.holder)?;
-    let decision = Decision::DataLoss {
-        epoch: Epoch(args.epoch),
-    };
-    let mut approvals: Vec<Approval> = read_decision(&args.holder.file)?.unwrap_or_default();
-    holder.approve(&decision, &mut approvals);
-    write_decision(&args.holder.file, &approvals)?;
+    let (decision, approvals) = holder.approver.accept_loss(args.epoch, &args.holder.file)?;
     holder.report(&args.holder, holder.missing(&decision, &approvals))
 }
 
@@ -486,15 +342,14 @@ pub(crate) fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let (args, records) = (&args.holder, &args.records);
     let holder = Holder::new(args)?;
     let mut signed = read_restart(&args.file)?;
-    records.reserve_epoch(&args.key, &holder.chain, &signed.record)?;
-    let hash = signed.record.hash(&holder.chain);
+    let decision = holder
+        .approver
+        .approve_restart(&mut signed, &args.file, records)?;
     output::note(&format!(
         "{} validators continue the chain above block {}; every later block is given up",
         signed.record.members.len(),
         signed.record.base_height
     ));
-    let decision = Decision::Record { hash };
-    holder.approve(&decision, &mut signed.approvals);
-    write_decision(&args.file, &signed)?;
+
     holder.report(args, holder.missing(&decision, &signed.approvals))
 }

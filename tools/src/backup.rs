@@ -8,7 +8,7 @@
 //! registry is notified of each outcome, and warns when backups fail or stay away.
 
 pub(crate) mod archive;
-mod client;
+
 mod take;
 mod target;
 #[cfg(test)]
@@ -26,6 +26,7 @@ use anyhow::{Context, bail};
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
+    registry::RegistryClient,
     table,
 };
 use axolotl_common::{NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
@@ -42,14 +43,16 @@ use tokio::{
     time::sleep,
 };
 
-use self::{
-    archive::{Archive, Manifest},
-    client::{AccessArgs, RegistryClient},
+use self::archive::{Archive, Manifest};
+use crate::{
+    locate::{ChainArgs, Purpose, Target},
+    up::SiteArgs,
 };
-use crate::up::SiteArgs;
 
 /// A schedule repeats a failed backup after this time, unless its own interval is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Time for the head of a response: the registry gives up on a request earlier.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Lowest `--max-rate`: a server closes the connection of a much slower reader.
 const MIN_RATE: u64 = 1 << 20;
 
@@ -72,7 +75,10 @@ pub struct BackupArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    access: AccessArgs,
+    chain: ChainArgs,
+    /// With --docker: the Compose file, for the `.env` beside it.
+    #[arg(long, value_name = "FILE", requires = "docker", help_heading = options::WHICH_CHAIN)]
+    compose_file: Option<PathBuf>,
 }
 
 /// What one backup holds, and how fast it is taken.
@@ -143,8 +149,16 @@ fn read_password(file: Option<&Path>) -> anyhow::Result<Option<Password>> {
 
 impl BackupArgs {
     /// Returns the chain whose saved settings apply, unless the command is about files or another machine.
-    pub fn site(&self) -> Option<&SiteArgs> {
-        self.access.site().filter(|_| self.command.is_none())
+    pub fn site(&self) -> Option<SiteArgs> {
+        let (registry, local) = (&self.chain.registry, &self.chain.registry.local);
+        let is_site = self.command.is_none()
+            && self.chain.data_dir.is_none()
+            && (local.docker || registry.named().is_none());
+        is_site.then(|| SiteArgs {
+            home: local.home.clone(),
+            docker: local.docker,
+            compose_file: self.compose_file.clone(),
+        })
     }
 }
 
@@ -203,17 +217,27 @@ impl Outcome {
 ///
 /// # Errors
 /// When a single backup fails or is interrupted. Nothing of it is left then.
-pub async fn run(args: BackupArgs, sources: Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     if let Some(BackupCommand::Verify(args)) = &args.command {
         return verify(args).await;
     }
     let directory = args.directory.as_deref();
-    args.access.check()?;
+    // Mistakes that no later attempt gets past.
+    let remote = match args
+        .chain
+        .registry
+        .named()
+        .map(|_| args.chain.find(sources, Purpose::Backup))
+    {
+        Some(Ok(target @ Target::Url { .. })) => Some(args.chain.operator(&target)?),
+        _ => None,
+    };
     let job = Job {
         directory: directory.ok_or_else(|| Usage("name a directory for the backups".to_owned()))?,
         password: read_password(args.password.password_file.as_deref())?,
         args: &args,
-        sources: &sources,
+        sources,
+        remote: remote.filter(|_| args.every.is_none()),
     };
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -237,6 +261,8 @@ pub async fn run(args: BackupArgs, sources: Sources) -> anyhow::Result<ExitCode>
 struct Job<'a> {
     args: &'a BackupArgs,
     sources: &'a Sources,
+    /// The client of a single backup by URL, whose token may have come from a pipe.
+    remote: Option<RegistryClient>,
     directory: &'a Path,
     password: Option<Password>,
 }
@@ -244,7 +270,13 @@ struct Job<'a> {
 impl Job<'_> {
     /// Takes a backup. The registry is looked for each time, since it may have a new address or token.
     async fn take(&self) -> anyhow::Result<Outcome> {
-        let registry = RegistryClient::find(&self.args.access, self.sources)?;
+        let chain = &self.args.chain;
+        let find = || chain.operator(&chain.find(self.sources, Purpose::Backup)?);
+        let registry = self
+            .remote
+            .clone()
+            .map_or_else(find, Ok)?
+            .with_timeout(RESPONSE_TIMEOUT);
         let (options, password) = (&self.args.options, self.password.as_ref());
         Box::pin(take::take(&registry, self.directory, options, password)).await
     }

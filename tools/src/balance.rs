@@ -10,8 +10,11 @@ use axolotl_client::{
     wallet::Wallet,
 };
 use axolotl_ledger::amount::ether;
+use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::json;
+
+use crate::locate;
 
 /// Arguments of `axolotl balance`.
 #[derive(Args, Clone, Debug)]
@@ -36,7 +39,7 @@ struct Row {
 ///
 /// # Errors
 /// When an account is unknown, or the node cannot be asked.
-pub async fn run(args: BalanceArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: BalanceArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref());
     let mut rows = Vec::new();
     for who in &args.accounts {
@@ -72,7 +75,7 @@ pub async fn run(args: BalanceArgs) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::SUCCESS);
         }
     }
-    let node = args.rpc.client()?;
+    let node = locate::rpc(&args.rpc, sources)?;
     let mut found = Vec::new();
     for row in &rows {
         let balance = node.balance(row.address).await.map_err(advise)?;

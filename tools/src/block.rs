@@ -12,8 +12,11 @@ use axolotl_client::{
 };
 use axolotl_common::PublicKey;
 use axolotl_ledger::amount::gwei;
+use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::{Value, json};
+
+use crate::locate;
 
 /// Transactions whose hashes are shown as text; `--json` shows all.
 const SHOWN_TRANSACTIONS: usize = 20;
@@ -63,9 +66,9 @@ fn which(text: &str) -> Result<Which, Usage> {
 ///
 /// # Errors
 /// When there is no such block, or the node cannot be asked.
-pub async fn run(args: BlockArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let which = which(&args.block)?;
-    let node = args.rpc.client()?;
+    let node = locate::rpc(&args.rpc, sources)?;
     let (method, name) = match which {
         Which::Latest => ("eth_getBlockByNumber", json!("latest")),
         Which::Number(number) => ("eth_getBlockByNumber", json!(format!("{number:#x}"))),

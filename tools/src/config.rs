@@ -10,43 +10,76 @@ use axolotl_client::{
     output::{self, Usage},
     table,
 };
+use axolotl_registry_server::config::NodeSettings;
 use axolotl_settings::{
-    Catalogue, Finding, Launcher, Role, Source, Sources, Value, Values, catalogue::shown, plan,
+    Finding, Launcher, Role, Source, Sources, Value, Values, marks::Input, path::is_pipe, plan,
 };
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 pub use self::stage::StageArgs;
-use crate::up::SiteArgs;
+use crate::up::{self, SiteArgs};
 
 /// The settings of this process, and what only the whole program knows about them.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Which settings exist.
-    pub catalogue: Catalogue,
     /// What was given.
     pub sources: Sources,
     /// Returns the faults that a role would find in these values at its start, one line each.
-    pub faults: fn(Role, &Values) -> Vec<String>,
+    pub faults: fn(Role, &Values, &Sources) -> Vec<String>,
 }
 
 impl Settings {
+    /// Checks what a service that is started by itself was given besides its own values. Returns the settings that it cannot use,
+    /// and the faults of those that it passes to its nodes.
+    pub fn surroundings(&self, role: Role, values: &Values) -> (Vec<Finding>, Vec<String>) {
+        let (sources, catalogue) = (&self.sources, &self.sources.catalogue);
+        let starts_nodes = values
+            .get("RUNTIME")
+            .is_some_and(|runtime| !runtime.text.trim().eq_ignore_ascii_case("none"));
+        let mut of_nodes = NodeSettings::values(sources);
+        // Nodes may run another release, or see other files, which is what NODE_ENV is for.
+        of_nodes.retain(|name, value| {
+            starts_nodes
+                && value.source != Source::NodeEnv
+                && (values.get(name) != Some(value) || name == "OTEL_TRACES_SAMPLER_ARG")
+        });
+        let mut findings = sources.unknown_keys();
+        findings.extend(
+            values
+                .iter()
+                .chain(&of_nodes)
+                .filter_map(|(name, value)| value.finding(name)),
+        );
+        if !sources.is_in_compose {
+            findings.extend(sources.misspelt());
+            findings.extend(sources.strays(|name| {
+                catalogue.has(role, name) || (starts_nodes && plan::nodes_inherit(catalogue, name))
+            }));
+        }
+        let faults = starts_nodes.then(|| self.launched_faults(Role::Node, &of_nodes));
+        (findings, faults.unwrap_or_default())
+    }
+
     /// Returns the faults of a role that a launcher starts, under the role's name.
     pub fn launched_faults(&self, role: Role, values: &Values) -> Vec<String> {
         let mut values = values.clone();
-        // The registry creates the read token, and NODE_ENV may name a file that only a node can see.
+        // The registry creates some files, NODE_ENV may name one that only a node can see, and a pipe must stay unread.
         values.retain(|name, value| {
-            let is_elsewhere = name == "READ_TOKEN_FILE" || value.source == Source::NodeEnv;
-            !(is_elsewhere && name.ends_with("_FILE") && !Path::new(&value.text).exists())
+            let (input, path) = (
+                self.sources.catalogue.mark::<Input>(name),
+                Path::new(&value.text),
+            );
+            let is_elsewhere = input == Some(Input::OrCreated) || value.source == Source::NodeEnv;
+            input.is_none() || !(is_pipe(path) || is_elsewhere && !path.exists())
         });
         if role == Role::Node {
-            let (text, source) = (
-                "http://registry".to_owned(),
-                Source::Implied("the launcher"),
+            values.insert(
+                "REGISTRY_URL".to_owned(),
+                Value::new("http://registry", Source::Implied("the launcher")),
             );
-            values.insert("REGISTRY_URL".to_owned(), Value { text, source });
         }
-        let faults = (self.faults)(role, &values).into_iter();
+        let faults = (self.faults)(role, &values, &self.sources).into_iter();
         faults.map(|fault| format!("{role}: {fault}")).collect()
     }
 }
@@ -124,20 +157,18 @@ type Resolved = (BTreeMap<Role, Values>, Vec<Finding>);
 
 impl ScopeArgs {
     fn resolve(&self, settings: &Settings) -> anyhow::Result<Resolved> {
-        let Settings {
-            catalogue, sources, ..
-        } = settings;
+        let sources = &settings.sources;
         let Some(role) = self.role else {
             let mut plan = self.site.plan(settings)?;
             if self.site.launcher() == Launcher::Compose {
-                plan.flatten(catalogue);
+                plan.flatten();
             }
             let roles = [Role::Launcher].into_iter().chain(Role::SERVICES);
             let values = roles.map(|role| (role, plan.of(role).clone())).collect();
             return Ok((values, plan.findings));
         };
-        let values = plan::of_service(catalogue, sources, role);
-        let findings = [sources.unknown_keys(catalogue), sources.misspelt(catalogue)].concat();
+        let values = plan::of_service(sources, role);
+        let (findings, _) = settings.surroundings(role, &values);
         Ok(([(role, values)].into(), findings))
     }
 }
@@ -157,13 +188,19 @@ pub fn run(command: &ConfigCommand, settings: &Settings) -> anyhow::Result<ExitC
 
 fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()> {
     let (values, findings) = scope.resolve(settings)?;
+    let catalogue = &settings.sources.catalogue;
     let mut rows = Vec::new();
     for (role, values) in &values {
-        for (name, default) in settings.catalogue.of(*role) {
+        for (name, default) in catalogue.of(*role) {
             let (value, source) = match values.get(name) {
-                Some(value) => (Some(shown(name, &value.text)), value.source.to_string()),
+                Some(value) => (
+                    Some(catalogue.shown(name, &value.text)),
+                    value.source.to_string(),
+                ),
                 None if !all => continue,
-                None if scope.role.is_none() && scope.site.launcher().decides(*role, name) => {
+                None if scope.role.is_none()
+                    && scope.site.launcher().decides(catalogue, *role, name) =>
+                {
                     (None, "set by up".to_owned())
                 }
                 None => (default.map(str::to_owned), "default".to_owned()),
@@ -198,11 +235,24 @@ fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()>
 
 fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
     let (values, findings) = scope.resolve(settings)?;
-    let faults = values.iter().flat_map(|(role, values)| match scope.role {
-        Some(_) => (settings.faults)(*role, values),
-        None => settings.launched_faults(*role, values),
-    });
-    let faults: Vec<String> = faults.collect();
+    let faults = match scope.role {
+        Some(role) => [
+            (settings.faults)(role, &values[&role], &settings.sources),
+            settings.surroundings(role, &values[&role]).1,
+        ]
+        .concat(),
+        None => {
+            let plan = scope.site.plan(settings)?;
+            let mut faults = up::check::faults(settings, &scope.site, &plan, None)?;
+            let template = up::check::template(settings, &scope.site, &plan);
+            faults.extend(
+                template
+                    .err()
+                    .map(|why| format!("GENESIS_TEMPLATE_FILE: {why:#}")),
+            );
+            faults
+        }
+    };
     if scope.output.json {
         let texts = |fatal| {
             findings

@@ -16,10 +16,12 @@ use axolotl_client::{
     wallet::read_address,
 };
 use axolotl_ledger::amount::Amount;
+use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::transact::{Act, Sender, TransactArgs, transact};
+use crate::locate;
 
 /// Largest file with an ABI or code: compilers write some hundred kilobytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -113,17 +115,24 @@ struct SendArgs {
 ///
 /// # Errors
 /// When a file or argument does not fit, or the node refuses.
-pub async fn run(args: ContractArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: ContractArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         ContractCommand::Deploy(args) => {
             let data = creation(&args)?;
-            args.pay.pay(TxKind::Create, data).await
+            args.pay
+                .pay(
+                    locate::rpc(&args.pay.how.rpc, sources)?,
+                    TxKind::Create,
+                    data,
+                )
+                .await
         }
-        ContractCommand::Call(args) => call(&args).await,
+        ContractCommand::Call(args) => call(&args, sources).await,
         ContractCommand::Send(args) => {
             let (contract, _, data) = args.function.read()?;
-            need_code(&args.pay.how.rpc.client()?, contract).await?;
-            args.pay.pay(TxKind::Call(contract), data).await
+            let node = locate::rpc(&args.pay.how.rpc, sources)?;
+            need_code(&node, contract).await?;
+            args.pay.pay(node, TxKind::Call(contract), data).await
         }
     }
 }
@@ -161,14 +170,14 @@ fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), Usage> {
 }
 
 impl PayArgs {
-    async fn pay(&self, to: TxKind, data: Bytes) -> anyhow::Result<ExitCode> {
+    async fn pay(&self, node: JsonRpc, to: TxKind, data: Bytes) -> anyhow::Result<ExitCode> {
         let sender = match (&self.from, self.how.dev) {
             (None, Some(index)) => Sender::Dev(index),
             (Some(name), None) => Sender::of_wallet(&self.how, name)?,
             _ => bail!(Usage("specify one signer: --from or --dev".to_owned())),
         };
         let amount = self.value.0;
-        transact(&self.how, &sender, Act { to, amount, data }).await
+        transact(node, &self.how, &sender, Act { to, amount, data }).await
     }
 }
 
@@ -320,9 +329,9 @@ impl FunctionArgs {
     }
 }
 
-async fn call(args: &CallArgs) -> anyhow::Result<ExitCode> {
+async fn call(args: &CallArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let (contract, function, data) = args.function.read()?;
-    let node = args.rpc.client()?;
+    let node = locate::rpc(&args.rpc, sources)?;
     let params = json!([{ "to": contract, "data": data }, "latest"]);
     let answer = node.call("eth_call", params).await.map_err(advise)?;
     let answer: Bytes = serde_json::from_value(answer).context("the answer of eth_call")?;

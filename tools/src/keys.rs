@@ -58,7 +58,7 @@ The node or registry then reads the password from the file in KEY_PASSWORD_FILE.
   systemctl stop axolotl-node
   axolotl keys rotate --data-dir /var/lib/axolotl/data /var/lib/axolotl/data2
   systemctl start axolotl-node              # with DATA_DIR=/var/lib/axolotl/data2
-  axolotl registry nodes approve node5      # on the registry's machine, with the label that `axolotl status` shows
+  axolotl nodes approve node5      # on the registry's machine, with the label that `axolotl status` shows
 Remove the old directory when the new key votes.")]
     Rotate(RotateArgs),
 }

@@ -15,6 +15,7 @@
 //! Results go to standard output, everything else to standard error. No secret is read from an argument or a
 //! variable, and only `wallet export --private-key` prints one.
 
+pub mod approvals;
 pub mod authority;
 pub mod backup;
 pub mod balance;
@@ -25,9 +26,13 @@ pub mod contract;
 pub mod doctor;
 pub mod health;
 pub mod keys;
+pub mod locate;
 pub mod log_level;
+pub mod logs;
 pub mod nodes;
+pub mod operate;
 pub mod owner;
+pub mod registry;
 pub mod send;
 pub mod snapshot;
 pub mod status;

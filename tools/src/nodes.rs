@@ -5,28 +5,36 @@ use std::process::ExitCode;
 use anyhow::Context;
 use axolotl_client::{
     json_rpc::JsonRpc,
-    options::{CALL_TIMEOUT, OutputArgs, RegistryArgs, RpcArgs, advise, check_url},
+    options::{EndpointArgs, OutputArgs, advise, check_url},
     output::{self, Colour, ColourArgs},
-    registry::{self, url_of},
+    registry::url_of,
     table::{self, Cell, plain},
 };
 use axolotl_common::{
     Member, PublicKey,
     registry_api::{NodeSelfStatus, NodeStatus},
 };
+use axolotl_settings::Sources;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::status;
+use crate::{
+    locate::{self, ChainArgs, Purpose, Target},
+    operate::{VerbArgs, nodes::NodesCommand},
+};
 
 /// Arguments of `axolotl nodes`.
 #[derive(Args, Clone, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct NodesArgs {
+    #[command(subcommand)]
+    command: Option<NodesCommand<VerbArgs>>,
     #[command(flatten)]
-    registry: RegistryArgs,
+    chain: ChainArgs,
     #[command(flatten)]
-    rpc: RpcArgs,
+    rpc: EndpointArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -64,11 +72,18 @@ pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Memb
 ///
 /// # Errors
 /// When neither the registry nor the node can be asked.
-pub async fn run(args: NodesArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+    if let Some(command) = args.command {
+        return command.run(sources).await;
+    }
     check_url("--rpc", &args.rpc.rpc)?;
-    args.registry.urls()?;
+    let target = args.chain.find(sources, Purpose::Read)?;
+    let asked = match (args.chain.reader(&target, sources), &target) {
+        (Err(stopped), Target::Local(_)) => Err(stopped),
+        (registry, _) => registry?.status().await,
+    };
     let colours = args.colour.on();
-    let asked = registry::status(&args.registry, CALL_TIMEOUT).await;
+
     let away = match asked {
         Ok(status) => {
             let nodes = status::in_order(&status);
@@ -84,13 +99,23 @@ pub async fn run(args: NodesArgs) -> anyhow::Result<ExitCode> {
         }
         Err(error) => error,
     };
-    let node = args.rpc.client()?;
+    let node = match &target {
+        Target::Local(chain)
+            if chain.gateway.is_some()
+                && sources
+                    .get(axolotl_settings::Role::Client, "AXOLOTL_RPC")
+                    .is_none() =>
+        {
+            locate::rpc_at(&target, &args.rpc, sources)
+        }
+        _ => locate::rpc_at(&args.chain.find(sources, Purpose::Rpc)?, &args.rpc, sources),
+    };
+    let node = node.with_context(|| format!("{away:#}\nNo node is reachable either"))?;
     let (own, membership) = view(&node)
         .await
         .with_context(|| format!("{away:#}\nNo node is reachable either"))?;
     output::note(&format!(
-        "No registry is reachable at {}; this is what the node at {} sees.",
-        args.registry.url(),
+        "No registry is reachable at {target}; this is what the node at {} sees.",
         node.url()
     ));
     let rows = seen_by(&own, &membership);

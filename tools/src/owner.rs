@@ -3,30 +3,30 @@
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
-    time::Duration,
 };
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
     options::{OutputArgs, RegistryArgs, RpcArgs},
-    output, registry, table,
+    output, table,
 };
 use axolotl_common::{
-    Approval, ChainRef, Decision, Epoch, Hash, KeyPair, Member, NodeId, PublicKey,
+    Hash, Member, NodeId, PublicKey,
     owners::{Endorsement, Revocation, Share},
     registry_api::{ChangeReport, EndorsementRequest, Notice, SeatReport},
 };
 use axolotl_genesis::{read_node_key, read_validator};
+use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::{
-    authority::{self, NewKeyArgs, RecordsArgs, read_decision, read_key, write_decision},
+    approvals::{
+        Approver, ChangesArgs, NewKeyArgs, Pending, RecordsArgs, new_key, read_key, read_restart,
+    },
+    locate,
     snapshot::restart::read_json,
 };
-
-/// Timeout of a call to the registry.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Arguments of `axolotl owner`.
 #[derive(Args, Clone, Debug)]
@@ -73,11 +73,8 @@ pub struct SignerArgs {
 }
 
 impl SignerArgs {
-    fn read(&self) -> anyhow::Result<(ChainRef, KeyPair)> {
-        Ok((
-            axolotl_genesis::read(&self.genesis)?.0.chain,
-            read_key(&self.key)?,
-        ))
+    fn read(&self) -> anyhow::Result<Approver> {
+        Approver::new(axolotl_genesis::read(&self.genesis)?.0.chain, &self.key)
     }
 }
 
@@ -129,15 +126,6 @@ pub struct SubmitArgs {
     output: OutputArgs,
 }
 
-/// Arguments of `changes`.
-#[derive(Args, Clone, Debug)]
-pub struct ChangesArgs {
-    #[command(flatten)]
-    rpc: RpcArgs,
-    #[command(flatten)]
-    output: OutputArgs,
-}
-
 /// Arguments of `approve`.
 #[derive(Args, Clone, Debug)]
 pub struct ApproveArgs {
@@ -159,7 +147,7 @@ pub struct AcceptLossArgs {
     /// Epoch that lost its quorum, as `axolotl status` shows it.
     #[arg(long, value_name = "N")]
     epoch: u64,
-    /// File with the approvals for `POST /recover`: created by the first signer, completed by the others.
+    /// File with the approvals for `axolotl recover`: created by the first signer, completed by the others.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -186,26 +174,42 @@ pub struct ApproveRestartArgs {
 ///
 /// # Errors
 /// When a file cannot be read or written, the key is not an owner's, or the registry or the node refuses.
-pub async fn run(args: OwnerArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         OwnerCommand::NewKey(args) => {
-            authority::new_key(&args, |key| ("Owner key", key.to_string()))?;
+            new_key(&args, |key| ("Owner key", key.to_string()))?;
         }
         OwnerCommand::Endorse(args) => {
-            let (chain, key) = args.signer.read()?;
+            let Approver { chain, key, .. } = args.signer.read()?;
             let endorsement = Endorsement::new(&chain, &args.node, &key);
-            deliver(EndorsementRequest::Endorse(endorsement), &args.delivery).await?;
+            deliver(
+                EndorsementRequest::Endorse(endorsement),
+                &args.delivery,
+                sources,
+            )
+            .await?;
         }
         OwnerCommand::Revoke(args) => {
-            let (chain, key) = args.signer.read()?;
+            let Approver { chain, key, .. } = args.signer.read()?;
             let revocation = Revocation::new(&chain, args.node, &key);
-            deliver(EndorsementRequest::Revoke(revocation), &args.delivery).await?;
+            deliver(
+                EndorsementRequest::Revoke(revocation),
+                &args.delivery,
+                sources,
+            )
+            .await?;
         }
         OwnerCommand::Submit(args) => {
-            submit(read_signed(&args.file)?, &args.registry, &args.output).await?;
+            submit(
+                read_signed(&args.file)?,
+                &args.registry,
+                &args.output,
+                sources,
+            )
+            .await?;
         }
-        OwnerCommand::Changes(args) => changes(&args).await?,
-        OwnerCommand::Approve(args) => approve(&args).await?,
+        OwnerCommand::Changes(args) => changes(&args, sources).await?,
+        OwnerCommand::Approve(args) => approve(&args, sources).await?,
         OwnerCommand::AcceptLoss(args) => accept_loss(&args)?,
         OwnerCommand::ApproveRestart(args) => approve_restart(&args)?,
     }
@@ -218,9 +222,13 @@ pub(crate) fn read_signed(file: &Path) -> anyhow::Result<EndorsementRequest> {
         .context("expected a file that `axolotl owner endorse --out` or `revoke --out` wrote")
 }
 
-async fn deliver(request: EndorsementRequest, to: &DeliveryArgs) -> anyhow::Result<()> {
+async fn deliver(
+    request: EndorsementRequest,
+    to: &DeliveryArgs,
+    sources: &Sources,
+) -> anyhow::Result<()> {
     let Some(file) = &to.out else {
-        return submit(request, &to.registry, &to.output).await;
+        return submit(request, &to.registry, &to.output, sources).await;
     };
     let text = format!("{}\n", serde_json::to_string_pretty(&request)?);
     axolotl_client::wallet::store::write_new(file, text.as_bytes(), 0o644)?;
@@ -237,17 +245,19 @@ async fn submit(
     request: EndorsementRequest,
     to: &RegistryArgs,
     format: &OutputArgs,
+    sources: &Sources,
 ) -> anyhow::Result<()> {
-    let answer = registry::post(to, "/endorsements", &json!(request), TIMEOUT).await?;
-    let decided: Notice = serde_json::from_value(answer.json()?)?;
+    let registry = locate::registry(to, sources)?;
+    let answer = registry.post("/endorsements", &request).await?;
+    let decided: Notice = registry.whole(answer).await?.json()?;
     match format.json {
         true => output::print_json(&decided),
         false => output::print(&format!("{}\n", decided.message)),
     }
 }
 
-async fn changes(args: &ChangesArgs) -> anyhow::Result<()> {
-    let mut changes = authority::status(&args.rpc).await?.changes;
+async fn changes(args: &ChangesArgs, sources: &Sources) -> anyhow::Result<()> {
+    let mut changes = Pending::at(&args.rpc, sources).await?.changes;
     changes.retain(|change| !change.deciders.is_empty());
     if args.output.json {
         return output::print_json(&changes);
@@ -338,11 +348,15 @@ fn describe(change: &ChangeReport) -> String {
     format!("{}\n{owners}\n{seats}", table::facts(&facts))
 }
 
-async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
+async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
     let key = read_key(&args.key)?;
-    let status = authority::status(&args.rpc).await?;
+    let pending = Pending::at(&args.rpc, sources).await?;
     let record = args.record;
-    let Some(change) = status.changes.iter().find(|change| change.record == record) else {
+    let Some(change) = pending
+        .changes
+        .iter()
+        .find(|change| change.record == record)
+    else {
         bail!(
             "record {record} is not pending at this node; `axolotl owner changes` lists those that are"
         );
@@ -357,7 +371,7 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
             args.key.display()
         );
     };
-    let approval = authority::send_approval(&args.rpc, &status, change, &key).await?;
+    let approval = pending.approve(change, &key).await?;
     match args.output.json {
         true => output::print_json(
             &json!({ "record": record, "owner": owner.name, "approval": approval }),
@@ -374,13 +388,7 @@ async fn approve(args: &ApproveArgs) -> anyhow::Result<()> {
 }
 
 fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
-    let (chain, key) = args.signer.read()?;
-    let decision = Decision::DataLoss {
-        epoch: Epoch(args.epoch),
-    };
-    let mut approvals: Vec<Approval> = read_decision(&args.file)?.unwrap_or_default();
-    authority::add_approval(&mut approvals, Approval::new(&chain, &decision, &key));
-    write_decision(&args.file, &approvals)?;
+    let (_, approvals) = args.signer.read()?.accept_loss(args.epoch, &args.file)?;
     // The owners of that epoch are not in the genesis if they have changed since.
     match args.output.json {
         true => output::print_json(&json!({ "file": args.file, "approvals": approvals.len() })),
@@ -393,22 +401,21 @@ fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
 }
 
 fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
-    let (chain, key) = args.signer.read()?;
-    let mut signed = authority::read_restart(&args.file)?;
+    let approver = args.signer.read()?;
+    let mut signed = read_restart(&args.file)?;
     let ownership = signed
         .record
         .ownership
         .clone()
         .context("the chain of this record has no owners")?;
     ensure!(
-        ownership.owner_with(&key.public()).is_some(),
+        ownership.owner_with(&approver.key.public()).is_some(),
         "{}: not the key of an owner in {}",
         args.signer.key.display(),
         args.file.display()
     );
-    args.records
-        .reserve_epoch(&args.signer.key, &chain, &signed.record)?;
-    let (base, hash) = (signed.record.base_height, signed.record.hash(&chain));
+    approver.approve_restart(&mut signed, &args.file, &args.records)?;
+    let base = signed.record.base_height;
     output::note(&format!(
         "every block above {base} is given up, and the seats are these:"
     ));
@@ -421,12 +428,7 @@ fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
             member.node_id, member.public_key, seat.owner
         ));
     }
-    let decision = Decision::Record { hash };
-    authority::add_approval(
-        &mut signed.approvals,
-        Approval::new(&chain, &decision, &key),
-    );
-    write_decision(&args.file, &signed)?;
+
     // A restart may change the shares, and those of the snapshot count: `snapshot restart apply` decides.
     let approves = |share: &Share| {
         signed

@@ -5,9 +5,11 @@ use std::process::ExitCode;
 use alloy_primitives::{Bytes, TxKind};
 use axolotl_client::{output::Usage, wallet};
 use axolotl_ledger::amount::{Amount, UNITS};
+use axolotl_settings::Sources;
 use clap::Args;
 
 use super::transact::{Act, Sender, TransactArgs, transact};
+use crate::locate;
 
 /// Arguments of `axolotl send`.
 #[derive(Args, Clone, Debug)]
@@ -30,7 +32,7 @@ pub struct SendArgs {
 ///
 /// # Errors
 /// When the transaction cannot be sent; the message says what to do.
-pub async fn run(args: SendArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: SendArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let how = &args.how;
     let (sender, to, amount) = match (args.words.as_slice(), how.dev) {
         ([to, amount], Some(index)) => (Sender::Dev(index), to, amount),
@@ -67,5 +69,5 @@ pub async fn run(args: SendArgs) -> anyhow::Result<ExitCode> {
         amount,
         data: args.data.clone().unwrap_or_default(),
     };
-    transact(how, &sender, act).await
+    transact(locate::rpc(&how.rpc, sources)?, how, &sender, act).await
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use axolotl_client::{
-    options::{self, OutputArgs, RegistryArgs},
+    options::{self, OutputArgs},
     output::{self, Colour, ColourArgs},
     registry::{self, url_of},
     table::{self, Cell, plain},
@@ -17,15 +17,17 @@ use axolotl_client::{
 use axolotl_common::registry_api::{
     NodeState, NodeStatus, Notice, Resources, Role, SpareStatus, StatusResponse,
 };
+use axolotl_settings::Sources;
 use clap::Args;
 
 use self::gateway::GatewayStatus;
+use crate::locate::{ChainArgs, Purpose};
 
 /// Arguments of `axolotl status`.
 #[derive(Args, Clone, Debug)]
 pub struct StatusArgs {
     #[command(flatten)]
-    registry: RegistryArgs,
+    chain: ChainArgs,
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
@@ -53,16 +55,19 @@ pub struct StatusArgs {
 ///
 /// # Errors
 /// When the registry cannot be asked; the message says what to do.
-pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     if let Some(url) = &args.gateway {
         options::check_url("--gateway", url)?;
     }
-    let fetched = registry::get(&args.registry, "/status", args.timeout).await?;
-    let mut value = fetched.json()?;
+    let registry = args
+        .chain
+        .reader(&args.chain.find(sources, Purpose::Read)?, sources)?
+        .with_timeout(args.timeout);
+    let mut value = registry.read("/status").await?;
     note_supervisor(&mut value)?;
     let gateway = match &args.gateway {
         Some(url) => Some(GatewayStatus::at(url, args.timeout).await?),
-        None => GatewayStatus::of(&args.registry, &fetched.url, args.timeout).await?,
+        None => GatewayStatus::of(&registry, args.timeout).await?,
     };
     if args.output.json {
         if let Some(fields) = value.as_object_mut() {

@@ -108,11 +108,11 @@ impl TransactArgs {
 /// # Errors
 /// When the transaction cannot be sent; the message says what to do.
 pub(super) async fn transact(
+    node: JsonRpc,
     args: &TransactArgs,
     sender: &Sender,
     act: Act,
 ) -> anyhow::Result<ExitCode> {
-    let node = args.rpc.client()?;
     let chain_id = node.chain_id().await.map_err(advise)?;
     let (to, amount) = (act.to, act.amount);
     let transaction = prepare(args, &node, chain_id, sender, act).await?;

@@ -13,8 +13,11 @@ use axolotl_client::{
 use axolotl_common::text::printable;
 use axolotl_jsonrpc::error::revert_reason;
 use axolotl_ledger::amount::{ether, gwei};
+use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::{Value, json};
+
+use crate::locate;
 
 /// Arguments of `axolotl tx`.
 #[derive(Args, Clone, Debug)]
@@ -31,14 +34,14 @@ pub struct TxArgs {
 ///
 /// # Errors
 /// When there is no such transaction, or the node cannot be asked.
-pub async fn run(args: TxArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let hash: B256 = args.hash.parse().map_err(|_| {
         Usage(format!(
             "{:?} is not a valid hash: expected 0x and 64 hexadecimal digits",
             args.hash
         ))
     })?;
-    let node = args.rpc.client()?;
+    let node = locate::rpc(&args.rpc, sources)?;
     // The receipt first: a node that has one has the transaction too, whatever happens in between.
     let receipt = node
         .by_hash("eth_getTransactionReceipt", hash)

@@ -25,7 +25,7 @@ async fn receiver(home: &mut Home) -> mpsc::Receiver<String> {
         home.write("ca.pem", &issued.cert.pem()),
         home.write("key.pem", &issued.key_pair.serialize_pem()),
     );
-    let tls = ServerTls::from_settings(Some(certificate.as_ref()), Some(key.as_ref()))
+    let tls = ServerTls::from_settings(Some(certificate.clone()), Some(key))
         .unwrap()
         .unwrap();
     let (sender, bodies) = mpsc::channel(16);

@@ -172,6 +172,13 @@ fn commands_below(path: &str) -> Vec<String> {
     let Some((_, list)) = help.split_once("Commands:\n") else {
         return Vec::new();
     };
+    if path.is_empty() {
+        let groups = list.lines().map_while(|line| line.rsplit_once("  "));
+        return groups
+            .flat_map(|(_, names)| names.split(", "))
+            .map(str::to_owned)
+            .collect();
+    }
     // A long description goes on further to the right.
     list.lines()
         .take_while(|line| !line.is_empty())
@@ -212,9 +219,18 @@ fn every_command_has_its_help_and_an_example_on_the_page() {
                 .strip_prefix(&path)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
-        // It would replace the images of this machine; the system tier runs it under a tag of its own.
+        // These would replace the images of this machine, or need a real chain. The system tier runs them.
+        let needs_system = [
+            "build-images",
+            "logs",
+            "nodes ",
+            "params ",
+            "recover",
+            "scale",
+            "upgrade ",
+        ];
         if is_leaf
-            && path != "build-images"
+            && !needs_system.iter().any(|start| path.starts_with(start))
             && !shown
                 .iter()
                 .any(|words| begins(words) && !words.ends_with("--help"))

@@ -25,7 +25,7 @@ fn forms(text: &str) -> [Vec<u8>; 3] {
     ]
 }
 
-/// Runs a command with each form of these files; returns its output, which must not differ.
+/// Runs a command with each form of these files, and with each as a pipe; returns its output, which must not differ.
 async fn in_every_form(home: &Home, files: &[(&str, &str)], words: &str) -> String {
     let mut outputs = Vec::new();
     for form in 0..3 {
@@ -34,6 +34,28 @@ async fn in_every_form(home: &Home, files: &[(&str, &str)], words: &str) -> Stri
         }
         let _ = fs::remove_dir_all(home.path(".axolotl"));
         outputs.push(home.succeed(words).await.stdout);
+    }
+    for (name, text) in files
+        .iter()
+        .filter(|(name, _)| words.contains(&format!(" {name}")) && !name.ends_with(".toml"))
+    {
+        let with = |path: &str| {
+            words
+                .split(' ')
+                .map(|word| if word == *name { path } else { word })
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let _ = fs::remove_dir_all(home.path(".axolotl"));
+        home.fail(
+            &with("~/missing"),
+            1,
+            &[home.path("missing").to_str().unwrap()],
+        )
+        .await;
+        let piped = home.run_with(&with("/dev/stdin"), text).await;
+        assert_eq!(piped.code, 0, "{name} as a pipe: {piped:#?}");
+        outputs.push(piped.stdout.replace("/dev/stdin", name));
     }
     assert!(
         outputs.iter().all(|output| *output == outputs[0]),

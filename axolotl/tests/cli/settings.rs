@@ -180,3 +180,96 @@ async fn a_refused_url_is_shown_without_its_password() {
         "{ended:#?}"
     );
 }
+
+#[tokio::test]
+async fn the_check_refuses_what_a_start_refuses_with_the_same_message() {
+    let home = Home::new();
+    home.write("short", "token");
+    for (text, cause) in [
+        (
+            "rpc_methods = ['eth_', 'net_']",
+            "the gateway needs axolotl_status",
+        ),
+        (
+            "registry_port = 8545",
+            "GATEWAY_PORT and REGISTRY_PORT must differ",
+        ),
+        ("tls_port = 9090", "PORT and TLS_PORT must differ"),
+        ("registry_port = 70000", "REGISTRY_PORT=70000"),
+        ("admin_token_file = 'short'", "ADMIN_TOKEN_FILE"),
+        ("authority_key_file = 'short'", "AUTHORITY_KEY_FILE"),
+        ("ca_file = 'missing'", "CA_FILE"),
+        ("max_nodes = 3", "MAX_NODES=3"),
+        ("rust_log = 'debgu'", "\"debgu\" is not a log level"),
+        (
+            "rpc_token_file = '$UNSET/token'",
+            "uses $UNSET, which is not set",
+        ),
+    ] {
+        home.write("staged", text);
+        for command in ["config check", "up --detach"] {
+            home.fail(&format!("{command} --config staged"), 2, &[cause])
+                .await;
+        }
+    }
+    assert!(!home.path(".axolotl").exists());
+}
+
+#[tokio::test]
+async fn every_service_lists_all_faults() {
+    let mut home = Home::new();
+    home.set("BIND_ADDR", "nope");
+    home.set("LOG_FORMAT", "xml");
+    for service in ["node", "gateway", "registry serve"] {
+        home.fail(
+            &format!("{service} --prot 1"),
+            2,
+            &["BIND_ADDR=nope", "LOG_FORMAT=xml", "did you mean --port?"],
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn the_sampling_rate_is_checked_before_it_reaches_a_node() {
+    let mut home = Home::new();
+    home.set("RUNTIME", "process");
+    home.set("OTEL_TRACES_SAMPLER_ARG", "half");
+    home.succeed("config check --role registry").await;
+    home.fail(
+        "registry serve --otlp-endpoint http://127.0.0.1:4318",
+        2,
+        &["OTEL_TRACES_SAMPLER_ARG=half"],
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_key_goes_where_a_shell_would_put_it_unless_the_literal_path_has_one() {
+    let home = Home::new();
+    home.write("node.env", "export DATA_DIR=\"$HOME/node\"");
+    home.succeed("keys init --config node.env").await;
+    std::fs::create_dir(home.path("$HOME")).unwrap();
+    std::fs::rename(home.path("node"), home.path("$HOME/node")).unwrap();
+    let shown = home.succeed("keys show --config node.env").await;
+    assert!(shown.stderr.contains("is taken literally"), "{shown:#?}");
+}
+
+#[tokio::test]
+async fn a_template_is_shown_and_checked_from_a_pipe() {
+    let home = Home::new();
+    home.succeed("genesis template --chain-id 4242 --dev --out t.json")
+        .await;
+    let text = std::fs::read_to_string(home.path("t.json")).unwrap();
+    for verb in ["show", "check"] {
+        let ended = home
+            .run_with(&format!("genesis {verb} /dev/stdin --json"), &text)
+            .await;
+        let shown: Value = serde_json::from_str(&ended.stdout).expect(&ended.stderr);
+        assert_eq!(
+            (&shown["chain_id"], &shown["template"]),
+            (&json!(4242), &json!(true))
+        );
+        assert!(shown["genesis_hash"].is_null(), "{shown}");
+    }
+}

@@ -88,11 +88,13 @@ async fn a_malformed_genesis_hash_is_a_wrong_setting() -> anyhow::Result<()> {
         " ",
         &good[..65],
         &format!("{good}0"),
-        &format!("{good} "),
         &format!("{}g", &good[..65]),
         &format!("{good},{good}"),
     ] {
-        let said = format!("GENESIS_HASH={hash}: expected 64 hexadecimal digits");
+        let said = format!(
+            "GENESIS_HASH={}: expected 64 hexadecimal digits",
+            hash.trim()
+        );
         let start = solo.start().env("GENESIS_HASH", hash);
         start.refuses(2, &[&said, "axolotl genesis show"]).await?;
     }

@@ -4,8 +4,12 @@
 //! `info,axolotl_engine=debug`, and what is logged changes until the next start.
 
 use std::{
-    fs, io,
-    os::unix::{fs::PermissionsExt, net::UnixStream},
+    fs::{self, File},
+    io,
+    os::{
+        fd::AsRawFd,
+        unix::{fs::PermissionsExt, net::UnixStream},
+    },
     path::{Path, PathBuf},
 };
 
@@ -25,13 +29,46 @@ const BACKLOG: u32 = 128;
 /// Path of the call that changes what is logged.
 pub const LOG_LEVEL: &str = "/log-level";
 
+/// Longest path in the address of a Unix socket.
+const MAX_ADDRESS_BYTES: usize = 107;
+
+/// The address of a socket. One with a long path is reached through a descriptor of its directory, for as long as this lives.
+#[derive(Debug)]
+pub struct SocketPath {
+    path: PathBuf,
+    _directory: Option<File>,
+}
+
+impl SocketPath {
+    fn new(path: &Path) -> io::Result<Self> {
+        let is_long = path.as_os_str().len() > MAX_ADDRESS_BYTES;
+        let Some((directory, name)) = path.parent().zip(path.file_name()).filter(|_| is_long)
+        else {
+            return Ok(Self {
+                path: path.to_owned(),
+                _directory: None,
+            });
+        };
+        let directory = File::open(directory)?;
+        Ok(Self {
+            path: Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name),
+            _directory: Some(directory),
+        })
+    }
+
+    /// Returns a path that fits into an address.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
 /// Returns the socket of the process that runs on a data directory.
 ///
 /// # Errors
 /// When none runs there, or this user may not use its socket.
-pub fn find(data_dir: &Path) -> io::Result<PathBuf> {
-    let path = data_dir.join(SOCKET);
-    UnixStream::connect(&path).map(|_| path)
+pub fn find(data_dir: &Path) -> io::Result<SocketPath> {
+    let socket = SocketPath::new(&data_dir.join(SOCKET))?;
+    UnixStream::connect(socket.path()).map(|_| socket)
 }
 
 /// Serves the socket until `ending` is cancelled. The caller has the data directory for itself, so a socket that is there
@@ -41,7 +78,7 @@ pub async fn serve(data_dir: PathBuf, routes: Router, ending: CancellationToken)
     let listener = match listen(&path) {
         Ok(listener) => listener,
         Err(error) => {
-            // A path of more than 107 bytes, or a file system without sockets.
+            // A file system without sockets.
             tracing::warn!(path = %path.display(), %error, "this process cannot be called by a socket while it runs");
             return ending.cancelled().await;
         }
@@ -75,7 +112,7 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
         _ => {}
     }
     let socket = UnixSocket::new_stream()?;
-    socket.bind(path)?;
+    socket.bind(SocketPath::new(path)?.path())?;
     // Nobody can connect before it listens, whatever the umask lets others do until here.
     fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
     socket.listen(BACKLOG)

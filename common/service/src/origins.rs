@@ -80,12 +80,12 @@ impl FromStr for Origins {
             listed: BTreeSet::new(),
         };
         for word in text.split(',').map(str::trim).filter(|w| !w.is_empty()) {
-            match word {
+            match word.to_ascii_lowercase().as_str() {
                 "*" => origins.any = true,
                 "local" => origins.local = true,
                 "none" => {}
                 "null" => {
-                    origins.listed.insert(word.to_owned());
+                    origins.listed.insert("null".to_owned());
                 }
                 word if parts(word).is_some() => {
                     origins.listed.insert(word.to_ascii_lowercase());

@@ -21,6 +21,28 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// everything where a filter says nothing.
 const SECRETIVE: &str = "error,bollard=info";
 
+/// Crates that log, and whose names consist of letters only.
+const PLAIN_TARGETS: [&str; 18] = [
+    "alloy",
+    "arc",
+    "axolotl",
+    "axum",
+    "bollard",
+    "hickory",
+    "hyper",
+    "kube",
+    "mio",
+    "redb",
+    "reqwest",
+    "revm",
+    "rustls",
+    "sled",
+    "tokio",
+    "tower",
+    "tungstenite",
+    "yamux",
+];
+
 /// Format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
@@ -30,21 +52,11 @@ pub enum LogFormat {
     Json,
 }
 
-impl LogFormat {
-    /// Returns the name that settings use.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Text => "text",
-            Self::Json => "json",
-        }
-    }
-}
-
 impl FromStr for LogFormat {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "text" => Ok(Self::Text),
             "json" => Ok(Self::Json),
             _ => Err("expected `text` or `json`"),
@@ -52,12 +64,43 @@ impl FromStr for LogFormat {
     }
 }
 
-/// Checks a filter such as `info,axolotl_node=debug`.
+/// Returns a filter such as `info,axolotl_node=debug` with the level names of other programs replaced by ours.
 ///
 /// # Errors
 /// When a part of the filter is not a directive.
-pub fn check_filter(filter: &str) -> Result<(), ParseError> {
-    EnvFilter::builder().parse(filter).map(drop)
+pub fn parse_filter(filter: &str) -> Result<String, FilterError> {
+    let directives = filter
+        .split(',')
+        .map(str::trim)
+        .filter(|directive| !directive.is_empty());
+    let filter = directives
+        .map(normalised)
+        .collect::<Result<Vec<_>, _>>()?
+        .join(",");
+    EnvFilter::builder().parse(&filter)?;
+    Ok(filter)
+}
+
+fn normalised(directive: &str) -> Result<String, FilterError> {
+    let (target, name) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+    let lower = name.trim().to_ascii_lowercase();
+    let severity = match lower.as_str() {
+        "warning" | "warnings" => "warn",
+        "err" | "fatal" | "crit" | "critical" => "error",
+        "information" | "notice" => "info",
+        "verbose" => "debug",
+        "all" => "trace",
+        "none" => "off",
+        known @ ("off" | "error" | "warn" | "info" | "debug" | "trace") => known,
+        // The library would take a misspelt level for a crate, and log nothing else.
+        _ if directive.chars().all(|c| c.is_alphabetic() || c == ' ')
+            && !PLAIN_TARGETS.contains(&directive) =>
+        {
+            return Err(FilterError::Unknown(directive.to_owned()));
+        }
+        _ => name,
+    };
+    Ok(format!("{target}{severity}"))
 }
 
 /// The filter in use.
@@ -76,6 +119,9 @@ pub enum FilterError {
     /// A part of it is not a directive.
     #[error("{0}; expected a level such as debug, or info,axolotl_engine=debug")]
     Directive(#[from] ParseError),
+    /// A part of it is neither a log level nor a crate.
+    #[error("{0:?} is not a log level; expected error, warn, info, debug or trace, or CRATE=LEVEL")]
+    Unknown(String),
     /// The process writes no log.
     #[error("this process writes no log")]
     NoLog,
@@ -95,11 +141,11 @@ fn joined(quiet: &str, filter: &str) -> String {
 /// When the filter is not valid; the old one stays.
 pub fn set_filter(filter: &str) -> Result<(), FilterError> {
     let current = FILTER.get().ok_or(FilterError::NoLog)?;
-    let parsed = EnvFilter::builder().parse(joined(current.quiet, filter))?;
+    let parsed = EnvFilter::builder().parse(joined(current.quiet, &parse_filter(filter)?))?;
     Ok(current.handle.reload(parsed)?)
 }
 
-/// Starts logging to standard error. Directives of `filter` that [`check_filter`] refuses are left out.
+/// Starts logging to standard error. Directives of `filter` that are invalid are left out.
 /// `quiet` has directives for libraries that log too much; a filter that names them wins.
 ///
 /// A line that cannot be written is lost: a server outlives the terminal, pipe or disk that took its

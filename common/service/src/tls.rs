@@ -10,7 +10,6 @@ mod expiry;
 pub(crate) mod tests;
 
 use std::{
-    ffi::OsStr,
     fmt, io,
     mem::discriminant,
     net::SocketAddr,
@@ -201,11 +200,10 @@ impl ServerTls {
     /// # Errors
     /// When only one of them does, or as above.
     pub fn from_settings(
-        certificate: Option<&OsStr>,
-        key: Option<&OsStr>,
+        certificate: Option<PathBuf>,
+        key: Option<PathBuf>,
     ) -> Result<Option<Self>, CertificateFault> {
-        let named = |file: Option<&OsStr>| file.filter(|name| !name.is_empty()).map(PathBuf::from);
-        match (named(certificate), named(key)) {
+        match (certificate, key) {
             (None, None) => Ok(None),
             (Some(certificate), Some(key)) => Self::from_files(certificate, key).map(Some),
             _ => Err(CertificateFault::Alone),

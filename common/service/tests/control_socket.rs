@@ -35,7 +35,7 @@ async fn the_filter_changes_while_the_process_runs() {
     let begin = Instant::now();
     let path = loop {
         match find(directory.path()) {
-            Ok(path) => break path,
+            Ok(socket) => break socket.path().to_owned(),
             Err(error) => assert!(begin.elapsed() < DEADLINE, "{error}"),
         }
         tokio::task::yield_now().await;

@@ -1,6 +1,10 @@
 //! Which settings exist, for which roles, and of what kind each is.
 
-use std::{collections::BTreeMap, fmt};
+use std::{any::TypeId, collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
+
+use clap::{Arg, Args, Command, builder::ArgExt};
+
+use crate::marks::{Secret, Unused};
 
 /// What a process does for a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -14,6 +18,9 @@ pub enum Role {
     /// What starts the others: `axolotl up`, or Compose.
     #[value(skip)]
     Launcher,
+    /// Any other command.
+    #[value(skip)]
+    Client,
 }
 
 impl Role {
@@ -27,6 +34,7 @@ impl Role {
             Self::Gateway => "gateway",
             Self::Node => "node",
             Self::Launcher => "launcher",
+            Self::Client => "client",
         }
     }
 }
@@ -38,7 +46,7 @@ impl fmt::Display for Role {
 }
 
 /// Variables that only the Compose file reads.
-pub const OF_COMPOSE: [&str; 9] = [
+const OF_COMPOSE: [&str; 9] = [
     "AXOLOTL_PREFIX",
     "COMPOSE_PROJECT_NAME",
     "DOCKER_GID",
@@ -50,45 +58,107 @@ pub const OF_COMPOSE: [&str; 9] = [
     "REGISTRY_IMAGE",
 ];
 
-/// Every setting, by the name of its variable.
-#[derive(Clone, Debug)]
-pub struct Catalogue(BTreeMap<(Role, String), Option<String>>);
+/// Returns the command that declares these arguments.
+pub fn command_of<A: Args>() -> Command {
+    A::augment_args(Command::new("axolotl"))
+}
+
+/// Returns the name of the setting that an argument declares, if it declares one.
+pub fn variable_of(argument: &Arg) -> Option<&str> {
+    argument.get_env()?.to_str()
+}
+
+/// Whether an argument is a path.
+pub fn is_path(argument: &Arg) -> bool {
+    argument.get_value_parser().type_id() == TypeId::of::<PathBuf>()
+}
+
+/// The declarations of every setting, by the name of its variable. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Catalogue(Arc<BTreeMap<String, Vec<(Role, Arg)>>>);
 
 impl Catalogue {
     /// Collects the arguments of each role's command that have a variable.
-    pub fn new(commands: &[(Role, &clap::Command)]) -> Self {
-        let mut all =
-            BTreeMap::from(OF_COMPOSE.map(|name| ((Role::Launcher, name.to_owned()), None)));
+    pub fn new(commands: &[(Role, &Command)]) -> Self {
+        let of_compose = |name: &'static str| {
+            (
+                name.to_owned(),
+                vec![(Role::Launcher, Arg::new(name).add(Unused::WITHOUT_DOCKER))],
+            )
+        };
+        let mut all = BTreeMap::from(OF_COMPOSE.map(of_compose));
         for (role, command) in commands {
             for argument in command.get_arguments() {
-                let Some(name) = argument.get_env().and_then(|name| name.to_str()) else {
-                    continue;
-                };
-                let default = argument.get_default_values().first();
-                all.insert(
-                    (*role, name.to_owned()),
-                    default.map(|text| text.to_string_lossy().into_owned()),
-                );
+                if let Some(name) = variable_of(argument) {
+                    let declarations = all
+                        .entry(name.to_owned())
+                        .or_insert_with(|| Vec::with_capacity(1));
+                    declarations.push((*role, argument.clone()));
+                }
             }
         }
-        Self(all)
+        Self(Arc::new(all))
+    }
+
+    fn declarations(&self, name: &str) -> &[(Role, Arg)] {
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns a role's declaration of a setting.
+    pub fn get(&self, role: Role, name: &str) -> Option<&Arg> {
+        let own = self.declarations(name).iter().find(|(of, _)| *of == role);
+        own.map(|(_, argument)| argument)
     }
 
     /// Returns the settings of a role with their defaults, by name.
     pub fn of(&self, role: Role) -> impl Iterator<Item = (&str, Option<&str>)> {
-        let own = self.0.iter().filter(move |((of, _), _)| *of == role);
-        own.map(|((_, name), default)| (name.as_str(), default.as_deref()))
+        self.0.keys().filter_map(move |name| {
+            let default = self.get(role, name)?.get_default_values().first();
+            Some((name.as_str(), default.and_then(|text| text.to_str())))
+        })
     }
 
     /// Whether a role has this setting.
     pub fn has(&self, role: Role, name: &str) -> bool {
-        self.0.contains_key(&(role, name.to_owned()))
+        self.get(role, name).is_some()
     }
 
     /// Returns the roles that have this setting.
     pub fn roles(&self, name: &str) -> Vec<Role> {
-        let keys = self.0.keys().filter(|(_, known)| known == name);
-        keys.map(|(role, _)| *role).collect()
+        self.declarations(name)
+            .iter()
+            .map(|(role, _)| *role)
+            .collect()
+    }
+
+    /// Returns a [mark](crate::marks) of a setting, from the first role that gives it one.
+    pub fn mark<M: ArgExt + Copy>(&self, name: &str) -> Option<M> {
+        self.declarations(name)
+            .iter()
+            .find_map(|(_, argument)| argument.get::<M>().copied())
+    }
+
+    /// Whether a setting has a mark.
+    pub fn is<M: ArgExt + Copy>(&self, name: &str) -> bool {
+        self.mark::<M>(name).is_some()
+    }
+
+    /// Whether a setting's value is a path.
+    pub fn is_path(&self, name: &str) -> bool {
+        self.declarations(name)
+            .iter()
+            .any(|(_, argument)| is_path(argument))
+    }
+
+    /// Returns a value as it may be shown. Credentials in a URL are secrets too, but a user name for SSH is not.
+    pub fn shown(&self, name: &str, value: &str) -> String {
+        let has_credentials =
+            |url: &str| url.contains('@') && !url.contains("ssh://") && !url.contains("@sha256:");
+        if self.is::<Secret>(name) || (!self.is_path(name) && value.split(',').any(has_credentials))
+        {
+            return "(hidden)".to_owned();
+        }
+        value.to_owned()
     }
 
     /// Returns the setting whose name is most like this one, if its similarity (0 to 1) is at least `least`.
@@ -98,63 +168,9 @@ impl Catalogue {
             known.len().abs_diff(name.len()) as f64
                 <= (1.0 - least) * known.len().max(name.len()) as f64
         };
-        let names = self
-            .0
-            .keys()
-            .map(|(_, known)| known.as_str())
-            .filter(is_near);
+        let names = self.0.keys().map(String::as_str).filter(is_near);
         let rated = names.map(|known| (strsim::normalized_damerau_levenshtein(name, known), known));
         let (similarity, nearest) = rated.max_by(|a, b| a.0.total_cmp(&b.0))?;
         (similarity >= least).then_some(nearest)
-    }
-}
-
-/// Whether a setting protects something. A start is refused rather than made without it.
-pub fn is_security(name: &str) -> bool {
-    let parts = [
-        "TOKEN_FILE",
-        "SECRET",
-        "PASSWORD",
-        "TLS_",
-        "AUTHORITY_",
-        "_METHODS",
-    ];
-    let whole = [
-        "APPROVED_KEYS",
-        "CA_FILE",
-        "DEV_ACCOUNTS",
-        "GENESIS_HASH",
-        "RECOVERY_TRUST",
-        "REGISTRATION",
-        "RPC_CORS",
-    ];
-    // A join token admits a node; it keeps nobody out.
-    name != "JOIN_TOKEN_FILE"
-        && (parts.iter().any(|part| name.contains(part)) || whole.contains(&name))
-}
-
-/// Whether a setting names a file that its role reads, and that a launcher must therefore deliver.
-pub fn is_input_file(name: &str) -> bool {
-    name.ends_with("_FILE") && name != "END_MESSAGE_FILE"
-}
-
-/// Whether a setting's value is a path.
-pub fn is_path(name: &str) -> bool {
-    let others = ["AUTHORITY_COMMAND", "AXOLOTL_HOME", "NODE_BINARY"];
-    ["_FILE", "_DIR", "_PATH"]
-        .iter()
-        .any(|end| name.ends_with(end))
-        || others.contains(&name)
-}
-
-/// Returns a value as it may be shown: a webhook's path and the credentials in a URL are secrets.
-pub fn shown(name: &str, value: &str) -> String {
-    let has_credentials = value.contains('@')
-        && ["_URL", "_PROXY", "_ENDPOINT", "_NODES", "_ENV"]
-            .iter()
-            .any(|end| name.ends_with(end));
-    match name == "ALERT_WEBHOOK_URL" || has_credentials {
-        true => "(hidden)".to_owned(),
-        false => value.to_owned(),
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use toml::de::{DeTable, DeValue};
 
-use crate::catalogue::{Role, is_path, is_security};
+use crate::catalogue::Role;
 
 /// Largest file, bytes: a hundred times what all settings take.
 const MAX_BYTES: u64 = 1 << 20;
@@ -49,7 +49,7 @@ pub enum FileFault {
         name: String,
     },
     /// A line of an env file is not an assignment.
-    #[error("line {line}: expected KEY=VALUE; the name of a TOML file must end in .toml")]
+    #[error("line {line}: expected KEY=VALUE")]
     Line {
         /// Line number.
         line: usize,
@@ -65,6 +65,8 @@ pub struct Entry {
     pub name: String,
     /// Its value, as a variable would hold it.
     pub value: String,
+    /// Its line, if it is an empty value in a TOML file.
+    pub(crate) empty_at: Option<usize>,
 }
 
 /// The settings of a file.
@@ -79,7 +81,7 @@ pub struct SettingsFile {
 }
 
 impl SettingsFile {
-    /// Reads a file: TOML if its name ends in `.toml`, else an env file.
+    /// Reads a file: TOML if its name ends in `.toml` or its text looks like TOML, else an env file.
     ///
     /// # Errors
     /// When it cannot be read or parsed.
@@ -104,23 +106,16 @@ impl SettingsFile {
         })
     }
 
-    /// Parses the text of the file at `path`. Relative paths in it start at its directory.
+    /// Parses the text of the file at `path`.
     pub(crate) fn parse(path: PathBuf, text: String) -> Result<Self, FileFault> {
         let is_toml = path
             .extension()
             .is_some_and(|end| end.eq_ignore_ascii_case("toml"));
-        let mut entries = if is_toml {
+        let entries = if is_toml || looks_like_toml(&text) {
             toml_entries(&text)?
         } else {
             env_entries(&text)?
         };
-        let directory = path.parent().unwrap_or(Path::new(""));
-        for entry in entries
-            .iter_mut()
-            .filter(|entry| is_path(&entry.name) && !entry.value.is_empty())
-        {
-            entry.value = directory.join(&entry.value).to_string_lossy().into_owned();
-        }
         Ok(Self {
             path,
             text,
@@ -138,9 +133,27 @@ impl SettingsFile {
     }
 }
 
+/// Whether a text has a table, a line such as `key = …`, or only lower-case keys. Variables are in upper case.
+fn looks_like_toml(text: &str) -> bool {
+    let mut lines = text.lines().map(str::trim_start);
+    let is_key = |line: &str| {
+        line.starts_with(char::is_lowercase) && line.contains(" =") && !line.starts_with("export ")
+    };
+    let has_only_keys = || {
+        DeTable::parse(text).is_ok_and(|top| {
+            top.get_ref()
+                .keys()
+                .all(|key| key.get_ref().starts_with(char::is_lowercase))
+        })
+    };
+    lines.any(|line| line.starts_with('[') || is_key(line)) || has_only_keys()
+}
+
 fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    let line_of = |at: usize| line_ends.partition_point(|end| *end < at) + 1;
     let fault = |at: usize, detail: &str| FileFault::Toml {
-        line: text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1,
+        line: line_of(at),
         detail: detail.to_owned(),
     };
     let top = DeTable::parse(text)
@@ -173,12 +186,13 @@ fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
                 )
             };
             let value = text_of(value.get_ref()).ok_or_else(expected)?;
-            if value.is_empty() && is_security(&name) {
-                let detail =
-                    "an empty value would leave the default in force; give one, or remove the line";
-                return Err(fault(at, detail));
-            }
-            entries.push(Entry { table, name, value });
+            let empty_at = value.is_empty().then(|| line_of(at));
+            entries.push(Entry {
+                table,
+                name,
+                value,
+                empty_at,
+            });
         }
     }
     Ok(entries)
@@ -213,6 +227,7 @@ fn env_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
             table: None,
             name: name.trim().to_owned(),
             value: env_value(value).to_owned(),
+            empty_at: None,
         });
     }
     Ok(entries)

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{catalogue::Role, sources::Source};
+use crate::{catalogue::Role, path::PathProblem, sources::Source};
 
 /// Why a setting does not do what it says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,13 @@ pub enum Problem {
         /// What stays open, and how to close it.
         why: &'static str,
     },
+    /// Its path is not expanded.
+    Path(PathProblem),
+    /// It protects something, and is empty in a TOML file.
+    Empty {
+        /// Line number.
+        line: usize,
+    },
     /// A process runs with another value.
     Running {
         /// The process.
@@ -47,11 +54,22 @@ pub struct Finding {
     pub is_fatal: bool,
 }
 
+impl Finding {
+    pub(crate) fn of_path(name: &str, source: Source, problem: PathProblem) -> Self {
+        Self {
+            name: name.to_owned(),
+            source,
+            is_fatal: !matches!(problem, PathProblem::Literal { .. }),
+            problem: Problem::Path(problem),
+        }
+    }
+}
+
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.name.escape_debug();
         match &self.source {
-            Source::Variable => write!(f, "{name} ")?,
+            Source::Variable | Source::Flag => write!(f, "{name} ")?,
             source => write!(f, "{name} (from {source}) ")?,
         }
         match &self.problem {
@@ -70,6 +88,11 @@ impl fmt::Display for Finding {
                 )
             }
             Problem::NoEffect { why } => write!(f, "has no effect: {why}"),
+            Problem::Path(problem) => problem.fmt(f),
+            Problem::Empty { line } => write!(
+                f,
+                "in line {line}: an empty value would leave the default in force; give one, or remove the line"
+            ),
             Problem::Partial { why } => f.write_str(why),
             Problem::Running { role } => write!(
                 f,

@@ -1,28 +1,42 @@
 //! The settings layer: what a user configures is what runs, whatever launches it (decision 36).
 //!
-//! A setting is declared once, as an argument of the command of each role that it applies to. Everything here is derived from
-//! those declarations.
+//! A setting is a typed field of its role's arguments. The field has its name, flag, default and parser, and [`marks`] for the
+//! rest. Everything here is derived from those declarations.
+//!
+//! ```text
+//! flags, variables, files ──▶ Sources ──plan──▶ Values of a role ──read──▶ its typed configuration, or all Faults
+//! ```
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`catalogue`] | which settings exist, and of what kind each is |
-//! | [`file`] | TOML and env files |
-//! | [`sources`] | precedence: a variable outranks a file; flags are clap's |
-//! | [`node_env`] | the syntax of `NODE_ENV` |
-//! | [`plan`] | what each role of a chain gets from a launcher |
+//! | [`marks`], [`value`] | what a declaration uses: properties and parsers |
+//! | [`catalogue`] | all declarations, by name |
+//! | [`mod@line`], [`mod@file`], [`node_env`] | the syntax of flags, of files and of `NODE_ENV` |
+//! | [`sources`], [`path`] | precedence; `~` and `$NAME` in paths |
+//! | [`plan`] | what each role of a chain gets |
+//! | [`service`], [`faults`] | validation, for a start and for `config check` |
 //! | [`finding`] | settings that are unknown or cannot take effect |
 
 pub mod catalogue;
+pub mod faults;
 pub mod file;
 pub mod finding;
+pub mod line;
+pub mod marks;
 pub mod node_env;
+pub mod path;
 pub mod plan;
+pub mod service;
 pub mod sources;
+pub mod value;
 
 pub use self::{
     catalogue::{Catalogue, Role},
+    faults::Faults,
     file::SettingsFile,
     finding::{Finding, Problem},
+    line::Line,
     plan::{Launcher, Plan},
+    service::Service,
     sources::{Source, Sources, Value, Values},
 };

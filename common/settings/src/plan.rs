@@ -5,9 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    catalogue::{Catalogue, OF_COMPOSE, Role, is_input_file, is_security},
+    catalogue::{Catalogue, Role},
     finding::{Finding, Problem},
+    marks::{Foreign, Input, Managed, Security, Unused},
     node_env,
+    path::is_pipe,
     sources::{Source, Sources, Value, Values, unknown},
 };
 
@@ -20,142 +22,102 @@ pub enum Launcher {
     Compose,
 }
 
-/// Settings that the registry chooses for each of its nodes.
-const PER_NODE: [&str; 13] = [
-    "ADVERTISE_ADDR",
-    "BIND_ADDR",
-    "DATA_DIR",
-    "DISK_FULL_EXIT_CODE",
-    "END_MESSAGE_FILE",
-    "HTTP_PORT",
-    "IS_LEADER",
-    "JOIN_TOKEN_FILE",
-    "NODE_ID",
-    "PORT",
-    "REGISTRY_URL",
-    "ROLE",
-    "RPC_PORT",
-];
-/// Settings that nodes get only from `[node]` or `NODE_ENV`. Given to all, a certificate is the gateway's, a password the
-/// authority key's, and the others describe one machine.
-const NODES_ON_REQUEST: [&str; 6] = [
-    "BOOTSTRAP_PEERS",
-    "GENESIS_FILE",
-    "KEY_PASSWORD_FILE",
-    "TLS_CERT_FILE",
-    "TLS_KEY_FILE",
-    "ZONE",
-];
-/// Settings of the registry's Docker runtime, besides `DOCKER_*`.
-const OF_DOCKER: [&str; 3] = ["GENESIS_TIMEOUT", "PORT_START", "RPC_PORT_START"];
-/// Settings of its process runtime.
-const OF_PROCESSES: [&str; 4] = [
-    "HTTP_PORT_BASE",
-    "P2P_PORT_BASE",
-    "PROCESS_NODE_MEMORY",
-    "RPC_PORT_BASE",
-];
-/// Variables that are usually meant for Docker's own client.
-pub const OF_DOCKER_CLIENT: [&str; 2] = ["DOCKER_CERT_PATH", "DOCKER_HOST"];
-
-/// Whether nodes that a registry starts get a setting that was given to all roles.
-pub fn nodes_inherit(name: &str) -> bool {
-    !PER_NODE.contains(&name) && !NODES_ON_REQUEST.contains(&name)
-}
-
 impl Launcher {
     /// Whether the launcher chooses the value of a role's setting, or has no use for it.
-    pub fn decides(self, role: Role, name: &str) -> bool {
+    pub fn decides(self, catalogue: &Catalogue, role: Role, name: &str) -> bool {
         match role {
-            Role::Node => PER_NODE.contains(&name),
-            _ => self.obstacle(role, name).is_some(),
+            Role::Node => is_per_node(catalogue, name),
+            _ => self.obstacle(catalogue, role, name).is_some(),
         }
     }
 
     /// Returns why a role cannot be given a setting.
-    fn obstacle(self, role: Role, name: &str) -> Option<&'static str> {
-        let is_of_docker =
-            name.starts_with("DOCKER_") || OF_DOCKER.contains(&name) || OF_COMPOSE.contains(&name);
-        Some(match (self, role, name) {
-            (_, Role::Registry, "PORT") => "the registry's port is REGISTRY_PORT",
-            (_, Role::Registry, "RUNTIME") => {
-                "`axolotl up` runs processes, and `axolotl up --docker` containers"
-            }
-            (_, _, "DATA_DIR" | "NODES_DIR" | "GATEWAY_DATA_DIR") => {
-                "the chain lives in AXOLOTL_HOME, or in volumes"
-            }
-            (_, _, "NODE_BINARY" | "REGISTRY_URL" | "GATEWAY_NODES")
-            | (Self::Processes, _, "NODE_REGISTRY_URL") => "the chain uses its own",
-            _ if name.starts_with("STORE_") || name == "REPLICA_URL" => {
-                "replicas run on several machines, with `axolotl registry serve` or Helm"
-            }
-            _ if name.starts_with("KUBERNETES_") => "it applies on Kubernetes only",
-            (Self::Processes, _, "GENESIS_NODES") => "use --nodes",
-            (Self::Processes, ..) if is_of_docker => "it applies with --docker only",
-            (Self::Compose, ..) if OF_PROCESSES.contains(&name) => "it applies to processes only",
-            (Self::Compose, _, "BIND_ADDR" | "INSECURE_HTTP" | "TLS_PORT" | "TLS_BIND_ADDR") => {
-                "the Compose file publishes its ports on 127.0.0.1; change that in an override file"
-            }
-            (
-                Self::Compose,
-                _,
-                "AUTHORITY_COMMAND"
-                | "AUTHORITY_PUBLIC_KEY"
-                | "DOCKER_CERT_PATH"
-                | "DOCKER_HOST"
-                | "DOCKER_HOSTS"
-                | "DOCKER_JOIN_VOLUME"
-                | "DOCKER_NAME_PREFIX"
-                | "JOIN_TOKEN_FILE"
-                | "NODE_REGISTRY_URL",
-            ) => {
-                "the Compose file does not pass it on; set it for the registry in an override file"
-            }
-            _ => return None,
-        })
+    fn obstacle(self, catalogue: &Catalogue, role: Role, name: &str) -> Option<&'static str> {
+        let unused = catalogue.get(role, name)?.get::<Unused>()?;
+        match self {
+            Self::Processes => unused.processes,
+            Self::Compose => unused.compose,
+        }
     }
 }
 
-/// Returns the settings of the nodes that a registry starts.
-pub fn of_nodes(catalogue: &Catalogue, sources: &Sources) -> Values {
-    let mut values = Values::new();
-    for (name, _) in catalogue
-        .of(Role::Node)
-        .filter(|(name, _)| !PER_NODE.contains(name))
-    {
-        let value = match nodes_inherit(name) {
-            true => sources.get(Role::Node, name),
-            false => sources.in_table(Role::Node, name),
-        };
-        values.extend(value.map(|value| (name.to_owned(), value)));
-    }
-    let entries = sources
-        .get(Role::Registry, "NODE_ENV")
-        .and_then(|list| node_env::parse(&list.text));
-    for (name, text) in entries
+fn is_per_node(catalogue: &Catalogue, name: &str) -> bool {
+    catalogue.mark(name) == Some(Managed::PerNode)
+}
+
+/// Whether nodes that a registry starts get a setting that was given to all roles.
+pub fn nodes_inherit(catalogue: &Catalogue, name: &str) -> bool {
+    catalogue.has(Role::Node, name) && !catalogue.is::<Managed>(name)
+}
+
+/// Returns the entries of `NODE_ENV`.
+fn listed(sources: &Sources) -> impl Iterator<Item = (String, Value)> {
+    let list = sources.get(Role::Registry, "NODE_ENV");
+    let entries = list
+        .and_then(|list| node_env::parse(&list.text))
         .into_iter()
-        .flatten()
-        .filter(|(name, _)| !PER_NODE.contains(&name.as_str()))
+        .flatten();
+    entries.map(|(name, text)| {
+        let value = sources.value(&name, &text, Source::NodeEnv);
+        (name, value)
+    })
+}
+
+/// Returns the settings that were given for all nodes of a chain.
+pub fn of_nodes(sources: &Sources) -> Values {
+    let catalogue = &sources.catalogue;
+    let given = catalogue.of(Role::Node).filter_map(|(name, _)| {
+        let value = sources.get(Role::Node, name);
+        // A flag belongs to the registry or gateway that was started with it.
+        let inherited =
+            value.filter(|value| nodes_inherit(catalogue, name) && value.source != Source::Flag);
+        Some((
+            name.to_owned(),
+            inherited.or_else(|| sources.in_table(Role::Node, name))?,
+        ))
+    });
+    given
+        .chain(listed(sources))
+        .filter(|(name, _)| !is_per_node(catalogue, name))
+        .collect()
+}
+
+/// Returns what a registry passes to the nodes that it starts. Its own value of a setting that both have is their default.
+pub fn of_managed_nodes(sources: &Sources) -> Values {
+    let (catalogue, mut values) = (&sources.catalogue, of_nodes(sources));
+    for (name, default) in catalogue
+        .of(Role::Registry)
+        .filter(|(name, _)| nodes_inherit(catalogue, name))
     {
-        let source = Source::NodeEnv;
-        values.insert(name, Value { text, source });
+        if !values
+            .get(name)
+            .is_some_and(|value| value.source.is_for_one_role())
+        {
+            let default = default.map(|text| Value::new(text, Source::Implied("the registry")));
+            values.extend(
+                sources
+                    .get(Role::Registry, name)
+                    .or(default)
+                    .map(|value| (name.to_owned(), value)),
+            );
+        }
     }
+    values.extend(listed(sources));
     values
 }
 
 /// Returns the settings of a gateway whose nodes are configured by the same sources. A token for the whole chain protects the
 /// gateway too, or it would let everybody through to the nodes.
-pub fn of_gateway(catalogue: &Catalogue, sources: &Sources) -> Values {
+pub fn of_gateway(sources: &Sources) -> Values {
     const TOKEN: &str = "RPC_TOKEN_FILE";
     const READ_TOKEN: &str = "READ_TOKEN_FILE";
-    let mut values = sources.of(catalogue, Role::Gateway);
+    let mut values = sources.of(Role::Gateway);
     // Without it the gateway could not ask the registry for the nodes.
     if let Some(Value { text, .. }) = sources.in_table(Role::Registry, READ_TOKEN) {
-        let source = Source::Implied(READ_TOKEN);
-        let implied = Value { text, source };
+        let implied = Value::new(text, Source::Implied(READ_TOKEN));
         values.entry(READ_TOKEN.to_owned()).or_insert(implied);
     }
-    let Some(token) = of_nodes(catalogue, sources).remove(TOKEN) else {
+    let Some(token) = of_nodes(sources).remove(TOKEN) else {
         return values;
     };
     let has_own = ["GATEWAY_TOKEN_FILE", "GATEWAY_JWT_SECRET_FILE"]
@@ -163,23 +125,45 @@ pub fn of_gateway(catalogue: &Catalogue, sources: &Sources) -> Values {
         .any(|name| values.contains_key(*name));
     if !has_own && !token.source.is_for_one_role() {
         let (text, source) = (token.text.clone(), Source::Implied(TOKEN));
-        values.insert("GATEWAY_TOKEN_FILE".to_owned(), Value { text, source });
+        values.insert("GATEWAY_TOKEN_FILE".to_owned(), Value::new(text, source));
     }
     values.entry(TOKEN.to_owned()).or_insert(token);
     values
 }
 
 /// Returns the settings of a service that is started by itself. Its variables are its own, and its settings file the chain's.
-pub fn of_service(catalogue: &Catalogue, sources: &Sources, role: Role) -> Values {
-    match role {
-        Role::Gateway if !sources.is_variable("RPC_TOKEN_FILE") => of_gateway(catalogue, sources),
-        role => sources.of(catalogue, role),
+pub fn of_service(sources: &Sources, role: Role) -> Values {
+    let mut values = match role {
+        Role::Gateway if sources.is_in_compose || !sources.is_variable("RPC_TOKEN_FILE") => {
+            of_gateway(sources)
+        }
+        role => sources.of(role),
+    };
+    if sources.is_in_compose && role == Role::Node {
+        for (name, value) in of_nodes(sources) {
+            if values
+                .get(&name)
+                .is_none_or(|own| own.source != Source::Flag)
+            {
+                values.insert(name, value);
+            }
+        }
     }
+    // An empty variable in place of a default is mostly a slip in a template, which the setting's parser reports.
+    for (name, default) in sources.catalogue.of(role) {
+        if default.is_some() && sources.raw_variable(name).is_some() && !sources.is_in_compose {
+            values
+                .entry(name.to_owned())
+                .or_insert_with(|| Value::new("", Source::Variable));
+        }
+    }
+    values
 }
 
 /// The settings of each role of a chain.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
+    catalogue: Catalogue,
     values: BTreeMap<Role, Values>,
     /// What does not arrive.
     pub findings: Vec<Finding>,
@@ -187,19 +171,21 @@ pub struct Plan {
 
 impl Plan {
     /// Distributes the settings.
-    pub fn new(catalogue: &Catalogue, sources: &Sources, launcher: Launcher) -> Self {
+    pub fn new(sources: &Sources, launcher: Launcher) -> Self {
         let mut plan = Self {
+            catalogue: sources.catalogue.clone(),
             values: BTreeMap::from([
-                (Role::Registry, sources.of(catalogue, Role::Registry)),
-                (Role::Gateway, of_gateway(catalogue, sources)),
-                (Role::Node, of_nodes(catalogue, sources)),
-                (Role::Launcher, sources.of(catalogue, Role::Launcher)),
+                (Role::Registry, sources.of(Role::Registry)),
+                (Role::Gateway, of_gateway(sources)),
+                (Role::Node, of_nodes(sources)),
+                (Role::Launcher, sources.of(Role::Launcher)),
             ]),
-            findings: [sources.unknown_keys(catalogue), sources.misspelt(catalogue)].concat(),
+            findings: [sources.unknown_keys(), sources.misspelt()].concat(),
         };
-        plan.check_node_env(catalogue);
-        plan.drop_inapplicable(catalogue, sources, launcher);
+        plan.check_node_env();
+        plan.drop_inapplicable(sources, launcher);
         plan.check_combinations(launcher);
+        plan.check_paths(launcher);
         plan
     }
 
@@ -217,15 +203,17 @@ impl Plan {
     /// Returns the names of the security settings that were given and arrive.
     pub fn protection(&self) -> BTreeSet<&str> {
         let all = self.values.values().flatten();
-        all.filter(|(name, value)| is_security(name) && !matches!(value.source, Source::Implied(_)))
-            .map(|(name, _)| name.as_str())
-            .collect()
+        all.filter(|(name, value)| {
+            self.catalogue.is::<Security>(name) && !matches!(value.source, Source::Implied(_))
+        })
+        .map(|(name, _)| name.as_str())
+        .collect()
     }
 
     /// Changes the value of each setting that names a file.
     pub fn map_files(&mut self, change: impl Fn(&str) -> String) {
         let all = self.values.values_mut().flatten();
-        for (_, value) in all.filter(|(name, _)| is_input_file(name)) {
+        for (_, value) in all.filter(|(name, _)| self.catalogue.is::<Input>(name)) {
             value.text = change(&value.text);
         }
     }
@@ -237,7 +225,7 @@ impl Plan {
             .iter()
             .filter(|(name, value)| running(name).as_ref() != Some(&value.text));
         differing
-            .map(|(name, value)| finding(name, value, Problem::Running { role }))
+            .map(|(name, value)| finding(&self.catalogue, name, value, Problem::Running { role }))
             .collect()
     }
 
@@ -246,12 +234,13 @@ impl Plan {
         let found = self
             .of(role)
             .get(name)
-            .map(|value| finding(name, value, problem));
+            .map(|value| finding(&self.catalogue, name, value, problem));
         self.findings.extend(found);
     }
 
     /// Names the entries of `NODE_ENV` that no node reads. The others are among the nodes' settings.
-    fn check_node_env(&mut self, catalogue: &Catalogue) {
+    fn check_node_env(&mut self) {
+        let catalogue = &self.catalogue;
         let Some(list) = self
             .values
             .get_mut(&Role::Registry)
@@ -261,14 +250,18 @@ impl Plan {
         };
         let Some(entries) = node_env::parse(&list.text) else {
             let why = "it is not a list of KEY=VALUE, so it is taken for Node.js's variable";
-            self.findings
-                .push(finding("NODE_ENV", &list, Problem::NoEffect { why }));
+            self.findings.push(finding(
+                catalogue,
+                "NODE_ENV",
+                &list,
+                Problem::NoEffect { why },
+            ));
             return;
         };
         for (name, text) in entries {
             let roles = catalogue.roles(&name);
             let problem = match roles.contains(&Role::Node) {
-                true if PER_NODE.contains(&name.as_str()) => Problem::NoEffect {
+                true if is_per_node(catalogue, &name) => Problem::NoEffect {
                     why: SET_BY_REGISTRY,
                 },
                 true => continue,
@@ -278,23 +271,28 @@ impl Plan {
                 false => Problem::OtherRole { roles },
             };
             let source = Source::NodeEnv;
-            self.findings
-                .push(finding(&name, &Value { text, source }, problem));
+            self.findings.push(finding(
+                catalogue,
+                &name,
+                &Value::new(text, source),
+                problem,
+            ));
         }
     }
 
     /// Removes what the launcher cannot apply, and reports each value that then reaches no role.
-    fn drop_inapplicable(&mut self, catalogue: &Catalogue, sources: &Sources, launcher: Launcher) {
+    fn drop_inapplicable(&mut self, sources: &Sources, launcher: Launcher) {
+        let catalogue = &sources.catalogue;
         for (role, values) in self
             .values
             .iter_mut()
             .filter(|(role, _)| **role != Role::Node)
         {
-            values.retain(|name, _| launcher.obstacle(*role, name).is_none());
+            values.retain(|name, _| launcher.obstacle(catalogue, *role, name).is_none());
         }
         let mut reported = BTreeSet::new();
         for role in [Role::Registry, Role::Gateway, Role::Launcher, Role::Node] {
-            for (name, value) in sources.of(catalogue, role) {
+            for (name, value) in sources.of(role) {
                 let arrives = match value.source.is_for_one_role() {
                     true => self.of(role).contains_key(&name),
                     false => self
@@ -302,20 +300,49 @@ impl Plan {
                         .values()
                         .any(|values| values.contains_key(&name)),
                 };
-                let is_foreign =
-                    value.source == Source::Variable && OF_DOCKER_CLIENT.contains(&name.as_str());
+                let is_foreign = value.source == Source::Variable && catalogue.is::<Foreign>(&name);
                 if arrives || is_foreign || name == "NODE_ENV" || !reported.insert(name.clone()) {
                     continue;
                 }
                 let why = match role {
-                    Role::Node if PER_NODE.contains(&name.as_str()) => SET_BY_REGISTRY,
+                    Role::Node if is_per_node(catalogue, &name) => SET_BY_REGISTRY,
                     Role::Node => "to give it to all nodes, put it under [node] or into NODE_ENV",
-                    _ => launcher.obstacle(role, &name).unwrap_or_default(),
+                    _ => launcher
+                        .obstacle(catalogue, role, &name)
+                        .unwrap_or_default(),
                 };
                 self.findings
-                    .push(finding(&name, &value, Problem::NoEffect { why }));
+                    .push(finding(catalogue, &name, &value, Problem::NoEffect { why }));
             }
         }
+    }
+
+    /// Reports paths that are not expanded, and pipes. A launcher reads the genesis template itself, once.
+    fn check_paths(&mut self, launcher: Launcher) {
+        let mut found = BTreeMap::new();
+        for (role, name, value) in Role::SERVICES.into_iter().flat_map(|role| {
+            self.of(role)
+                .iter()
+                .map(move |(name, value)| (role, name, value))
+        }) {
+            if self.catalogue.has(Role::Launcher, name) {
+                continue;
+            }
+            found.extend(value.finding(name).map(|finding| (name.clone(), finding)));
+            if self.catalogue.is::<Input>(name) && is_pipe(value.text.as_ref()) {
+                let why = "is a pipe, which only one process can read, and none after a restart; save it to a file";
+                let is_fatal =
+                    role == Role::Node || launcher == Launcher::Compose || found.contains_key(name);
+                found.insert(
+                    name.clone(),
+                    Finding {
+                        is_fatal,
+                        ..finding(&self.catalogue, name, value, Problem::Partial { why })
+                    },
+                );
+            }
+        }
+        self.findings.extend(found.into_values());
     }
 
     /// Reports settings that arrive, and still do less than they say.
@@ -374,7 +401,7 @@ impl Plan {
 
     /// Returns the plan as variables of the Compose file, which has one value for each name. What cannot be expressed in them is
     /// added to the findings.
-    pub fn flatten(&mut self, catalogue: &Catalogue) -> BTreeMap<String, String> {
+    pub fn flatten(&mut self) -> BTreeMap<String, String> {
         let mut flat = BTreeMap::new();
         for role in [Role::Gateway, Role::Registry, Role::Launcher] {
             let given = self
@@ -387,10 +414,10 @@ impl Plan {
         for (name, value) in self.of(Role::Node) {
             // Compose mounts only the files that its own variables name.
             let is_listed = value.source == Source::NodeEnv
-                || (value.source.is_for_one_role() && !is_input_file(name));
+                || (value.source.is_for_one_role() && !self.catalogue.is::<Input>(name));
             if is_listed {
                 listed.push((name.as_str(), value.text.as_str()));
-            } else if nodes_inherit(name) {
+            } else if nodes_inherit(&self.catalogue, name) {
                 flat.entry(name.clone())
                     .or_insert_with(|| value.text.clone());
             }
@@ -398,8 +425,11 @@ impl Plan {
         if !listed.is_empty() {
             flat.insert("NODE_ENV".to_owned(), node_env::join(listed));
         }
-        let sources = Sources::new(flat.iter().map(|(name, text)| (name.into(), text.into())));
-        let arrived = Self::new(catalogue, &sources, Launcher::Compose);
+        let sources = Sources::new(
+            self.catalogue.clone(),
+            flat.iter().map(|(name, text)| (name.into(), text.into())),
+        );
+        let arrived = Self::new(&sources, Launcher::Compose);
         for role in Role::SERVICES {
             let lost = self.unapplied(role, |name| arrived.text(role, name).map(str::to_owned));
             let why =
@@ -415,7 +445,7 @@ impl Plan {
 
 const SET_BY_REGISTRY: &str = "the registry sets it for each node";
 
-fn finding(name: &str, value: &Value, problem: Problem) -> Finding {
+fn finding(catalogue: &Catalogue, name: &str, value: &Value, problem: Problem) -> Finding {
     let like = match &problem {
         Problem::Unknown {
             nearest: Some(nearest),
@@ -425,7 +455,7 @@ fn finding(name: &str, value: &Value, problem: Problem) -> Finding {
     Finding {
         name: name.to_owned(),
         source: value.source.clone(),
-        is_fatal: is_security(like) && !matches!(problem, Problem::Partial { .. }),
+        is_fatal: catalogue.is::<Security>(like) && !matches!(problem, Problem::Partial { .. }),
         problem,
     }
 }

@@ -1,5 +1,4 @@
-//! Where values come from. A variable outranks an env file, which outranks the settings file; a role's table in that outranks
-//! its top level.
+//! Precedence. A flag outranks a variable, then come an env file, a role's table in the settings file, and its top level.
 
 use std::{
     collections::BTreeMap,
@@ -9,9 +8,11 @@ use std::{
 };
 
 use crate::{
-    catalogue::{Catalogue, Role, is_input_file, is_security},
+    catalogue::{Catalogue, Role},
     file::SettingsFile,
     finding::{Finding, Problem},
+    marks::{Input, Security},
+    path::{self, PathProblem},
 };
 
 /// Least similarity at which a setting is suggested for an unknown key.
@@ -22,6 +23,8 @@ const MISSPELT: f64 = 0.86;
 /// Where a value was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
+    /// A flag.
+    Flag,
     /// An environment variable.
     Variable,
     /// An entry of `NODE_ENV`.
@@ -47,6 +50,7 @@ impl Source {
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Flag => f.write_str("flag"),
             Self::Variable => f.write_str("variable"),
             Self::NodeEnv => f.write_str("NODE_ENV"),
             Self::File { path, table: None } => path.display().fmt(f),
@@ -66,27 +70,63 @@ pub struct Value {
     pub text: String,
     /// Where it was given.
     pub source: Source,
+    /// Why it is not expanded, if it is such a path.
+    problem: Option<PathProblem>,
+}
+
+impl Value {
+    /// Returns a value that needs no expansion.
+    pub fn new(text: impl Into<String>, source: Source) -> Self {
+        Self {
+            text: text.into(),
+            source,
+            problem: None,
+        }
+    }
+
+    /// Returns the finding of a path that is not expanded.
+    pub fn finding(&self, name: &str) -> Option<Finding> {
+        Some(Finding::of_path(
+            name,
+            self.source.clone(),
+            self.problem.clone()?,
+        ))
+    }
 }
 
 /// Values by the name of their variable.
 pub type Values = BTreeMap<String, Value>;
 
-/// Everything that a process was given besides flags.
+/// Everything that a process was given.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
+    /// Which settings exist.
+    pub catalogue: Catalogue,
+    flags: BTreeMap<String, OsString>,
     variables: BTreeMap<String, String>,
+    /// The variables as they arrived.
+    raw: BTreeMap<OsString, OsString>,
     /// Holds variables: a systemd unit's `EnvironmentFile`, or Compose's `.env`.
     pub env_file: Option<SettingsFile>,
     /// The file of `--config`.
     pub config: Option<SettingsFile>,
+    /// Whether that file was not named, but remembered by a home.
+    pub is_remembered: bool,
+    /// Whether this is a service of the Compose file, which gives all roles the same variables, and passes on empty ones.
+    pub is_in_compose: bool,
 }
 
 impl Sources {
     /// Takes the variables of a process, without what `env $(cat FILE)` and `docker --env-file` leave of a file: a byte order
     /// mark, carriage returns and quotes. An empty variable counts as unset.
-    pub fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Self {
-        let clean = |(name, value): (OsString, OsString)| {
-            let value = value.to_str()?.trim_end_matches('\r');
+    pub fn new(
+        catalogue: Catalogue,
+        variables: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Self {
+        let raw: BTreeMap<OsString, OsString> = variables.into_iter().collect();
+        let clean = |(name, value): (&OsString, &OsString)| {
+            let value = value.to_string_lossy();
+            let value = value.trim_end_matches('\r');
             let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
             let value = inside('"').or_else(|| inside('\'')).unwrap_or(value);
             let name = name.to_str()?.trim_start_matches('\u{feff}');
@@ -98,9 +138,35 @@ impl Sources {
             (!value.is_empty()).then(|| (name, value.to_owned()))
         };
         Self {
-            variables: variables.into_iter().filter_map(clean).collect(),
+            catalogue,
+            variables: raw.iter().filter_map(clean).collect(),
+            raw,
             ..Self::default()
         }
+    }
+
+    /// Adds flags, by the names of their variables.
+    #[must_use]
+    pub fn with_flags(self, flags: BTreeMap<String, OsString>) -> Self {
+        Self { flags, ..self }
+    }
+
+    pub(crate) fn raw_variable(&self, name: &str) -> Option<&OsString> {
+        self.raw.get(std::ffi::OsStr::new(name))
+    }
+
+    /// Returns the bytes of the flag or variable that `text` came from: a path need not be UTF-8.
+    pub fn original(&self, name: &str, text: &str) -> OsString {
+        let given = self.flags.get(name).or_else(|| self.raw_variable(name));
+        given
+            .filter(|bytes| bytes.to_string_lossy() == text)
+            .cloned()
+            .unwrap_or_else(|| text.into())
+    }
+
+    /// Expands a path from a flag or a variable.
+    pub fn expand(&self, text: &str) -> (String, Option<PathProblem>) {
+        path::resolve(text, None, &|name| self.variables.get(name).cloned())
     }
 
     /// Returns a variable.
@@ -108,14 +174,14 @@ impl Sources {
         self.variables.get(name).map(String::as_str)
     }
 
-    /// Whether a setting is among the variables, or in the env file.
+    /// Whether a setting is among the flags or variables, or in the env file.
     pub(crate) fn is_variable(&self, name: &str) -> bool {
-        self.loose().contains_key(name)
+        self.flags.contains_key(name) || self.loose().contains_key(name)
     }
 
-    /// Sets a variable, for a flag that outranks it.
+    /// Sets a value as a flag would.
     pub fn set(&mut self, name: &str, value: String) {
-        self.variables.insert(name.to_owned(), value);
+        self.flags.insert(name.to_owned(), value.into());
     }
 
     /// Points each variable that names a file at its copy in a directory, where there is one.
@@ -123,7 +189,7 @@ impl Sources {
         for (name, value) in self
             .variables
             .iter_mut()
-            .filter(|(name, _)| is_input_file(name))
+            .filter(|(name, _)| self.catalogue.is::<Input>(name))
         {
             let copy = directory.join(name.to_lowercase());
             if copy.is_file() {
@@ -134,41 +200,82 @@ impl Sources {
 
     /// Returns the value of a setting for a role.
     pub fn get(&self, role: Role, name: &str) -> Option<Value> {
-        if let Some(text) = self.variable(name) {
-            let (text, source) = (text.to_owned(), Source::Variable);
-            return Some(Value { text, source });
+        let flag = self
+            .flags
+            .get(name)
+            .map(|text| self.value(name, &text.to_string_lossy(), Source::Flag));
+        flag.or_else(|| Some(self.value(name, self.variable(name)?, Source::Variable)))
+            .or_else(|| self.in_file(self.env_file.as_ref()?, None, name))
+            .or_else(|| self.in_table(role, name))
+            .or_else(|| self.in_file(self.config.as_ref()?, None, name))
+    }
+
+    /// Returns a value that stands in no file.
+    pub(crate) fn value(&self, name: &str, text: &str, source: Source) -> Value {
+        if !self.catalogue.is_path(name) {
+            return Value::new(text, source);
         }
-        let from_env_file = from_file(self.env_file.as_ref(), None, name);
-        let from_table = from_env_file.or_else(|| self.in_table(role, name));
-        from_table.or_else(|| from_file(self.config.as_ref(), None, name))
+        let (text, problem) = self.expand(text);
+        Value {
+            text,
+            source,
+            problem,
+        }
+    }
+
+    /// Returns a value in a file. Relative paths start at its directory.
+    fn in_file(&self, file: &SettingsFile, table: Option<Role>, name: &str) -> Option<Value> {
+        let (text, path) = (file.get(table, name)?, file.path.clone());
+        let source = Source::File { path, table };
+        if !self.catalogue.is_path(name) {
+            return Some(Value::new(text, source));
+        }
+        let variable = |name: &str| {
+            let in_file = || {
+                Some(self.expand(file.get(None, name)?)).filter(|(_, problem)| problem.is_none())
+            };
+            self.variables
+                .get(name)
+                .cloned()
+                .or_else(|| Some(in_file()?.0))
+        };
+        let (text, problem) = path::resolve(text, file.path.parent(), &variable);
+        Some(Value {
+            text,
+            source,
+            problem,
+        })
     }
 
     /// Returns the value in a role's own table.
-    pub(crate) fn in_table(&self, role: Role, name: &str) -> Option<Value> {
-        let of = |role| from_file(self.config.as_ref(), Some(role), name);
+    pub fn in_table(&self, role: Role, name: &str) -> Option<Value> {
+        let of = |role| self.in_file(self.config.as_ref()?, Some(role), name);
         match role {
-            // It has no table, and shares settings such as the genesis and the gateway's port with these two.
-            Role::Launcher => of(Role::Gateway).or_else(|| of(Role::Registry)),
+            // They have no table, and share settings such as the genesis and the gateway's port with these two.
+            Role::Launcher | Role::Client => of(Role::Gateway).or_else(|| of(Role::Registry)),
             role => of(role),
         }
     }
 
     /// Returns the values that were given for a role.
-    pub fn of(&self, catalogue: &Catalogue, role: Role) -> Values {
+    pub fn of(&self, role: Role) -> Values {
         let given = |(name, _): (&str, _)| Some((name.to_owned(), self.get(role, name)?));
-        catalogue.of(role).filter_map(given).collect()
+        self.catalogue.of(role).filter_map(given).collect()
     }
 
-    /// Returns the keys of the settings file that no role has, or not the role of their table.
-    pub fn unknown_keys(&self, catalogue: &Catalogue) -> Vec<Finding> {
+    /// Returns the keys of the settings file that no role has, or not the role of their table, and empty security settings.
+    pub fn unknown_keys(&self) -> Vec<Finding> {
         let Some(file) = &self.config else {
             return Vec::new();
         };
         let findings = file.entries.iter().filter_map(|entry| {
-            let roles = catalogue.roles(&entry.name);
+            let roles = self.catalogue.roles(&entry.name);
             let problem = match entry.table {
-                _ if roles.is_empty() => unknown(catalogue, &entry.name),
+                _ if roles.is_empty() => unknown(&self.catalogue, &entry.name),
                 Some(role) if !roles.contains(&role) => Problem::OtherRole { roles },
+                _ if self.catalogue.is::<Security>(&entry.name) => Problem::Empty {
+                    line: entry.empty_at?,
+                },
                 _ => return None,
             };
             let (path, table) = (file.path.clone(), entry.table);
@@ -199,16 +306,16 @@ impl Sources {
     }
 
     /// Returns the variables whose names are almost those of settings.
-    pub fn misspelt(&self, catalogue: &Catalogue) -> Vec<Finding> {
+    pub fn misspelt(&self) -> Vec<Finding> {
         let findings = self.loose().into_iter().filter_map(|(name, source)| {
             // Proxies have look-alikes, and Kubernetes adds a variable for each service.
             let is_foreign = name.ends_with("_PROXY")
                 || name.contains("_SERVICE_")
                 || name.starts_with("AXOLOTL_");
-            if is_foreign || !catalogue.roles(name).is_empty() {
+            if is_foreign || !self.catalogue.roles(name).is_empty() {
                 return None;
             }
-            let nearest = catalogue.nearest(name, MISSPELT)?;
+            let nearest = self.catalogue.nearest(name, MISSPELT)?;
             Some(Finding {
                 name: name.to_owned(),
                 source,
@@ -223,12 +330,12 @@ impl Sources {
 
     /// Returns the settings among the variables of one service that only other roles have. A shell's variables are shared by
     /// what it starts, so only those in the service's own env file can stop its start.
-    pub fn strays(&self, catalogue: &Catalogue, is_used: impl Fn(&str) -> bool) -> Vec<Finding> {
+    pub fn strays(&self, is_used: impl Fn(&str) -> bool) -> Vec<Finding> {
         let findings = self.loose().into_iter().filter_map(|(name, source)| {
-            let mut roles = catalogue.roles(name);
-            roles.retain(|role| *role != Role::Launcher);
-            let is_fatal = is_security(name) && source != Source::Variable;
-            let is_worth_a_line = is_security(name) || source != Source::Variable;
+            let mut roles = self.catalogue.roles(name);
+            roles.retain(|role| Role::SERVICES.contains(role));
+            let is_fatal = self.catalogue.is::<Security>(name) && source != Source::Variable;
+            let is_worth_a_line = self.catalogue.is::<Security>(name) || source != Source::Variable;
             (is_worth_a_line && !roles.is_empty() && !is_used(name)).then(|| Finding {
                 name: name.to_owned(),
                 source,
@@ -240,36 +347,8 @@ impl Sources {
     }
 }
 
-fn from_file(file: Option<&SettingsFile>, table: Option<Role>, name: &str) -> Option<Value> {
-    let (text, path) = (file?.get(table, name)?.to_owned(), file?.path.clone());
-    let source = Source::File { path, table };
-    Some(Value { text, source })
-}
-
 /// Returns the problem of a name that no setting has.
 pub(crate) fn unknown(catalogue: &Catalogue, name: &str) -> Problem {
     let nearest = catalogue.nearest(name, SIMILAR).map(str::to_owned);
     Problem::Unknown { nearest }
-}
-
-/// Makes `value` stand in for the variable of each argument of a command, where it returns one; a flag still outranks it.
-/// `Some(None)` unsets the variable.
-pub fn apply(
-    command: clap::Command,
-    value: &dyn Fn(&str) -> Option<Option<String>>,
-) -> clap::Command {
-    let with_value =
-        |argument: clap::Arg| match argument.get_env().and_then(|name| value(name.to_str()?)) {
-            // clap wants static text, and a process applies its settings a few times at most.
-            Some(Some(text)) => argument
-                .env(None)
-                .default_value(&*text.leak())
-                .hide_default_value(true)
-                .required(false),
-            Some(None) => argument.env(None),
-            None => argument,
-        };
-    command
-        .mut_args(with_value)
-        .mut_subcommands(|inner| apply(inner, value))
 }

@@ -37,8 +37,8 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("read_token");
     let client = Client::with(&[], |args| {
-        args.registry_url = Some(format!("http://{registry}"));
-        args.read_token_file = Some(file.clone().into());
+        args.registry = format!("http://{registry}").parse().ok();
+        args.read_token_file = Some(file.clone());
     })
     .await;
     std::fs::write(file, "for-readers\n").unwrap();
@@ -59,11 +59,11 @@ async fn nodes_are_found_behind_replicas_that_hang_or_are_unavailable() {
         Router::new().route("/status", get(async move || Json(status))),
     ];
     let urls = replicas.map(|routes| format!("http://{}", serve(routes).0));
-    let client = Client::with(&[], |args| args.registry_url = Some(urls.join(","))).await;
+    let client = Client::with(&[], |args| args.registry = urls.join(",").parse().ok()).await;
     until("a node is found", || client.gateway.relay.nodes.count() > 0).await;
     assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
 
-    let mistyped = Line::try_parse_from(["gateway", "--registry-url", "http://a:1,b:1"]);
+    let mistyped = GatewayArgs::from_flags(&["--registry-url", "http://a:1,b:1"]);
     assert!(mistyped.is_err());
 }
 

@@ -8,6 +8,7 @@ use axolotl_chain::{Chain, TrustedBlock};
 use axolotl_common::{Hash, NodeId, PublicKey, genesis::GenesisDocument, limits::check_time};
 use axolotl_engine::sync::SyncMode;
 use axolotl_ledger::ChainSpec;
+use axolotl_settings::Faults;
 use axolotl_storage::{
     DataDir,
     files::remove_if_there,
@@ -21,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     admin::Readiness,
-    config::{Config, ConfigError, ValueFault, checks},
+    config::{Config, checks},
     registry_link::{Backoff, DownloadError, RegistryLink},
 };
 
@@ -182,7 +183,7 @@ fn read_in_background(
 async fn from_file(config: &Config, data: &DataDir, path: &Path) -> anyhow::Result<GenesisHead> {
     let fault = |why: &dyn std::fmt::Display| {
         let path = path.display().to_string();
-        ConfigError(vec![ValueFault::unreadable(why).of("GENESIS_FILE", &path)])
+        Faults::one(format!("GENESIS_FILE={path}: {why}"))
     };
     let (head, is_new) = match data.genesis_taken_from(path)? {
         Some(head) => (head, false),
@@ -209,11 +210,12 @@ fn check_pinned(
     source: &str,
     document: &GenesisDocument,
     remedy: &'static str,
-) -> Result<(), ConfigError> {
+) -> Result<(), Faults> {
     let Some(hash) = config.genesis_hash else {
         return Ok(());
     };
-    checks::pinned(source, document.hash(), hash, remedy).map_err(|fault| ConfigError(vec![fault]))
+    checks::pinned(document.hash(), hash, remedy)
+        .map_err(|why| Faults::one(format!("{source}: {why}")))
 }
 
 /// Warns of settings of a genesis that its owner may not want: accounts whose private keys are public,

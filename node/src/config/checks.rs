@@ -1,85 +1,55 @@
-//! Checks of single settings beyond their type. Each error names the setting, the value, and what
-//! is expected.
+//! Parsers and checks of single settings.
 
 use std::{
-    ffi::OsStr,
     fmt,
     fs::{self, File},
     io::{ErrorKind, Read},
-    net::{Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     path::Path,
-    str::FromStr,
 };
 
+use anyhow::{anyhow, bail, ensure};
 use axolotl_common::{Hash, PublicKey, genesis::GenesisDocument};
-use axolotl_service::{password, registry_urls, user_file};
-use axolotl_storage::{DataDir, genesis_file::MAX_DOCUMENT_BYTES};
-
-use super::{SettingFault, ValueFault};
+use axolotl_service::{registry_urls::RegistryUrls, user_file};
+use axolotl_storage::genesis_file::MAX_DOCUMENT_BYTES;
 
 /// Largest genesis document that is read when the settings are checked, bytes: parsed, it takes ten times as much memory.
 /// Larger ones are read as a stream, when the node starts.
 const MAX_CHECKED_BYTES: u64 = 4 << 20;
 
-/// Checks each URL of a comma-separated list.
-pub(super) fn registry_url(list: &str) -> Result<(), SettingFault> {
-    match registry_urls::split(list).next() {
-        Some(_) => registry_urls::split(list).try_for_each(origin),
-        None => origin(list),
+/// Parses the URLs of a registry. A path is a prefix that a proxy removes.
+pub(super) fn registry_url(list: &str) -> anyhow::Result<String> {
+    let urls: RegistryUrls = list.parse()?;
+    for url in urls.all() {
+        ensure!(
+            !url.contains(['?', '#', '@']),
+            "expected a URL without a query or a user name"
+        );
     }
+    Ok(urls.to_string())
 }
 
-/// Checks for `http://host:port` or `https://host:port`, with nothing after it.
-fn origin(url: &str) -> Result<(), SettingFault> {
-    let fault = |why: &dyn fmt::Display| {
-        let expected = "http://host:port or https://host:port";
-        Err(ValueFault::wrong(why, expected).of("REGISTRY_URL", url))
-    };
-    match reqwest::Url::parse(url) {
-        Err(error) => fault(&error),
-        Ok(_) if !url.contains("://") => fault(&"it does not begin with http://"),
-        Ok(parsed) if !["http", "https"].contains(&parsed.scheme()) => {
-            fault(&"it is not an HTTP URL")
-        }
-        Ok(parsed) if parsed.host_str().is_none() => fault(&"no host"),
-        Ok(parsed) if parsed.path() != "/" || url.contains(['?', '#']) => fault(&"it has a path"),
-        Ok(parsed) if !parsed.username().is_empty() => fault(&"it has a user name"),
-        Ok(_) => Ok(()),
-    }
+pub(super) fn host(host: &str) -> anyhow::Result<String> {
+    let has_port = host.contains(':') && host.parse::<IpAddr>().is_err();
+    ensure!(
+        host.len() <= 253 && !host.contains(['/', ' ']) && !has_port,
+        "expected a host name or an address, without a port (PORT sets that)"
+    );
+    Ok(host.to_owned())
 }
 
-/// Reads the token or other secret in the file that a setting names.
-pub(super) fn read_secret<T>(name: &'static str, file: &Path) -> Result<T, SettingFault>
-where
-    T: FromStr,
-    T::Err: fmt::Display,
-{
-    let fault =
-        |why: &dyn fmt::Display| ValueFault::unreadable(why).of(name, &file.display().to_string());
-    let text = user_file::read(file).map_err(|error| fault(&error))?;
-    text.parse::<T>().map_err(|error| fault(&error))
-}
-
-/// Checks that a file holds the password of the node's key.
-pub(super) fn key_password(file: &Path) -> Result<(), SettingFault> {
-    password::check(file).map_err(|error| {
-        ValueFault::unreadable(&error.fault).of("KEY_PASSWORD_FILE", &file.display().to_string())
+pub(super) fn peer_id(id: &str) -> anyhow::Result<PublicKey> {
+    PublicKey::from_peer_id(id).map_err(|why| {
+        anyhow!("{why}; expected a peer id (12D3KooW…), as `axolotl keys show` prints it")
     })
 }
 
-/// Checks that the data directory holds a genesis, for a node without another source of one.
-pub(super) fn kept_genesis(data_dir: &OsStr) -> Result<(), SettingFault> {
-    match DataDir::has_genesis_in(Path::new(data_dir)) {
-        true => Ok(()),
-        false => Err(SettingFault::NoGenesis),
-    }
-}
-
 /// A peer to dial: host, TCP port and peer id.
-pub(super) fn peer_address(address: &str) -> Result<(), SettingFault> {
+pub(super) fn peer_address(address: &str) -> anyhow::Result<String> {
     let fault = |why: &dyn fmt::Display| {
-        let expected = "/ip4/…/tcp/…/p2p/… or /dns4/…/tcp/…/p2p/…";
-        Err(ValueFault::wrong(why, expected).of("BOOTSTRAP_PEERS", address))
+        Err(anyhow!(
+            "{why}; expected /ip4/…/tcp/…/p2p/… or /dns4/…/tcp/…/p2p/…"
+        ))
     };
     let parts: Vec<&str> = address.split('/').collect();
     let ["", kind, host, "tcp", port, "p2p", peer_id] = parts[..] else {
@@ -98,28 +68,18 @@ pub(super) fn peer_address(address: &str) -> Result<(), SettingFault> {
         return fault(&format!("{port:?} is not a valid port"));
     }
     match PublicKey::from_peer_id(peer_id) {
-        Ok(_) => Ok(()),
+        Ok(_) => Ok(address.to_owned()),
         Err(error) => fault(&error),
     }
 }
 
-/// Checks that the genesis found in `place` is the one that GENESIS_HASH names; `remedy` says what else
-/// may be wrong.
-pub(crate) fn pinned(
-    place: &str,
-    found: Hash,
-    pinned: Hash,
-    remedy: &'static str,
-) -> Result<(), SettingFault> {
-    if found == pinned {
-        return Ok(());
-    }
-    Err(SettingFault::OtherGenesis {
-        place: place.to_owned(),
-        found,
-        pinned,
-        remedy,
-    })
+/// Checks that a genesis is the one that GENESIS_HASH names; `remedy` says what else may be wrong.
+pub(crate) fn pinned(found: Hash, pinned: Hash, remedy: &str) -> anyhow::Result<()> {
+    ensure!(
+        found == pinned,
+        "its genesis has the hash {found}, and GENESIS_HASH={pinned}; {remedy}, or correct GENESIS_HASH"
+    );
+    Ok(())
 }
 
 /// Advice for a GENESIS_FILE of another chain.
@@ -129,51 +89,40 @@ pub(crate) const OTHER_DIRECTORY: &str = "choose another data directory";
 
 /// Checks that the genesis in a data directory, if there is one, is the pinned one. An unreadable
 /// genesis is reported when the directory is opened.
-pub(super) fn kept_genesis_is(data_dir: &OsStr, hash: Hash) -> Result<(), SettingFault> {
+pub(super) fn kept_genesis_is(data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
     let mut text = Vec::new();
-    let path = Path::new(data_dir).join("genesis.json");
+    let path = data_dir.join("genesis.json");
     let read =
         File::open(path).and_then(|file| file.take(MAX_CHECKED_BYTES).read_to_end(&mut text));
     match read.map(|_| GenesisDocument::parse(&text)) {
-        Ok(Ok(kept)) => {
-            let source = format!("DATA_DIR={}", Path::new(data_dir).display());
-            pinned(&source, kept.hash(), hash, OTHER_DIRECTORY)
-        }
+        Ok(Ok(kept)) => pinned(kept.hash(), hash, OTHER_DIRECTORY),
         Ok(Err(_)) | Err(_) => Ok(()),
     }
 }
 
 /// Checks that a file is a genesis document with the pinned hash. Its accounts and fees are checked when
 /// the chain is opened.
-pub(super) fn genesis_file(path: &Path, hash: Option<Hash>) -> Result<(), SettingFault> {
-    let file = path.display().to_string();
-    let fault = |why: ValueFault| Err(why.of("GENESIS_FILE", &file));
-    match fs::metadata(path) {
+pub(super) fn genesis_file(path: &Path, hash: Option<Hash>) -> anyhow::Result<()> {
+    let found = match fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let detail = format!("{error}; `axolotl genesis make` writes one");
-            return fault(ValueFault::Unreadable { detail });
+            bail!("{error}; `axolotl genesis make` writes one")
         }
-        Err(error) => return fault(ValueFault::unreadable(&error)),
-        Ok(found) if !found.is_file() => return fault(ValueFault::Expected("a file")),
-        Ok(found) if found.len() > MAX_DOCUMENT_BYTES => {
-            return fault(ValueFault::TooLong {
-                size: found.len(),
-                max: MAX_DOCUMENT_BYTES,
-            });
-        }
-        Ok(found) if found.len() > MAX_CHECKED_BYTES => return Ok(()),
-        Ok(_) => {}
+        found => found?,
+    };
+    ensure!(
+        found.is_file(),
+        "expected a file, not a directory or a pipe"
+    );
+    ensure!(
+        found.len() <= MAX_DOCUMENT_BYTES,
+        "{} bytes, at most {MAX_DOCUMENT_BYTES}",
+        found.len()
+    );
+    if found.len() > MAX_CHECKED_BYTES {
+        return Ok(());
     }
-    match user_file::read(path) {
-        Err(error) => fault(ValueFault::unreadable(&error)),
-        Ok(text) => match GenesisDocument::parse(text.as_bytes()) {
-            Err(error) => fault(ValueFault::unreadable(&error)),
-            Ok(document) => hash.map_or(Ok(()), |hash| {
-                let place = format!("GENESIS_FILE={file}");
-                pinned(&place, document.hash(), hash, OTHER_FILE)
-            }),
-        },
-    }
+    let document = GenesisDocument::parse(user_file::read(path)?.as_bytes())?;
+    hash.map_or(Ok(()), |hash| pinned(document.hash(), hash, OTHER_FILE))
 }
 
 #[cfg(test)]
@@ -182,7 +131,7 @@ mod tests {
 
     use super::*;
 
-    fn refused(checked: Result<(), SettingFault>, why: &str) {
+    fn refused(checked: anyhow::Result<impl fmt::Debug>, why: &str) {
         let fault = checked.unwrap_err().to_string();
         assert!(fault.contains(why), "{fault} does not say {why:?}");
     }
@@ -194,21 +143,21 @@ mod tests {
             "http://127.0.0.1:1/",
             "http://[::1]:9",
             "https://registry:9443",
+            "https://proxy/registry",
             "https://a:9443, https://b:9443/",
         ] {
-            assert_eq!(registry_url(url), Ok(()), "{url}");
+            assert!(registry_url(url).is_ok(), "{url}");
         }
         for (url, why) in [
-            ("registry:9090", "does not begin with http://"),
-            ("https://a:9443,b:9443", "REGISTRY_URL=b:9443"),
-            (",", "relative URL"),
-            ("registry", "relative URL"),
-            ("ftp://registry:9090", "not an HTTP URL"),
-            ("http://", "empty host"),
-            ("http://registry:9090/api", "path"),
-            ("http://registry:9090/?a=b", "path"),
+            ("registry:9090", "expected http://"),
+            ("https://a:9443,b:9443", "b:9443"),
+            (",", "expected http://"),
+            ("registry", "expected http://"),
+            ("ftp://registry:9090", "expected http://"),
+            ("http://", "expected http://"),
+            ("http://registry:9090/?a=b", "query"),
             ("http://me@registry:9090", "user name"),
-            ("http://registry:99999", "invalid port"),
+            ("http://registry:99999", "expected http://"),
         ] {
             refused(registry_url(url), why);
         }
@@ -219,7 +168,7 @@ mod tests {
         let id = KeyPair::from_seed(&[1; 32]).public().peer_id();
         for host in ["ip4/10.0.0.1", "ip6/::1", "dns4/node1", "dns/node1.example"] {
             let address = format!("/{host}/tcp/50051/p2p/{id}");
-            assert_eq!(peer_address(&address), Ok(()));
+            assert_eq!(peer_address(&address).unwrap(), address);
         }
         for (address, why) in [
             ("node1".to_owned(), "these parts"),
@@ -235,7 +184,7 @@ mod tests {
             ),
             (format!("/ip4/10.0.0.1/tcp/0/p2p/{id}"), "not a valid port"),
             (format!("/unix/x/tcp/1/p2p/{id}"), "/unix/ is not spoken"),
-            ("/ip4/10.0.0.1/tcp/1/p2p/12D3".to_owned(), "BOOTSTRAP_PEERS"),
+            ("/ip4/10.0.0.1/tcp/1/p2p/12D3".to_owned(), "expected /ip4"),
         ] {
             refused(peer_address(&address), why);
         }

@@ -6,8 +6,6 @@ use axolotl_chain::{MIN_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
 use axolotl_service::user_file;
 use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 
-/// Smallest `DATA_BUDGET`: less is most likely a number without its unit.
-const MIN_BUDGET_BYTES: u64 = 16 << 20;
 /// Blocks are pruned in whole segments, so a budget spans at least this many.
 const SEGMENTS_PER_BUDGET: u64 = 16;
 /// Default of `STATE_HISTORY`.
@@ -55,17 +53,11 @@ pub enum Retention {
 }
 
 impl Retention {
-    pub(super) fn of(
-        blocks: BlocksKept,
-        budget: Option<BytesKept>,
-        state: Option<StateHistory>,
-    ) -> Self {
+    pub(super) fn of(blocks: BlocksKept, budget: Option<u64>, state: Option<StateHistory>) -> Self {
         match (blocks.0, budget) {
             (Some(blocks), _) => Self::Blocks(blocks),
             // The successor of an archive node replays its blocks.
-            (None, Some(BytesKept(bytes))) if state != Some(StateHistory::All) => {
-                Self::Bytes(bytes)
-            }
+            (None, Some(bytes)) if state != Some(StateHistory::All) => Self::Bytes(bytes),
             (None, _) => Self::All,
         }
     }
@@ -80,20 +72,6 @@ impl Retention {
     }
 }
 
-/// The value of `DATA_BUDGET`, bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BytesKept(u64);
-
-impl FromStr for BytesKept {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let size = user_file::value::size(text).filter(|size| *size >= MIN_BUDGET_BYTES);
-        size.map(Self)
-            .ok_or("expected a size such as 512m or 100g, 16 MiB at least")
-    }
-}
-
 /// The value of `STATE_HISTORY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StateKept(pub(super) StateHistory);
@@ -102,7 +80,7 @@ impl FromStr for StateKept {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "all" {
+        if text.eq_ignore_ascii_case("all") {
             return Ok(Self(StateHistory::All));
         }
         if let Ok(blocks) = text.parse() {
@@ -126,7 +104,7 @@ impl FromStr for BlocksKept {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.parse() {
-            _ if text == "all" => Ok(Self(None)),
+            _ if text.eq_ignore_ascii_case("all") => Ok(Self(None)),
             Ok(MIN_BLOCKS..) => Ok(Self(text.parse().ok())),
             Ok(_) => Err("expected 1000 blocks at least"),
             Err(_) => Err("expected a number of blocks, or all"),

@@ -1,34 +1,14 @@
 //! The memory that a node plans for.
 
-use std::{fs, path::Path, str::FromStr};
-
-use axolotl_service::user_file;
+use std::{fs, path::Path};
 
 /// The budget without a setting or a limit: that of a container in the Compose file.
 const DEFAULT_BYTES: u64 = 512 << 20;
-/// Less is most likely a number without its unit.
-const MIN_BYTES: u64 = 64 << 20;
 
-/// The value of `MEMORY_BUDGET`, bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct MemoryBudget(pub(super) u64);
-
-impl FromStr for MemoryBudget {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let size = user_file::value::size(text).filter(|size| *size >= MIN_BYTES);
-        size.map(Self)
-            .ok_or("expected a size such as 512m or 4g, 64 MiB at least")
-    }
-}
-
-impl MemoryBudget {
-    /// Returns the memory limit of this process's container or service, or the default.
-    pub(super) fn of_this_process() -> Self {
-        let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        Self(cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(DEFAULT_BYTES))
-    }
+/// Returns the memory limit of this process's container or service, or the default.
+pub(super) fn default_budget() -> u64 {
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(DEFAULT_BYTES)
 }
 
 /// Returns the lowest limit of a process's control groups and their ancestors, in version 1 or 2 (cgroups(7)). A container may
@@ -58,12 +38,6 @@ fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_budget_is_a_size_with_its_unit() {
-        assert_eq!("2 GiB".parse(), Ok(MemoryBudget(2 << 30)));
-        assert!("512".parse::<MemoryBudget>().is_err());
-    }
 
     #[test]
     fn the_lowest_limit_of_a_group_and_its_ancestors_counts() {

@@ -1,18 +1,9 @@
 //! Settings are read from flags, and every fault is reported.
 
-use clap::Parser;
-
 use super::*;
 
-#[derive(Debug, Parser)]
-struct Node {
-    #[command(flatten)]
-    node: NodeArgs,
-}
-
-fn read(args: &[&str]) -> Result<Config, ConfigError> {
-    let line = std::iter::once("axolotl").chain(args.iter().copied());
-    Node::try_parse_from(line).unwrap().node.into_config()
+fn read(args: &[&str]) -> Result<Config, Faults> {
+    NodeArgs::from_flags(args)
 }
 
 #[test]
@@ -36,8 +27,11 @@ fn defaults_need_only_a_name_or_a_registry() {
     let observer = ["--registry-url=http://registry:9090", "--role=observer"];
     assert!(read(&observer).unwrap().lookups.address_index(false));
     let error = read(&["--data-dir", "/nowhere"]).unwrap_err();
-    assert_eq!(error.0.len(), 2, "{error}");
-    assert_eq!(error.0, [SettingFault::NoLabel, SettingFault::NoGenesis]);
+    assert_eq!(error.lines.len(), 2, "{error}");
+    assert!(
+        error.lines[0].starts_with("NODE_ID") && error.lines[1].starts_with("GENESIS_FILE"),
+        "{error}"
+    );
     // A node that was started before keeps its genesis.
     let home = tempfile::tempdir().unwrap();
     let data = home.path().to_str().unwrap();
@@ -158,11 +152,11 @@ fn empty_values_are_none_or_faults() {
         "--data-dir=/nowhere",
     ];
     let error = read(&line).unwrap_err();
-    assert_eq!(error.0.len(), 2, "{error}");
-    assert_eq!(error.0[0], SettingFault::NoLabel, "{error}");
+    assert_eq!(error.lines.len(), 2, "{error}");
+    assert!(error.lines[0].starts_with("NODE_ID is not set"), "{error}");
     let error = read(&["--registry-url=http://registry:9090", "--port=", "--role="]).unwrap_err();
-    assert_eq!(error.0.len(), 2, "{error}");
-    assert_eq!(error.0[0], ValueFault::Empty.of("PORT", ""), "{error}");
+    assert_eq!(error.lines.len(), 2, "{error}");
+    assert!(error.lines[0].starts_with("PORT=: it is empty"), "{error}");
 }
 
 #[test]
@@ -180,7 +174,7 @@ fn only_a_setting_limits_the_blocks() {
         Ok(Retention::All)
     );
     let both = retention(&[budget, "--history-blocks=5000"]).unwrap_err();
-    assert_eq!(both.0, [SettingFault::TwoRetentions]);
+    assert!(both.lines[0].contains("are both set"), "{both}");
     let no_unit = retention(&["--data-budget=100"]).unwrap_err().to_string();
     assert!(
         no_unit.starts_with("DATA_BUDGET=100: expected a size"),

@@ -1,12 +1,9 @@
 //! Where traces go, and how many there are.
 
-use std::str::FromStr;
-
 use axolotl_service::traces::endpoint;
+use axolotl_settings::value;
 use clap::Args;
 use reqwest::Url;
-
-use super::{Faults, Given};
 
 /// Settings of traces.
 #[derive(Clone, Debug)]
@@ -17,54 +14,24 @@ pub struct TraceSettings {
     pub share: f64,
 }
 
-/// The address of a collector. There is no TLS here.
-#[derive(Clone, Debug)]
-struct Endpoint(Url);
-
-impl FromStr for Endpoint {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        endpoint(text).map(Self)
-    }
-}
-
-/// A share, from 0 to 1.
-#[derive(Clone, Copy, Debug)]
-struct Share(f64);
-
-impl FromStr for Share {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.parse() {
-            Ok(share) if (0.0..=1.0).contains(&share) => Ok(Self(share)),
-            _ => Err("expected a share from 0 to 1, such as 0.01"),
-        }
-    }
-}
-
 /// Settings of traces.
 #[derive(Args, Clone, Debug)]
 pub(super) struct TraceArgs {
     /// OTLP/HTTP endpoint for transaction traces, such as http://host:4318; if unset, tracing is off.
-    #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT")]
-    otlp_endpoint: Option<Given<Endpoint>>,
+    #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_parser = endpoint)]
+    otlp_endpoint: Option<Url>,
     /// Fraction of transactions to trace, from 0 to 1. Nodes with the same ratio sample the same transactions.
     #[arg(long, env = "OTEL_TRACES_SAMPLER_ARG", default_value = "1")]
-    trace_share: Given<Share>,
+    #[arg(value_parser = value::within("a share", 0.0..=1.0))]
+    trace_share: f64,
 }
 
 impl TraceArgs {
-    /// Checks the values; `None` where no traces are wanted, or one is wrong.
-    pub(super) fn settings(&self, faults: &mut Faults) -> Option<TraceSettings> {
-        let share = faults.take("OTEL_TRACES_SAMPLER_ARG", &self.trace_share);
-        let endpoint = self.otlp_endpoint.as_ref();
-        let endpoint = endpoint.filter(|given| !given.text.is_empty())?;
-        let Endpoint(endpoint) = faults.take("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)?;
+    /// Returns the settings, if traces are wanted.
+    pub(super) fn settings(self) -> Option<TraceSettings> {
         Some(TraceSettings {
-            endpoint,
-            share: share?.0,
+            endpoint: self.otlp_endpoint?,
+            share: self.trace_share,
         })
     }
 }

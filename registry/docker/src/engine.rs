@@ -99,7 +99,7 @@ pub(super) enum EngineError {
     /// The image that an upgrade pinned was deleted, and its tag names an older one.
     #[error(
         "{tag} is now an older build than the one that an upgrade selected, which is gone; load that again, or \
-         downgrade with `axolotl registry upgrade start {tag}`"
+         downgrade with `axolotl upgrade {tag}`"
     )]
     OlderImage {
         /// The tag.

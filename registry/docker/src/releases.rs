@@ -141,7 +141,7 @@ impl PinnedImages {
                 pinned = id,
                 substitute,
                 "{tag} was rebuilt since the upgrade; nodes start from the new build. To move all nodes to it, run \
-                 `axolotl registry upgrade start {tag}`"
+                 `axolotl upgrade {tag}`"
             );
         }
     }

@@ -112,7 +112,7 @@ pub enum RuntimeFault {
     },
     /// The program of an upgrade does not start.
     #[error(
-        "{path}: {source}; an upgrade selected this binary: restore it, or run `axolotl registry upgrade start` \
+        "{path}: {source}; an upgrade selected this binary: restore it, or run `axolotl upgrade` \
          with another"
     )]
     Release {
@@ -124,7 +124,7 @@ pub enum RuntimeFault {
     /// A disk has too little free space.
     #[error(
         "the disk of {path} has {} MiB free, and {} MiB are needed; enlarge it, or delete the data of replaced nodes \
-         with `axolotl registry nodes prune`", free >> 20, needed >> 20
+         with `axolotl nodes prune`", free >> 20, needed >> 20
     )]
     NoSpace {
         /// A directory on the disk.

@@ -23,6 +23,8 @@ pub struct NodeFile {
     pub setting: String,
     /// Where the registry finds the file.
     pub path: PathBuf,
+    /// Whether nodes notice a new content without a restart.
+    pub is_reloaded: bool,
 }
 
 impl NodeFile {
@@ -43,11 +45,7 @@ impl NodeFile {
 
 /// Returns a digest that changes when nodes need a restart to get their settings.
 pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> String {
-    let content = |file: &NodeFile| match file.setting.starts_with("TLS_") {
-        // Nodes reload certificates.
-        true => None,
-        false => file.read().ok(),
-    };
+    let content = |file: &NodeFile| file.read().ok().filter(|_| !file.is_reloaded);
     let files: Vec<_> = files
         .iter()
         .map(|file| (&file.setting, content(file)))

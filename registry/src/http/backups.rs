@@ -147,7 +147,11 @@ pub(super) async fn sources(
     State(api): State<Api>,
     _call: OperatorCall,
 ) -> Result<Json<Vec<BackupSource>>, ApiError> {
-    Ok(Json(api.registry.backup_sources().await?))
+    Ok(Json(
+        api.registry
+            .with_core(|core, at| core.backup_sources(at.now))
+            .await?,
+    ))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -301,7 +305,10 @@ pub(super) async fn success(
     State(api): State<Api>,
     call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
-    api.registry.backup_succeeded(call.json()?).await?;
+    let report = call.json()?;
+    api.registry
+        .input(move |core, at| core.backup_succeeded(at, report))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

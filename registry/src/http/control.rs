@@ -146,7 +146,11 @@ pub(super) async fn control(
     let after = query.0.after.unwrap_or_default();
     let changed = api.registry.streams_changed();
     let directives = DirectiveStream {
-        stream: api.registry.open_control(signed, after).await?,
+        stream: api
+            .registry
+            .of_node(&signed.key)
+            .call(move |core, at| core.open_control(at, signed, after))
+            .await?,
         registry: api.registry,
         changed,
         first: true,
@@ -186,6 +190,9 @@ pub(super) async fn answers(
     let signed = call.signed(&api)?;
     let answer: ControlAnswer = call.json()?;
     let text = format!("recorded the response to directive {}", answer.number);
-    api.registry.control_answer(signed, answer).await?;
+    api.registry
+        .of_node(&signed.key)
+        .call(move |core, at| core.control_answer(at, signed, answer))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(Notice::new("noted", text))))
 }

@@ -9,7 +9,10 @@ use axum::{Json, extract::State, http::StatusCode};
 use super::{Accepted, Api, call::OperatorCall};
 
 async fn change(api: Api, change: ForkChange) -> Accepted {
-    let answer = api.registry.change_forks(change).await?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.change_forks(at, change))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 

@@ -38,7 +38,11 @@ const SUMMARY: &str = "/genesis/summary";
 )]
 pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
     call.may_read(&api)?;
-    let genesis = api.registry.genesis().await?;
+    let genesis = api
+        .registry
+        .for_readers()
+        .with_core(|core, _| core.genesis().cloned())
+        .await?;
     let genesis = genesis.ok_or(RequestFault::NoGenesis)?;
     if genesis.get("alloc").is_some() {
         return Ok(Json(genesis).into_response());

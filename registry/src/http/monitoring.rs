@@ -45,13 +45,18 @@ pub(super) async fn samples(
     let Query(query) = query.map_err(|rejection| RequestFault::BadQuery {
         detail: rejection.body_text(),
     })?;
-    let nodes = query.nodes.map(|list| {
+    let nodes: Option<Vec<_>> = query.nodes.map(|list| {
         let labels = list.split(',');
         labels
             .filter_map(|label| label.trim().parse().ok())
             .collect()
     });
-    Ok(Json(api.registry.samples(query.range, nodes).await?))
+    Ok(Json(
+        api.registry
+            .for_readers()
+            .with_core(move |core, at| core.samples(at, query.range, nodes.as_deref()))
+            .await?,
+    ))
 }
 
 /// Failures of validators, and how they were healed
@@ -69,5 +74,10 @@ pub(super) async fn incidents(
     State(api): State<Api>,
     _reader: Reader,
 ) -> Result<Json<IncidentsResponse>, ApiError> {
-    Ok(Json(api.registry.incidents().await?))
+    Ok(Json(
+        api.registry
+            .for_readers()
+            .with_core(|core, _| core.incidents())
+            .await?,
+    ))
 }

@@ -53,7 +53,12 @@ pub(super) async fn discover(
     State(api): State<Api>,
     _reader: Reader,
 ) -> Result<Json<DiscoverResponse>, ApiError> {
-    Ok(Json(api.registry.discover().await?))
+    Ok(Json(
+        api.registry
+            .for_readers()
+            .with_core(|core, at| core.discover(at.now))
+            .await?,
+    ))
 }
 
 /// A heartbeat with the node's state
@@ -76,7 +81,12 @@ pub(super) async fn heartbeat(
     call.mutating()?;
     let signed = call.signed(&api)?;
     let beat = call.json()?;
-    Ok(Json(api.registry.heartbeat(signed, beat).await?))
+    Ok(Json(
+        api.registry
+            .of_node(&signed.key)
+            .call(move |core, at| core.heartbeat(at, signed, beat))
+            .await?,
+    ))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -49,8 +49,16 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
     let request: ScaleRequest = call.json()?;
     let invalid = |field, fault| ApiError::from(Refusal::Invalid { field, fault });
     let answer = match (request.target_nodes, request.target_observers) {
-        (Some(target), None) => api.registry.scale(target).await?,
-        (None, Some(requested)) => api.registry.scale_observers(requested).await?,
+        (Some(target), None) => {
+            api.registry
+                .call(move |core, at| core.scale(at, target))
+                .await?
+        }
+        (None, Some(requested)) => {
+            api.registry
+                .call(move |core, at| core.scale_observers(at, requested))
+                .await?
+        }
         (None, None) => return Err(invalid("target_nodes", FieldFault::Missing)),
         (Some(_), Some(_)) => {
             let other = "target_nodes";
@@ -71,7 +79,11 @@ async fn leave(api: Api, id: Result<Path<NodeId>, PathRejection>, how: Leaving) 
     let id = in_path(id)?;
     Ok((
         StatusCode::ACCEPTED,
-        Json(api.registry.leave(id, how).await?),
+        Json(
+            api.registry
+                .call(move |core, at| core.leave(at, &id, how))
+                .await?,
+        ),
     ))
 }
 
@@ -99,7 +111,11 @@ pub(super) async fn drain(
         return leave(api, id, Leaving::Drain).await;
     };
     let (signed, id) = (call.signed(&api)?, in_path(id)?);
-    let decided = api.registry.leave_itself(signed, id).await?;
+    let decided = api
+        .registry
+        .of_node(&signed.key)
+        .call(move |core, at| core.leave_itself(at, signed, &id))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(decided)))
 }
 
@@ -140,7 +156,11 @@ pub(super) async fn start(
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Accepted {
-    let answer = api.registry.start_node(in_path(id)?).await?;
+    let label = in_path(id)?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.start_node(at, &label))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
@@ -176,7 +196,11 @@ async fn decide(
     standing: Standing,
 ) -> Result<Json<PlanResponse>, ApiError> {
     let id = in_path(id)?;
-    Ok(Json(api.registry.decide(id, standing).await?))
+    Ok(Json(
+        api.registry
+            .call(move |core, at| core.decide(at, &id, standing))
+            .await?,
+    ))
 }
 
 /// Approve a node: it may become a validator
@@ -253,7 +277,10 @@ pub(super) async fn prune(
     let query = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
-    let answer = api.registry.prune(id, query.force).await?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.prune(at, &id, query.force))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
@@ -269,7 +296,11 @@ pub(super) async fn tokens(
     State(api): State<Api>,
     _call: OperatorCall,
 ) -> Result<Json<TokensResponse>, ApiError> {
-    Ok(Json(api.registry.tokens().await?))
+    Ok(Json(
+        api.registry
+            .with_core(|core, _| core.tokens_shown())
+            .await?,
+    ))
 }
 
 /// Issue a token for one validator
@@ -328,7 +359,9 @@ pub(super) async fn revoke_token(
     _call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
     let id = in_path(id)?;
-    api.registry.revoke_token(id).await?;
+    api.registry
+        .call(move |core, at| core.revoke_token(at, &id))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -386,6 +419,6 @@ pub(super) async fn shutdown(
     State(api): State<Api>,
     _call: OperatorCall,
 ) -> Result<(StatusCode, Json<Notice>), ApiError> {
-    let answer = api.registry.shut_down().await?;
+    let answer = api.registry.input(|core, at| core.shut_down(at)).await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

@@ -24,7 +24,11 @@ use super::{
     )
 )]
 pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accepted {
-    let answer = api.registry.change_owners(call.json()?).await?;
+    let change = call.json()?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.change_owners(at, change))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
@@ -41,5 +45,10 @@ pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accep
 )]
 pub(super) async fn endorse(State(api): State<Api>, call: Call) -> Result<Json<Notice>, ApiError> {
     call.mutating()?;
-    Ok(Json(api.registry.endorse(call.json()?).await?))
+    let request = call.json()?;
+    Ok(Json(
+        api.registry
+            .call(move |core, at| core.endorse(at, request))
+            .await?,
+    ))
 }

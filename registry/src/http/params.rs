@@ -22,7 +22,11 @@ use super::{Accepted, Api, call::OperatorCall};
     )
 )]
 pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Accepted {
-    let answer = api.registry.set_params(call.json()?).await?;
+    let request = call.json()?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.set_params(at, request))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
@@ -36,6 +40,6 @@ pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Ac
     )
 )]
 pub(super) async fn cancel_params(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    let answer = api.registry.cancel_params().await?;
+    let answer = api.registry.call(|core, at| core.cancel_params(at)).await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }

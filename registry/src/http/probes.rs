@@ -54,7 +54,10 @@ pub(super) async fn metrics(
     _reader: Reader,
 ) -> Result<impl IntoResponse, ApiError> {
     let status = api.registry.status().await?;
-    let backups = api.registry.newest_backups().await?;
+    let backups = api
+        .registry
+        .with_core(|core, _| core.newest_backups())
+        .await?;
     let text = api.registry.metrics().text(&status, &backups);
     Ok(([(header::CONTENT_TYPE, OPEN_METRICS)], text))
 }

@@ -25,12 +25,18 @@ pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accep
     let release = found.map_err(|error| RequestFault::NoRelease {
         detail: error.to_string(),
     })?;
-    let answer = api.registry.upgrade(request, release).await?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.upgrade(at, &request, release))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
 async fn change(api: Api, change: UpgradeChange) -> Accepted {
-    let answer = api.registry.change_upgrade(change).await?;
+    let answer = api
+        .registry
+        .call(move |core, at| core.change_upgrade(at, change))
+        .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 

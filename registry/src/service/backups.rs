@@ -1,13 +1,7 @@
 //! Online backups: what they need of core, store and authority key.
 
-use axolotl_common::{
-    Appointment, KeyPair, NodeId, Signature,
-    registry_api::{BackupSource, BackupSuccess, SnapshotTicket},
-};
-use axolotl_registry_core::{
-    AuthoritySigner, CallError,
-    types::{backup::StoredBackup, refusal::Refusal},
-};
+use axolotl_common::{Appointment, KeyPair, NodeId, Signature, registry_api::SnapshotTicket};
+use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::Refusal};
 
 use super::{Registry, ServiceError};
 use crate::{signing::SigningFault, store::StoreCopy};
@@ -27,12 +21,6 @@ impl Registry {
             Ok((key, settings.appointment.clone(), store))
         })
         .await
-    }
-
-    /// `GET /backup/sources`.
-    pub(crate) async fn backup_sources(&self) -> Result<Vec<BackupSource>, ServiceError> {
-        self.run(|owned, outside| Ok(owned.core.backup_sources(outside.at().now)))
-            .await
     }
 
     /// Returns the JSON-RPC addresses of a node, and a ticket for one snapshot from there, or why nobody signs it.
@@ -73,21 +61,10 @@ impl Registry {
         Ok((urls, ticket))
     }
 
-    /// `POST /backup/success`.
-    pub(crate) async fn backup_succeeded(&self, report: BackupSuccess) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.backup_succeeded(at, report))
-            .await
-    }
-
     /// `POST /backup/failure`.
     pub(crate) async fn backup_failed(&self, state_only: bool, cause: String) {
         tracing::warn!(state_only, cause, "a backup failed");
         self.note(move |core| core.backup_failed(state_only, cause))
             .await;
-    }
-
-    /// Returns the newest backup of each kind.
-    pub(crate) async fn newest_backups(&self) -> Result<Vec<StoredBackup>, ServiceError> {
-        self.run(|owned, _| Ok(owned.core.newest_backups())).await
     }
 }

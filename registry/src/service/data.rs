@@ -1,12 +1,7 @@
-//! The store as a whole, volumes, and data of removed nodes: for these see the methods of `Core` with the same names.
+//! The store as a whole, and the files in the registry's data directory.
 
 use std::path::{Path, PathBuf};
 
-use axolotl_common::{
-    NodeId,
-    registry_api::{Notice, PlanResponse},
-};
-use axolotl_registry_core::types::disks::ShortVolume;
 use axolotl_storage::genesis_file::staged::{GENESIS_FILE, SUMMARY_FILE};
 use rustix::fs::statvfs;
 
@@ -21,55 +16,6 @@ impl Registry {
     /// `GET /backup`: everything in the store at one moment.
     pub async fn copied_store(&self) -> Result<StoreCopy, ServiceError> {
         self.run(|owned, _| Ok(owned.store.copy()?)).await
-    }
-
-    /// Records the size of the back-up in the cluster, bytes.
-    pub async fn note_backup(&self, bytes: usize) -> Result<(), ServiceError> {
-        self.run(move |owned, _| {
-            owned.core.note_backup(bytes);
-            Ok(())
-        })
-        .await
-    }
-
-    /// Returns the volumes that the runtime should expand.
-    pub async fn short_volumes(&self) -> Result<Vec<ShortVolume>, ServiceError> {
-        self.run(|owned, outside| Ok(owned.core.short_volumes(outside.at().now)))
-            .await
-    }
-
-    /// Records that the runtime accepted a request to expand a volume.
-    pub async fn volume_expanding(&self, node: NodeId, bytes: u64) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.volume_expanding(at, node, bytes))
-            .await
-    }
-
-    /// Records the volumes that the runtime failed to expand; an empty list clears the warning.
-    pub async fn report_unexpanded(&self, faults: Vec<(NodeId, Notice)>) {
-        self.note(move |core| core.note_unexpanded(faults)).await;
-    }
-
-    /// `POST /nodes/{id}/prune`.
-    pub async fn prune(&self, label: NodeId, force: bool) -> Result<PlanResponse, ServiceError> {
-        self.call(move |core, at| core.prune(at, &label, force))
-            .await
-    }
-
-    /// Records that the key in the data of a removed node is destroyed.
-    pub async fn key_destroyed(&self, label: NodeId) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.key_destroyed(at, &label))
-            .await
-    }
-
-    /// Records that the data of a removed node is gone.
-    pub async fn erased(&self, label: NodeId) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.erased(at, &label)).await
-    }
-
-    /// Records that the runtime could not change the data of a removed node.
-    pub async fn data_stays(&self, label: NodeId) -> Result<(), ServiceError> {
-        self.input(move |core, at| core.data_stays(at, &label))
-            .await
     }
 
     /// Returns the file with the genesis, where it has too many accounts for the store.

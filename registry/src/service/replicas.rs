@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::recovery::RegistryStart;
-use axolotl_registry_core::{Now, types::replicas::ControlPlane};
+use axolotl_registry_core::Now;
 use axolotl_service::bearer::BearerToken;
 use tokio::time::sleep;
 
@@ -25,21 +24,9 @@ impl Registry {
         self.run(|owned, _| Ok(owned.store.touch()?)).await
     }
 
-    /// Records the replicas that are alive, and the members of their store.
-    pub async fn report_control_plane(&self, control: ControlPlane) {
-        self.note(move |core| core.note_control_plane(control))
-            .await;
-    }
-
     /// Returns the secret by which a standby vouches for a call on its control socket.
     pub(crate) fn replica_secret(&self) -> BearerToken {
         replica::secret(&self.0.outside.token_key)
-    }
-
-    /// Returns the starts on this store. All but the last can no longer write to it.
-    pub async fn starts(&self) -> Result<Vec<RegistryStart>, ServiceError> {
-        self.run(|owned, _| Ok(owned.core.recovery().memory().starts.clone()))
-            .await
     }
 
     /// Passes the core the lease in the store, and has it name the newest ballot.

@@ -26,6 +26,7 @@ use crate::{
     reconciler::Reconciler,
     runtime::{FakeRuntime, Runtime, change_queue},
 };
+use axolotl_registry_core::instance::{Capabilities, Change};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -169,10 +170,12 @@ async fn an_undelivered_alert_is_a_warning_until_one_is_delivered() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
     assert_eq!(warning(&registry, "alerts_undelivered").await, None);
-    registry.report_delivery(Some("status 500".into())).await;
+    registry
+        .note(move |core| core.note_delivery(Some("status 500".into())))
+        .await;
     let shown = warning(&registry, "alerts_undelivered").await.unwrap();
     assert!(shown.contains("status 500"), "{shown}");
-    registry.report_delivery(None).await;
+    registry.note(move |core| core.note_delivery(None)).await;
     assert_eq!(warning(&registry, "alerts_undelivered").await, None);
 }
 
@@ -182,10 +185,11 @@ async fn outdated_settings_are_a_warning_until_no_node_has_them() {
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
     assert_eq!(warning(&registry, "stale_settings").await, None);
     let nodes = [10, 2].map(NodeId::numbered);
-    registry.report_stale(nodes.to_vec()).await;
+    let nodes = nodes.to_vec();
+    registry.note(move |core| core.note_stale(nodes)).await;
     let shown = warning(&registry, "stale_settings").await.unwrap();
     assert!(shown.contains("node2, node10"), "{shown}");
-    registry.report_stale(Vec::new()).await;
+    registry.note(move |core| core.note_stale(Vec::new())).await;
     assert_eq!(warning(&registry, "stale_settings").await, None);
 }
 
@@ -277,7 +281,11 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
         rig.runtime.running().contains(&node(1))
     })
     .await;
-    let answer = rig.registry.shut_down().await.unwrap();
+    let answer = rig
+        .registry
+        .input(|core, at| core.shut_down(at))
+        .await
+        .unwrap();
     // A node in the place of the stopped one may have come up meanwhile.
     let stopping = answer.field("stopping").and_then(|nodes| nodes.as_array());
     let stopping = stopping.expect("a list");
@@ -382,7 +390,10 @@ fn given(i: u64, ended: Option<Exit>) -> Found {
 async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
-    registry.meet_runtime(COMPOSE).await.unwrap();
+    registry
+        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .await
+        .unwrap();
     let found = [1, 2, 3, 5].map(|i| given(i, None)).into();
     let data = vec![NodeId::numbered(5)];
     registry.observe(found, data, true).await.unwrap();
@@ -403,7 +414,10 @@ async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
 async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
-    registry.meet_runtime(COMPOSE).await.unwrap();
+    registry
+        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .await
+        .unwrap();
     let found = (1..=3).map(|i| given(i, None)).collect();
     registry.observe(found, Vec::new(), true).await.unwrap();
     for i in 1..=3 {
@@ -417,7 +431,10 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
 
     // Everything was removed while no registry lived, and the file's containers come after it.
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
-    registry.meet_runtime(COMPOSE).await.unwrap();
+    registry
+        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .await
+        .unwrap();
     registry
         .observe(Vec::new(), Vec::new(), true)
         .await
@@ -434,7 +451,10 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
     let plan = registry.plan().await.unwrap();
     assert_eq!(plan.actions, [Action::Start(NodeId::numbered(2))]);
     let change = Change::Started(given(3, None));
-    registry.changed(change).await.unwrap();
+    registry
+        .input(move |core, at| core.changed(at, change))
+        .await
+        .unwrap();
     let status = registry.status().await.unwrap();
     assert!(status.nodes[&NodeId::numbered(3)].runtime.is_some());
 }
@@ -443,7 +463,10 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
 async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 2)).unwrap();
-    registry.meet_runtime(COMPOSE).await.unwrap();
+    registry
+        .input(move |core, at| core.meet_runtime(at, COMPOSE))
+        .await
+        .unwrap();
     let found = [1, 2].map(|i| {
         let mut node = given(i, None);
         node.instance.public_rpc_url = Some(format!("http://127.0.0.1:{i}"));

@@ -199,6 +199,7 @@ async fn a_file_that_a_setting_names_reaches_each_new_pod() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("token");
     let file = NodeFile {
+        is_reloaded: false,
         setting: "RPC_TOKEN_FILE".to_owned(),
         path: path.clone(),
     };

@@ -17,11 +17,11 @@ use axolotl_common::{
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, Token},
 };
-use axolotl_registry_cli::{
+use axolotl_registry_server::{
     app::App,
-    config::{Cli, Command, Config},
+    config::{Config, ServeArgs},
 };
-use clap::Parser;
+use axolotl_settings::Service;
 use reqwest::{Method, StatusCode};
 use tokio::{sync::oneshot, task::JoinHandle};
 
@@ -82,21 +82,8 @@ pub fn config(dir: &Path, flags: &[&str]) -> Config {
     let data = dir.join("data");
     let data = data.to_str().unwrap();
     let keys = approved_keys();
-    let words = [
-        "axolotl-registry",
-        "serve",
-        "--port",
-        "0",
-        "--data-dir",
-        data,
-        "--approved-keys",
-        &keys,
-    ];
-    let cli = Cli::try_parse_from(words.iter().chain(flags)).unwrap();
-    let Command::Serve(args) = cli.command else {
-        panic!("not serve");
-    };
-    Config::read(&args).unwrap()
+    let words = ["--port", "0", "--data-dir", data, "--approved-keys", &keys];
+    ServeArgs::from_flags(&[&words, flags].concat()).unwrap()
 }
 
 /// A registry inside this process.

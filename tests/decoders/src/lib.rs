@@ -624,7 +624,6 @@ pub const DECODERS: &[Decoder] = &[
         name: "problem",
         covers: &[
             "node/src/registry_link/client.rs",
-            "registry/cli/src/operator.rs",
             "tools/client/src/json_rpc.rs",
         ],
         samples: || samples::named("problem"),

@@ -47,7 +47,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "what other replicas wrote to that database; an unreadable value counts as empty",
     ),
     (
-        "registry/cli/src/replica/files.rs",
+        "registry/server/src/replica/files.rs",
         "a summary from the active replica, which `genesis-summary` covers",
     ),
     (
@@ -63,11 +63,11 @@ const EXCEPT: &[(&str, &str)] = &[
         "answers of the nodes that are measured",
     ),
     (
-        "registry/cli/src/cluster_backup.rs",
+        "registry/server/src/cluster_backup.rs",
         "the registry's own back-up, which a Secret of the cluster keeps",
     ),
     (
-        "registry/cli/src/docker_filter.rs",
+        "registry/server/src/docker_filter.rs",
         "calls of the registry beside it, bounded in size",
     ),
     (
@@ -143,15 +143,15 @@ const EXCEPT: &[(&str, &str)] = &[
         "a note of another start of the registry, which only the cluster's role lets write",
     ),
     (
-        "registry/cli/src/adopt.rs",
+        "registry/server/src/adopt.rs",
         "a file or an answer that the user of a command names",
     ),
     (
-        "registry/cli/src/backup.rs",
+        "tools/src/logs.rs",
         "a file or an answer that the user of a command names",
     ),
     (
-        "tools/src/authority.rs",
+        "tools/src/approvals.rs",
         "a file or an answer that the user of a command names",
     ),
     (

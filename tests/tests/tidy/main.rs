@@ -131,7 +131,10 @@ const PACKAGES: [(&str, &[&str]); 36] = [
     ("common/service", &["metrics", "userfile"]),
     ("common/settings", &["userfile"]),
     ("common/userfile", &[]),
-    ("gateway", &["common", "jsonrpc", "metrics", "service"]),
+    (
+        "gateway",
+        &["common", "jsonrpc", "metrics", "service", "settings"],
+    ),
     ("model", &["common", "registry-core"]),
     ("node/consensus", &["common"]),
     ("node/consensus/mutants", &["common"]),
@@ -173,6 +176,7 @@ const PACKAGES: [(&str, &[&str]); 36] = [
             "network",
             "rpc",
             "service",
+            "settings",
             "storage",
             "txpool",
         ],
@@ -200,7 +204,7 @@ const PACKAGES: [(&str, &[&str]); 36] = [
         ],
     ),
     (
-        "registry/cli",
+        "registry/server",
         // Its `adopt` reads genesis documents that are larger than memory.
         &[
             "common",
@@ -214,7 +218,10 @@ const PACKAGES: [(&str, &[&str]); 36] = [
             "storage",
         ],
     ),
-    ("tools/client", &["common", "ledger", "service", "storage"]),
+    (
+        "tools/client",
+        &["common", "ledger", "service", "settings", "storage"],
+    ),
     (
         "tools/bench",
         &["chain", "client", "common", "ledger", "service", "storage"],
@@ -226,7 +233,17 @@ const PACKAGES: [(&str, &[&str]); 36] = [
     (
         "tools",
         &[
-            "chain", "client", "common", "genesis", "jsonrpc", "ledger", "service", "settings",
+            "chain",
+            "client",
+            "common",
+            "genesis",
+            "jsonrpc",
+            "ledger",
+            "registry",
+            "registry-core",
+            "registry-server",
+            "service",
+            "settings",
             "storage",
         ],
     ),
@@ -238,11 +255,13 @@ const PACKAGES: [(&str, &[&str]); 36] = [
 
 /// What the tests of a package may use beyond that: the simulator drives the registry's core with the
 /// validators, the pool is tried with the transactions of the chain's tests, and the registry as it is assembled.
-const TESTED_WITH: [(&str, &str); 6] = [
+const TESTED_WITH: [(&str, &str); 8] = [
     ("node/consensus", "registry-core"),
     ("node/consensus/mutants", "registry-core"),
     ("node/txpool", "chain"),
-    ("registry", "registry-cli"),
+    ("registry", "registry-server"),
+    ("registry", "settings"),
+    ("registry", "tools"),
     ("registry", "registry-docker"),
     ("registry", "registry-kubernetes"),
 ];
@@ -315,8 +334,6 @@ fn only_the_configuration_reads_the_environment() {
             || source.path.contains("/tests/")
             || source.path.ends_with("/tests.rs")
             || source.path.contains("/benches/")
-            || belongs(&source.path, "node/src/config")
-            || belongs(&source.path, "registry/cli/src/config")
             // The name under which it was started.
             || belongs(&source.path, "axolotl/src/main")
             || belongs(&source.path, "axolotl/src/settings")

@@ -46,6 +46,7 @@ use anyhow::Context;
 use axolotl_client::{
     options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
     output::{self, Usage},
+    registry::RegistryClient,
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -149,6 +150,9 @@ pub struct LoadArgs {
     token: RpcTokenArgs,
     #[command(flatten)]
     registry: RegistryArgs,
+    /// The registry of the chain that was found, if the nodes are not named.
+    #[arg(skip)]
+    found: Option<RegistryClient>,
     /// File with the secret key (hexadecimal) of the account that funds the senders, for chains
     /// without the development accounts.
     #[arg(long, value_name = "FILE")]
@@ -209,11 +213,20 @@ impl Interrupt {
 ///
 /// # Errors
 /// When the system cannot be reached or the senders cannot be funded; the message says what to do.
-pub async fn run(args: BenchArgs, gateway_at: FindGateway) -> anyhow::Result<ExitCode> {
+pub async fn run(
+    args: BenchArgs,
+    gateway_at: FindGateway,
+    locate: &dyn Fn(&RegistryArgs) -> anyhow::Result<RegistryClient>,
+) -> anyhow::Result<ExitCode> {
     if let Some(BenchCommand::Fill(args)) = args.command {
         return fill::run(&args);
     }
-    let args = args.load;
+    let mut args = args.load;
+    args.found = args
+        .rpc
+        .is_empty()
+        .then(|| locate(&args.registry))
+        .transpose()?;
     let is_clean = if args.find_max {
         let highest = find_max(&args, gateway_at).await?;
         print(&args, &highest, &highest.text())?;

@@ -102,7 +102,23 @@ impl System {
         for url in &args.rpc {
             check_url("--rpc", url)?;
         }
-        let status = registry::status(&args.registry, REGISTRY_TIMEOUT).await;
+        let named = || {
+            args.registry.client(
+                args.registry
+                    .named()
+                    .unwrap_or(registry::DEFAULT_REGISTRY_URL),
+                None,
+            )
+        };
+        let status = async {
+            args.found
+                .clone()
+                .map_or_else(named, Ok)?
+                .with_timeout(REGISTRY_TIMEOUT)
+                .status()
+                .await
+        }
+        .await;
         let urls = match (&args.rpc[..], &status) {
             ([], Ok(status)) => healthy_rpc_urls(status)?,
             ([], Err(error)) => bail!("{error:#}\nOr specify the nodes: --rpc URL,URL,…"),

@@ -1,10 +1,9 @@
 //! Options that several commands share.
 
 use std::{
-    ffi::OsString,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     num::NonZeroUsize,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -18,12 +17,13 @@ use axolotl_service::{
     rpc_access::Unauthorized,
     user_file,
 };
+use axolotl_settings::value;
 use clap::Args;
 
 use super::{
-    json_rpc::{Endpoint, JsonRpc, RpcError},
+    json_rpc::RpcError,
     output::Usage,
-    registry::DEFAULT_REGISTRY_URL,
+    registry::{DEFAULT_REGISTRY_URL, RegistryClient},
     wallet::{Wallet, read_address},
 };
 
@@ -32,22 +32,48 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Default address of a node's JSON-RPC.
 pub const DEFAULT_RPC_URL: &str = "http://127.0.0.1:8545";
 
+/// Heading of the flags that select a chain.
+pub const WHICH_CHAIN: &str = "Which chain (default: the one on this machine)";
+
+/// Which of this machine's chains is meant.
+#[derive(Args, Clone, Debug, Default)]
+pub struct LocalArgs {
+    /// The chain of `axolotl up` in this directory.
+    #[arg(long, env = "AXOLOTL_HOME", value_name = "DIR", help_heading = WHICH_CHAIN)]
+    pub home: Option<PathBuf>,
+    /// The chain of `axolotl up --docker`, or of Compose.
+    #[arg(long, help_heading = WHICH_CHAIN)]
+    pub docker: bool,
+}
+
 /// Which node is asked.
 #[derive(Args, Clone, Debug)]
 pub struct RpcArgs {
-    /// JSON-RPC URL of a node or gateway.
-    #[arg(long, env = "AXOLOTL_RPC", default_value = DEFAULT_RPC_URL, value_name = "URL")]
-    pub rpc: String,
+    /// A chain on this machine.
     #[command(flatten)]
-    token: RpcTokenArgs,
+    pub local: LocalArgs,
+    /// Any node or gateway.
+    #[command(flatten)]
+    pub endpoint: EndpointArgs,
+}
+
+/// A JSON-RPC endpoint.
+#[derive(Args, Clone, Debug)]
+pub struct EndpointArgs {
+    /// JSON-RPC URL of a node or gateway.
+    #[arg(long, env = "AXOLOTL_RPC", default_value = DEFAULT_RPC_URL, value_name = "URL", help_heading = WHICH_CHAIN)]
+    pub rpc: String,
+    /// Its token.
+    #[command(flatten)]
+    pub token: RpcTokenArgs,
 }
 
 /// What nodes ask for.
 #[derive(Args, Clone, Debug)]
 pub struct RpcTokenArgs {
     /// File with the JSON-RPC token, if the node or gateway requires one.
-    #[arg(long, env = "RPC_TOKEN_FILE", value_name = "FILE")]
-    rpc_token_file: Option<PathBuf>,
+    #[arg(long, env = "RPC_TOKEN_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
+    pub rpc_token_file: Option<PathBuf>,
 }
 
 impl RpcTokenArgs {
@@ -56,25 +82,20 @@ impl RpcTokenArgs {
     /// # Errors
     /// When the file cannot be read or holds no token.
     pub fn read(&self) -> anyhow::Result<Option<BearerToken>> {
-        let Some(file) = &self.rpc_token_file else {
-            return Ok(None);
-        };
-        let read = || anyhow::Ok(user_file::read(file)?.parse::<BearerToken>()?);
-        let token = read().with_context(|| format!("--rpc-token-file {}", file.display()));
-        token.map(Some)
+        self.rpc_token_file
+            .as_deref()
+            .map(|file| read_token("--rpc-token-file", file))
+            .transpose()
     }
 }
 
-impl RpcArgs {
-    /// Returns a client of the node.
-    ///
-    /// # Errors
-    /// When the address is invalid, or the token cannot be read.
-    pub fn client(&self) -> anyhow::Result<JsonRpc> {
-        check_url("--rpc", &self.rpc)?;
-        let (url, token) = (self.rpc.clone(), self.token.read()?);
-        JsonRpc::at(&Endpoint { url, token }, CALL_TIMEOUT)
-    }
+/// Reads the token in the file that a flag names.
+///
+/// # Errors
+/// When the file cannot be read or holds no token.
+pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<BearerToken> {
+    let read = || anyhow::Ok(user_file::read(file)?.parse::<BearerToken>()?);
+    read().with_context(|| format!("{flag} {}", file.display()))
 }
 
 /// Parses a time with its unit.
@@ -134,45 +155,53 @@ fn wants_token(reason: &str) -> bool {
 }
 
 /// Which registry is asked.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub struct RegistryArgs {
-    /// Registry URL, or those of its replicas, comma-separated; also read from REGISTRY_URL [default: http://127.0.0.1:9090].
-    #[arg(long, env = "AXOLOTL_REGISTRY", value_name = "URL")]
+    /// A chain on this machine.
+    #[command(flatten)]
+    pub local: LocalArgs,
+    /// Registry URL, or those of its replicas, comma-separated; also read from REGISTRY_URL.
+    #[arg(long, env = "AXOLOTL_REGISTRY", value_name = "URL", help_heading = WHICH_CHAIN)]
     pub registry: Option<String>,
     /// Alias of --registry, under the name that nodes use.
     #[arg(long, env = "REGISTRY_URL", hide = true, value_name = "URL")]
     pub registry_url: Option<String>,
     /// File with the registry's read token or admin token, if it requires one.
-    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE")]
+    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
     pub read_token_file: Option<PathBuf>,
     /// For HTTPS: file with the registry's CA (its `ca.pem`), or with a join token, which pins it [default: the
     /// system's CAs].
-    #[arg(long, env = "CA_FILE", value_name = "FILE")]
-    pub ca: Option<OsString>,
+    #[arg(long, env = "CA_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
+    #[arg(value_parser = value::optional_path())]
+    pub ca: Option<PathBuf>,
 }
 
 impl RegistryArgs {
-    /// Returns the arguments for the registry at this address, which wants to see no token.
-    pub fn at(url: String) -> Self {
-        Self {
-            registry: Some(url),
-            registry_url: None,
-            read_token_file: None,
-            ca: None,
-        }
-    }
-
-    /// Returns an HTTP client for the registry.
+    /// Returns a client of these URLs, with this token or else the read token.
     ///
     /// # Errors
-    /// When the file with its CA cannot be used.
-    pub fn client(&self, timeout: Duration) -> anyhow::Result<reqwest::Client> {
-        let ca = self.ca.as_deref().filter(|name| !name.is_empty());
-        let trust = match ca {
-            Some(file) => Trust::from_file(file.as_ref(), ca_hash_in).context("--ca")?,
+    /// When an entry is not a URL, or a file cannot be used.
+    pub fn client(&self, urls: &str, token: Option<BearerToken>) -> anyhow::Result<RegistryClient> {
+        let urls: RegistryUrls = urls
+            .parse()
+            .map_err(|InvalidUrl(url)| not_an_address("--registry", &url))?;
+        let has_tls = urls
+            .all()
+            .iter()
+            .any(|url| url.to_ascii_lowercase().starts_with("https:"));
+        let trust = match self
+            .ca
+            .as_deref()
+            .filter(|file| has_tls && !file.as_os_str().is_empty())
+        {
+            Some(file) => Trust::from_file(file, ca_hash_in).context("--ca")?,
             None => Trust::System,
         };
-        Ok(crate::http::client_of(trust, None, timeout)?)
+        let token = match (token, &self.read_token_file) {
+            (None, Some(file)) => Some(read_token("--read-token-file", file)?),
+            (token, _) => token,
+        };
+        RegistryClient::new(urls, trust, token)
     }
 
     /// Returns the registry's address, if one was given.
@@ -180,20 +209,6 @@ impl RegistryArgs {
         let named = [&self.registry, &self.registry_url];
         let mut given = named.into_iter().flatten().map(String::as_str);
         given.find(|url| !url.is_empty())
-    }
-
-    /// Returns the registry's address, or the list of them, as given.
-    pub fn url(&self) -> &str {
-        self.named().unwrap_or(DEFAULT_REGISTRY_URL)
-    }
-
-    /// Returns the registry's URLs.
-    ///
-    /// # Errors
-    /// A [`Usage`] error that names the entry that is not a URL.
-    pub fn urls(&self) -> Result<RegistryUrls, Usage> {
-        let urls = self.url().parse();
-        urls.map_err(|InvalidUrl(url)| not_an_address("--registry", &url))
     }
 }
 
@@ -272,19 +287,5 @@ mod tests {
             let text = check_url("--rpc", bad).unwrap_err().to_string();
             assert!(text.contains(why) && text.contains("--rpc"), "{text}");
         }
-    }
-
-    #[test]
-    fn the_tools_own_variable_comes_before_that_of_the_nodes() {
-        let args = |registry: Option<&str>, registry_url: Option<&str>| RegistryArgs {
-            registry: registry.map(str::to_owned),
-            registry_url: registry_url.map(str::to_owned),
-            read_token_file: None,
-            ca: None,
-        };
-        assert_eq!(args(Some("http://a"), Some("http://b")).url(), "http://a");
-        assert_eq!(args(Some(""), Some("http://b")).url(), "http://b");
-        assert_eq!(args(None, None).url(), DEFAULT_REGISTRY_URL);
-        assert_eq!(args(None, None).named(), None);
     }
 }

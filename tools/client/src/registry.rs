@@ -1,27 +1,38 @@
-//! Requests to the registry.
+//! The client with which every command calls a registry.
+//!
+//! A read, or a call that may be repeated, fails over between replicas. Most commands are not idempotent: a read picks a replica
+//! that works, and the command is sent there exactly once.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use axolotl_common::registry_api::{NodeStatus, Problem, StatusResponse};
 use axolotl_service::{
-    registry_urls::{NO_REPLICA_ADVICE, Retry, SendError},
-    user_file,
+    bearer::BearerToken,
+    control_socket::SocketPath,
+    http_client::{self, Trust},
+    registry_urls::{NO_REPLICA_ADVICE, RegistryUrls, Retry, SendError},
 };
+use reqwest::{Client, Method, Response, StatusCode};
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use tokio::time::timeout;
 
-use super::options::RegistryArgs;
+use crate::http::cause;
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
-
-/// Returns `GET /status` as JSON, unknown fields included.
-///
-/// # Errors
-/// When the registry cannot be asked or refuses; the message says what to do.
-pub async fn status_json(registry: &RegistryArgs, timeout: Duration) -> anyhow::Result<Value> {
-    get(registry, "/status", timeout).await?.json()
-}
+/// Default time for the head of a response, and again for a body that is read whole.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that each replica of a list has to show that it works.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Advice after a command whose outcome is unknown.
+const UNKNOWN_OUTCOME: &str =
+    "The command may have taken effect; check `axolotl status` before you repeat it";
 
 /// A successful response of the registry.
 pub struct Fetched {
@@ -35,7 +46,7 @@ pub struct Fetched {
 
 impl Fetched {
     /// Parses the body.
-    pub fn json(&self) -> anyhow::Result<Value> {
+    pub fn json<T: DeserializeOwned>(&self) -> anyhow::Result<T> {
         serde_json::from_slice(&self.body).with_context(|| {
             let url = &self.url;
             format!("the server at {url} is not an Axolotl registry; check --registry")
@@ -43,102 +54,212 @@ impl Fetched {
     }
 }
 
-/// Reads `path` from the first replica that serves it; `timeout` applies to each.
-pub async fn get(
-    registry: &RegistryArgs,
-    path: &str,
+/// A registry or its replicas, and the caller's credentials. Every error says what to do; a [`Refusal`] is the registry's own.
+#[derive(Clone, Debug)]
+pub struct RegistryClient {
+    http: Client,
+    urls: RegistryUrls,
+    token: Option<BearerToken>,
+    socket: Option<Arc<SocketPath>>,
     timeout: Duration,
-) -> anyhow::Result<Fetched> {
-    call(registry, path, None, timeout).await
 }
 
-/// As [`get`], for a call that may be repeated.
-pub async fn post(
-    registry: &RegistryArgs,
-    path: &str,
-    body: &Value,
-    timeout: Duration,
-) -> anyhow::Result<Fetched> {
-    call(registry, path, Some(body), timeout).await
-}
+impl RegistryClient {
+    /// Returns a client of these URLs.
+    pub fn new(
+        urls: RegistryUrls,
+        trust: Trust,
+        token: Option<BearerToken>,
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
+            http: http_client::trusting(trust).no_proxy().build()?,
+            urls,
+            token,
+            socket: None,
+            timeout: TIMEOUT,
+        })
+    }
 
-async fn call(
-    registry: &RegistryArgs,
-    path: &str,
-    body: Option<&Value>,
-    timeout: Duration,
-) -> anyhow::Result<Fetched> {
-    let (urls, http) = (registry.urls()?, registry.client(timeout)?);
-    let token = registry.read_token_file.as_deref().map(|file| {
-        user_file::read(file).with_context(|| format!("--read-token-file {}", file.display()))
-    });
-    let token = token.transpose()?;
-    let request = |url: &str| {
-        let request = match body {
-            Some(body) => http.post(format!("{url}{path}")).json(body),
-            None => http.get(format!("{url}{path}")),
-        };
-        match &token {
-            Some(token) => request.bearer_auth(token.trim()),
-            None => request,
-        }
-    };
-    let sent = urls.send(Retry::OtherUrls, timeout, request).await;
-    let (base, response) = sent.map_err(|error| {
-        let cause = match &error {
-            SendError::Http(error) => crate::http::cause(error),
-            SendError::Dns(_) | SendError::Late => error.to_string(),
-            SendError::NoReplica(_) => return anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}"),
-        };
-        let may_have_arrived = match &error {
-            SendError::Http(error) => !error.is_connect(),
-            other => matches!(other, SendError::Late),
-        };
-        if body.is_some() && may_have_arrived {
-            return anyhow!("no response from {urls}: {cause}\nThe command may have taken effect; it is safe to repeat it.");
-        }
-        anyhow!(
-            "no registry is reachable at {urls}: {cause}\n\
-                 Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another \
-                 registry with --registry or REGISTRY_URL."
+    /// Returns a client of a control socket, which makes the caller an operator.
+    pub fn on_socket(socket: SocketPath) -> anyhow::Result<Self> {
+        Ok(Self {
+            http: http_client::builder()
+                .no_proxy()
+                .unix_socket(socket.path())
+                .build()?,
+            urls: "http://localhost".parse()?,
+            token: None,
+            socket: Some(socket.into()),
+            timeout: TIMEOUT,
+        })
+    }
+
+    /// Sets the timeout, which applies to each replica.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Returns a client of each replica, without failover.
+    pub fn replicas(&self) -> impl Iterator<Item = Self> {
+        let urls = self.urls.all().iter().filter_map(|url| url.parse().ok());
+        urls.map(|urls| Self {
+            urls,
+            ..self.clone()
+        })
+    }
+
+    /// Returns the registry's URLs.
+    pub fn urls(&self) -> &RegistryUrls {
+        &self.urls
+    }
+
+    /// Whether calls go through the control socket.
+    pub fn is_on_socket(&self) -> bool {
+        self.socket.is_some()
+    }
+
+    /// Returns `GET /status`.
+    pub async fn status(&self) -> anyhow::Result<StatusResponse> {
+        read_status(self.fetch("/status").await?.json()?)
+    }
+
+    /// Reads and parses a document.
+    pub async fn read<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        self.fetch(path).await?.json()
+    }
+
+    /// Reads a whole response.
+    pub async fn fetch(&self, path: &str) -> anyhow::Result<Fetched> {
+        self.whole(self.get(path).await?).await
+    }
+
+    /// Returns a response before its body has arrived, for which there is no time limit.
+    pub async fn get(&self, path: &str) -> anyhow::Result<Response> {
+        self.send(Method::GET, path, None, Retry::OtherUrls).await
+    }
+
+    /// As [`Self::get`], for a call that may be repeated.
+    pub async fn post(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Response> {
+        self.send(
+            Method::POST,
+            path,
+            Some(serde_json::to_value(body)?),
+            Retry::OtherUrls,
         )
-    })?;
-    let code = response.status();
-    let date = response
-        .headers()
-        .get("date")
-        .and_then(|date| date.to_str().ok());
-    let date = date.and_then(|date| httpdate::parse_http_date(date).ok());
-    let body = response
-        .bytes()
         .await
-        .with_context(|| format!("the response from {base} was truncated; try again"))?;
-    if !code.is_success() {
-        let detail = serde_json::from_slice::<Problem>(&body).map(|problem| problem.detail);
-        bail!(Refusal {
-            url: base.to_owned(),
+    }
+
+    /// Sends a command exactly once.
+    pub async fn command(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> anyhow::Result<Fetched> {
+        if self.urls.is_list() {
+            let probed = self
+                .clone()
+                .with_timeout(PROBE_TIMEOUT)
+                .get("/status")
+                .await;
+            probed
+                .map(drop)
+                .or_else(|error| error.downcast::<Refusal>().map(drop))?;
+        }
+        let response = self.send(method, path, body, Retry::Never).await?;
+        self.whole(response)
+            .await
+            .map_err(|error| anyhow!("{error:#}\n{UNKNOWN_OUTCOME}"))
+    }
+
+    /// Reads the body of a response.
+    pub async fn whole(&self, response: Response) -> anyhow::Result<Fetched> {
+        let url = self.urls.current().to_owned();
+        let date = response
+            .headers()
+            .get("date")
+            .and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        let truncated = || format!("the response from {url} was truncated");
+        let body = timeout(self.timeout, response.bytes())
+            .await
+            .with_context(truncated)?;
+        Ok(Fetched {
+            body: body.with_context(truncated)?.into(),
+            url,
+            date,
+        })
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+        retry: Retry,
+    ) -> anyhow::Result<Response> {
+        let request = |url: &str| {
+            let mut request = self.http.request(method.clone(), format!("{url}{path}"));
+            if let Some(token) = &self.token {
+                request = request.bearer_auth(token.reveal());
+            }
+            match &body {
+                Some(body) => request.json(body),
+                None => request,
+            }
+        };
+        let first = self.urls.current();
+        let sent = self.urls.send(retry, self.timeout, request).await;
+        let (url, response) = sent.map_err(|error| unanswered(first, &error, &method, retry))?;
+        let code = response.status();
+        if code.is_success() {
+            return Ok(response);
+        }
+        let problem = self
+            .whole(response)
+            .await
+            .and_then(|body| body.json::<Problem>())
+            .ok();
+        let (reason, detail) = problem
+            .map(|problem| (problem.code, problem.detail))
+            .unzip();
+        Err(Refusal {
+            url: url.to_owned(),
             code,
-            detail: detail.unwrap_or_else(|_| {
+            reason,
+            detail: detail.unwrap_or_else(|| {
                 "is it a registry? Check --registry, or look into its log".to_owned()
             }),
-        });
+            is_of_command: retry == Retry::Never,
+        }
+        .into())
     }
-    Ok(Fetched {
-        url: base.to_owned(),
-        date,
-        body: body.into(),
-    })
 }
 
-/// Returns `GET /status`.
-///
-/// # Errors
-/// As [`status_json`], and when the registry is of an incompatible version.
-pub async fn status(registry: &RegistryArgs, timeout: Duration) -> anyhow::Result<StatusResponse> {
-    read_status(status_json(registry, timeout).await?)
+/// Explains a request that got no response.
+fn unanswered(url: &str, error: &SendError, method: &Method, retry: Retry) -> anyhow::Error {
+    let (cause, may_have_arrived) = match error {
+        SendError::Http(error) => (cause(error), !error.is_connect()),
+        SendError::Dns(_) => (error.to_string(), false),
+        SendError::Late => (error.to_string(), true),
+        SendError::NoReplica(_) => {
+            return anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}");
+        }
+    };
+    match retry {
+        _ if method.is_safe() || !may_have_arrived => anyhow!(
+            "no registry is reachable at {url}: {cause}\n\
+             Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another \
+             registry with --registry or REGISTRY_URL."
+        ),
+        Retry::Never => anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME}"),
+        Retry::OtherUrls => anyhow!(
+            "no response from {url}: {cause}\nThe command may have taken effect; it is safe to repeat it."
+        ),
+    }
 }
 
-/// Parses an answer of [`status_json`].
+/// Parses `GET /status`.
 ///
 /// # Errors
 /// When the JSON is not the status of a registry of this version.
@@ -154,12 +275,32 @@ pub fn url_of(node: &NodeStatus) -> &str {
 
 /// The registry answered with an error.
 #[derive(Debug, thiserror::Error)]
-#[error("the registry at {url} returned {code}: {detail}")]
 pub struct Refusal {
     /// The URL of the replica that answered.
     pub url: String,
     /// The status.
-    pub code: reqwest::StatusCode,
+    pub code: StatusCode,
+    /// The code of its problem document, if it sent one.
+    pub reason: Option<String>,
     /// Its explanation.
     pub detail: String,
+    /// Whether the call was a command.
+    pub is_of_command: bool,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            url, code, detail, ..
+        } = self;
+        if !self.is_of_command || self.reason.is_none() {
+            write!(f, "the registry at {url} returned {code}: ")?;
+        }
+        f.write_str(detail)?;
+        // A standby may have forwarded the command before the active replica failed.
+        if self.is_of_command && code.is_server_error() {
+            write!(f, "\n{UNKNOWN_OUTCOME}")?;
+        }
+        Ok(())
+    }
 }

@@ -13,7 +13,7 @@ use axolotl_client::{output, password::PasswordArgs};
 use axolotl_common::{EpochRecord, crypto::domain, registry_api::MAX_PEERS_DIRECTIVE_BYTES};
 use clap::Args;
 
-use super::{RecordsArgs, read_key_with};
+use crate::approvals::{RecordsArgs, read_key_with};
 
 /// Longest message: that with the longest list of peers, which takes more bytes as JSON.
 const MAX_MESSAGE_BYTES: usize = MAX_PEERS_DIRECTIVE_BYTES;

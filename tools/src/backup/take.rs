@@ -9,12 +9,15 @@ use std::{
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_chain::SnapshotContents;
+use axolotl_client::registry::{Refusal, RegistryClient};
 use axolotl_client::{http::cause, output};
 use axolotl_common::{
     Hash, Height, NodeId,
     encrypted::DecryptError,
     error_chain,
-    registry_api::{BackupFailure, BackupSource, BackupSuccess, BackupSummary},
+    registry_api::{
+        BackupFailure, BackupSource, BackupSuccess, BackupSummary, RegistryBackupRequest,
+    },
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{duty_cycle::MAX_PAUSE, password::Password};
@@ -25,7 +28,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{
     Outcome, TakeArgs,
     archive::{CHAIN, CLEAR, GENESIS, Manifest, REGISTRY, oldest_block},
-    client::RegistryClient,
     target::{Target, TargetError},
 };
 
@@ -102,7 +104,7 @@ impl Attempt<'_> {
         let (time, started) = (SystemTime::now(), Instant::now());
         let (registry, partial) = (self.registry, self.target.partial());
         // The small parts first, so that a wrong password is found at once.
-        let own = registry.own_backup(password).await?;
+        let own = own_backup(registry, password).await?;
         let header = own.headers().get(HAS_KEY_HEADER);
         let announced = header.map(|value| value.as_bytes() == b"true");
         let mut bytes = self.download(own, REGISTRY).await?;
@@ -228,5 +230,38 @@ impl Attempt<'_> {
             due = due.max(Instant::now() - BURST) + takes;
             sleep_until(due).await;
         }
+    }
+}
+
+/// Asks for the registry's own backup. The password is sent only to a registry without one, and only by its socket.
+async fn own_backup(
+    registry: &RegistryClient,
+    password: Option<&Password>,
+) -> anyhow::Result<Response> {
+    const PATH: &str = "/backup/registry";
+    let refusal = match registry.post(PATH, &RegistryBackupRequest::default()).await {
+        Ok(response) => return Ok(response),
+        Err(error) => error.downcast::<Refusal>()?,
+    };
+    match (refusal.reason.as_deref(), password) {
+        (Some("no_such_path"), _) => {
+            bail!("the registry's release has no online backups; upgrade it")
+        }
+        _ if refusal.code == reqwest::StatusCode::UNAUTHORIZED => bail!(
+            "the registry at {} refuses the admin token; `axolotl registry admin-token` prints it on its machine",
+            refusal.url
+        ),
+        (Some("no_backup_password"), Some(password)) if registry.is_on_socket() => {
+            let password = Some(password.to_string());
+            registry
+                .post(PATH, &RegistryBackupRequest { password })
+                .await
+        }
+        // The registry's own error would advise --password-file.
+        (Some("no_backup_password"), Some(_)) => bail!(
+            "the registry needs BACKUP_PASSWORD_FILE to encrypt its authority key; restart it with that setting. It accepts \
+             --password-file only on its control socket, which is unavailable with --registry or --docker"
+        ),
+        _ => Err(refusal.into()),
     }
 }

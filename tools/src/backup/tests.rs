@@ -54,13 +54,14 @@ impl Site {
         place.export("exported").unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let http = axolotl_client::http::http_client(Duration::from_secs(60)).unwrap();
+
         let site = Self {
-            registry: RegistryClient::at(
-                http,
+            registry: RegistryClient::new(
                 url.parse().unwrap(),
-                "the-token-of-a-test".parse().unwrap(),
-            ),
+                axolotl_service::http_client::Trust::System,
+                "the-token-of-a-test".parse().ok(),
+            )
+            .unwrap(),
             replies: Arc::default(),
             asked: Arc::default(),
             has_key: Arc::new(AtomicBool::new(true)),

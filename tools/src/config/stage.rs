@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_client::output;
 use axolotl_genesis::read_template;
-use axolotl_settings::{Launcher, Plan, Role, catalogue::is_input_file};
+use axolotl_settings::{Faults, Launcher, Plan, Role, marks::Input};
 use axolotl_storage::{
     files::{copy_text, write_atomic},
     genesis_file::is_large,
@@ -18,7 +18,7 @@ use axolotl_storage::{
 use clap::Args;
 
 use super::{Settings, report};
-use crate::up::IMAGE_USER;
+use crate::up::{IMAGE_USER, check::check_methods};
 
 /// Arguments of `axolotl config stage`.
 #[derive(Args, Clone, Debug)]
@@ -39,15 +39,18 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
     );
     let mut sources = settings.sources.clone();
     sources.relocate(&args.from);
-    let plan = Plan::new(&settings.catalogue, &sources, Launcher::Compose);
+    let plan = Plan::new(&sources, Launcher::Compose);
     let is_mounted = |path: &str| Path::new(path).starts_with(&args.from);
     let faults = Role::SERVICES.into_iter().flat_map(|role| {
         let mut values = plan.of(role).clone();
         // Any other path is one inside the service's own container.
-        values.retain(|name, value| !is_input_file(name) || is_mounted(&value.text));
+        values
+            .retain(|name, value| !sources.catalogue.is::<Input>(name) || is_mounted(&value.text));
         settings.launched_faults(role, &values)
     });
-    report(&plan.findings, faults.collect())?;
+    let mut across_roles = Faults::default();
+    check_methods(&plan, &mut across_roles);
+    report(&plan.findings, faults.chain(across_roles.lines).collect())?;
     if let Some(template) = plan
         .text(Role::Registry, "GENESIS_TEMPLATE_FILE")
         // This container has no room to sort the accounts of a large one; the registry checks it.

@@ -14,8 +14,11 @@ use axolotl_client::{
 };
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::http_client::Trust;
+use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::json;
+
+use crate::locate;
 
 pub use self::judge::{Finding, Verdict};
 
@@ -25,8 +28,8 @@ pub struct DoctorArgs {
     #[command(flatten)]
     registry: RegistryArgs,
     /// Join token of the node, which names the registry's CA.
-    #[arg(long, env = "JOIN_TOKEN_FILE", value_name = "FILE")]
-    join_token_file: Option<std::ffi::OsString>,
+    #[arg(long, env = "JOIN_TOKEN_FILE", value_name = "FILE", value_parser = axolotl_settings::value::optional_path())]
+    join_token_file: Option<PathBuf>,
     /// The node runs standalone: skip the registry checks.
     #[arg(long)]
     without_registry: bool,
@@ -53,8 +56,8 @@ pub struct DoctorArgs {
     #[arg(long, env = "PORT", default_value_t = 50051, value_name = "PORT")]
     port: u16,
     /// Expected genesis template; any difference fails the check.
-    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
-    genesis_template_file: Option<std::ffi::OsString>,
+    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = axolotl_settings::value::optional_path())]
+    genesis_template_file: Option<PathBuf>,
     /// Timeout per request.
     #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
     timeout: Duration,
@@ -68,14 +71,21 @@ pub struct DoctorArgs {
 ///
 /// # Errors
 /// When an address is invalid, or standard output cannot be written to.
-pub async fn run(mut args: DoctorArgs) -> anyhow::Result<ExitCode> {
+pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     // Trust the registry as the node does.
-    let names_ca = |file: &std::ffi::OsString| Trust::from_file(file.as_ref(), ca_hash_in).is_ok();
-    let ca = args.registry.ca.take().filter(|file| !file.is_empty());
+    let names_ca = |file: &PathBuf| Trust::from_file(file, ca_hash_in).is_ok();
+    let ca = args
+        .registry
+        .ca
+        .take()
+        .filter(|file| !file.as_os_str().is_empty());
     args.registry.ca = ca.or(args.join_token_file.take().filter(names_ca));
-    args.registry.urls()?;
+    let registry = match locate::registry(&args.registry, sources) {
+        _ if args.without_registry => None,
+        found => Some(found?.with_timeout(args.timeout)),
+    };
     let turning = output::spinner("looking");
-    let facts = observe::observe(&args).await?;
+    let facts = observe::observe(&args, registry.as_ref()).await?;
     turning.finish_and_clear();
     let findings = judge::judge(&facts);
     let failed = findings

@@ -11,7 +11,7 @@ use std::{
 use axolotl_client::{
     http::{ask_here, client_of},
     json_rpc::{JsonRpc, RpcError},
-    options::{RegistryArgs, asked_at},
+    options::asked_at,
     registry,
 };
 use axolotl_common::{
@@ -20,7 +20,7 @@ use axolotl_common::{
     registry_api::{NodeSelfStatus, StatusResponse},
 };
 use axolotl_genesis::read_served;
-use axolotl_service::{http_client::Trust, registry_urls::split};
+use axolotl_service::http_client::Trust;
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there};
 use futures::future::join_all;
 use tokio::net::TcpStream;
@@ -136,22 +136,20 @@ pub struct DiskFacts {
 ///
 /// # Errors
 /// When the HTTP client cannot be set up, or the token of JSON-RPC cannot be read.
-pub async fn observe(args: &DoctorArgs) -> anyhow::Result<Facts> {
+pub async fn observe(
+    args: &DoctorArgs,
+    asked: Option<&registry::RegistryClient>,
+) -> anyhow::Result<Facts> {
     let host = asked_at(args.bind_addr);
     let at = |port: u16| SocketAddr::new(host, port);
     let token = args.rpc_token.read()?;
     let client = client_of(Trust::Everybody, token.as_ref(), args.timeout)?;
     let (registry, http, p2p, answer, template) = tokio::join!(
-        async {
-            match args.without_registry {
-                true => None,
-                false => look_at_replicas(&args.registry, args.timeout).await,
-            }
-        },
+        async { look_at_replicas(asked?, args.timeout).await },
         http_listener(format!("http://{}/livez", at(args.http_port)), args.timeout),
         tokio::time::timeout(args.timeout, TcpStream::connect(at(args.port))),
         rpc_answer(client, at(args.rpc_port)),
-        template(args),
+        template(args, asked),
     );
     let (rpc, node) = answer?;
     let p2p = match p2p {
@@ -197,18 +195,22 @@ async fn gateway(answer: reqwest::Response) -> Option<bool> {
 }
 
 /// Compares the registry's genesis with the template that is named.
-async fn template(args: &DoctorArgs) -> Option<Result<Vec<String>, Unseen>> {
+async fn template(
+    args: &DoctorArgs,
+    registry: Option<&registry::RegistryClient>,
+) -> Option<Result<Vec<String>, Unseen>> {
     let file = args
         .genesis_template_file
         .as_ref()
-        .filter(|file| !file.is_empty())?;
+        .filter(|file| !file.as_os_str().is_empty())?;
+    let registry = registry?;
     let compare = async {
         // The Compose file of release c010081 mounts /dev/null where no template is named.
         if std::fs::metadata(file).is_ok_and(|found| found.len() == 0) {
             return Ok(Vec::new());
         }
-        let template = axolotl_genesis::read_template(file.as_ref())?;
-        let get = async |path| registry::get(&args.registry, path, args.timeout).await;
+        let template = axolotl_genesis::read_template(file)?;
+        let get = async |path| registry.fetch(path).await;
         let summary = get("/genesis/summary").await;
         let chain = match summary.and_then(|summary| read_served(&summary.body)) {
             Ok(chain) => chain,
@@ -221,8 +223,13 @@ async fn template(args: &DoctorArgs) -> Option<Result<Vec<String>, Unseen>> {
 }
 
 /// Asks all replicas, since failover would hide a dead or mistyped one. Returns the facts of the first that gave a status.
-async fn look_at_replicas(registry: &RegistryArgs, timeout: Duration) -> Option<RegistryFacts> {
-    let looks = split(registry.url()).map(|url| look_at_registry(registry, url, timeout));
+async fn look_at_replicas(
+    registry: &registry::RegistryClient,
+    timeout: Duration,
+) -> Option<RegistryFacts> {
+    let looks = registry
+        .replicas()
+        .map(|replica| look_at_registry(replica, timeout));
     let mut replicas = join_all(looks).await;
     replicas.sort_by_key(|replica| replica.status.is_err());
     let mut replicas = replicas.into_iter();
@@ -231,11 +238,8 @@ async fn look_at_replicas(registry: &RegistryArgs, timeout: Duration) -> Option<
     Some(facts)
 }
 
-async fn look_at_registry(all: &RegistryArgs, url: &str, timeout: Duration) -> RegistryFacts {
-    let registry = RegistryArgs {
-        registry: Some(url.to_owned()),
-        ..all.clone()
-    };
+async fn look_at_registry(registry: registry::RegistryClient, timeout: Duration) -> RegistryFacts {
+    let url = registry.urls().current();
     let parsed = reqwest::Url::parse(url).ok();
     let host = parsed
         .as_ref()
@@ -245,7 +249,7 @@ async fn look_at_registry(all: &RegistryArgs, url: &str, timeout: Duration) -> R
     let is_name = bare.parse::<IpAddr>().is_err();
     let resolved = resolve(bare, timeout).await;
     let asked = SystemTime::now();
-    let answer = registry::get(&registry, "/status", timeout).await;
+    let answer = registry.fetch("/status").await;
     // The answer was written about half-way between request and response.
     let half = asked.elapsed().unwrap_or_default() / 2;
     let (status, ahead_ms) = match answer {

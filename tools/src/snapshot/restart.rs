@@ -28,7 +28,7 @@ use serde_json::json;
 
 use super::{open_chain, parameters_of};
 use crate::{
-    authority::read_key,
+    approvals::read_key,
     keys::{KeyPasswordArgs, check_data_dir},
     owner::read_signed,
 };

@@ -13,7 +13,10 @@ use self::support::{
     spec_of,
 };
 use super::*;
-use crate::authority::{ApproveRestartArgs, HolderArgs, RecordsArgs, approve_restart};
+use crate::{
+    approvals::RecordsArgs,
+    authority::{ApproveRestartArgs, HolderArgs, approve_restart},
+};
 
 /// Seeds of the offline keys of a chain, of which two decide.
 const HOLDERS: [u8; 3] = [101, 102, 103];

@@ -8,7 +8,7 @@ use std::{
 
 use axolotl_client::{
     http::{ask_here, cause, client_of, http_client},
-    options::RegistryArgs,
+    registry::{Refusal, RegistryClient},
 };
 use axolotl_common::registry_api::Notice;
 use axolotl_service::http_client::Trust;
@@ -59,17 +59,21 @@ struct Settings {
 }
 
 impl GatewayStatus {
-    /// Probes the gateway that the registry at `base` is configured with. Returns `None` if there is none, or if it is a port of
+    /// Probes the gateway that a registry is configured with. Returns `None` if there is none, or if it is a port of
     /// another host, which is usually closed to this one.
     pub(crate) async fn of(
-        registry: &RegistryArgs,
-        base: &str,
+        registry: &RegistryClient,
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
-        let http = registry.client(timeout)?;
-        let request = http.get(format!("{base}/dashboard/settings.json"));
-        let settings = request.send().await?.json::<Settings>().await;
-        match (settings.map(|settings| settings.gateway), loopback(base)) {
+        let settings = match registry.fetch("/dashboard/settings.json").await {
+            // Earlier releases lack the route.
+            Err(error) if error.is::<Refusal>() => return Ok(None),
+            fetched => fetched?.json::<Settings>(),
+        };
+        match (
+            settings.map(|settings| settings.gateway),
+            loopback(registry.urls().current()),
+        ) {
             (Ok(Configured::Origin { origin }), _) => Self::at(&origin, timeout).await.map(Some),
             (Ok(Configured::Port(port)), Some(host)) => {
                 Self::local((host, port).into(), timeout).await.map(Some)

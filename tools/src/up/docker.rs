@@ -3,9 +3,9 @@
 //! The containers are Compose's, so that `docker compose stop node2` works on them. The Compose file and the recipe of the images
 //! are built in.
 
-pub(super) mod admin;
-mod client;
+pub(super) mod client;
 pub(super) mod images;
-mod project;
+pub(super) mod project;
+pub(super) mod running;
 pub(super) mod start;
 pub(super) mod stop;

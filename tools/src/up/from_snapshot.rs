@@ -48,7 +48,7 @@ const RECORD: &str = "restart.json";
 const NOT_RESTORED: &str = "warning: a snapshot holds the chain, but not the rest of the old site. Set again what you need:
   settings, TLS and access tokens          --config FILE; without it, the ports are open to this machine's users
   spares                                   axolotl up --spares N
-  observers                                axolotl registry scale --observers N
+  observers                                axolotl scale --observers N
   issued tokens and approvals              axolotl registry tokens create, and nodes approve
   old state, traces and address history    add an archive observer (docs/backup.md)";
 

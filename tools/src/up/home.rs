@@ -14,7 +14,7 @@ use std::{
     fs::{self, File},
     io::{self, Read, Seek, Write},
     iter,
-    os::unix::fs::{DirBuilderExt, MetadataExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, fchown},
     path::{Component, Path, PathBuf},
 };
 
@@ -25,7 +25,10 @@ use axolotl_genesis::read_served;
 use axolotl_storage::{
     DataDir, data_dir::MAX_GENESIS_BYTES, files::read_if_there, genesis_file::staged::SUMMARY_FILE,
 };
-use rustix::fs::{FlockOperation, flock};
+use rustix::{
+    fs::{FlockOperation, flock},
+    process::geteuid,
+};
 use serde::{Deserialize, Serialize};
 
 use super::site::REMEMBERED;
@@ -137,6 +140,26 @@ impl Home {
     /// validators there are, is then read from processes and files.
     pub(super) fn description(&self) -> Option<Description> {
         serde_json::from_slice(&fs::read(self.join("home.json")).ok()?).ok()
+    }
+
+    /// Returns the number of validators that the chain was created with.
+    pub(super) fn validators(&self) -> Option<usize> {
+        let described = self.description().map(|known| known.nodes);
+        described.or_else(|| Some(self.genesis()?.axolotl().validators.len()))
+    }
+
+    /// Refuses another user's chain: its owner could not read the files that this start writes, such as the transaction journal.
+    pub(super) fn check_owner(&self) -> anyhow::Result<()> {
+        let owner =
+            fs::metadata(self.join("registry")).or_else(|_| fs::metadata(self.join("nodes")));
+        match owner.map(|directory| directory.uid()) {
+            Ok(owner) if owner != geteuid().as_raw() => bail!(
+                "the chain in {0} belongs to another user; run this as that user (sudo -u '#{owner}' axolotl up --home {0}), or \
+                 take it over with chown -R",
+                self.quoted()
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Whether a chain was started here.
@@ -258,6 +281,10 @@ impl Home {
                     .is_ok_and(|own| own.ino() == there.ino() && own.dev() == there.dev())
             };
             if fs::metadata(&path).is_ok_and(is_same) {
+                if let Ok(owner) = fs::metadata(self.join("registry")) {
+                    // A stop by root must not lock the owner out. Other users cannot give files away.
+                    let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
+                }
                 file.set_len(0)?;
                 file.rewind()?;
                 writeln!(file, "{doing}, process {}", std::process::id())?;

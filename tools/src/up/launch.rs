@@ -10,6 +10,8 @@ use std::{
 };
 
 use anyhow::Context;
+use axolotl_registry_server::config::ServeArgs;
+use axolotl_settings::{Catalogue, Role, SettingsFile, Sources, catalogue::command_of};
 use tokio::process::Command;
 
 /// The image of this process. It can be executed even after its file was deleted.
@@ -31,6 +33,16 @@ pub(super) struct Launch {
 pub(super) fn installed_path(exe: &Path) -> PathBuf {
     let path = exe.as_os_str().as_bytes();
     OsStr::from_bytes(path.strip_suffix(b" (deleted)").unwrap_or(path)).into()
+}
+
+/// Keeps the caller's descriptors, such as the lock of `flock`, from the chain's processes. Those that settings name stay open.
+pub(super) fn withhold_descriptors<'a>(settings: impl Iterator<Item = &'a str>) {
+    let descriptor = |path: &str| {
+        ["/dev/fd/", "/proc/self/fd/"]
+            .iter()
+            .find_map(|directory| path.strip_prefix(directory)?.parse().ok())
+    };
+    close_fds::set_fds_cloexec_threadsafe(3, &settings.filter_map(descriptor).collect::<Vec<_>>());
 }
 
 impl Launch {
@@ -59,8 +71,31 @@ impl Launch {
         self.environment.remove(OsStr::new(name));
     }
 
-    /// Returns the value of a flag, or else of its variable.
+    /// Returns the value of a flag, or else of its variable, or else in the settings file.
     pub(super) fn option(&self, flag: &str, variable: &str) -> Option<OsString> {
+        self.flag_or_variable(flag, variable).or_else(|| {
+            let file = self
+                .directory
+                .join(self.flag_or_variable("--config", "AXOLOTL_CONFIG")?);
+            let role = Role::SERVICES.into_iter().find(|role| {
+                self.arguments
+                    .first()
+                    .is_some_and(|first| first == role.name())
+            })?;
+            let catalogue = Catalogue::new(&[(Role::Registry, &command_of::<ServeArgs>())]);
+            let mut sources = Sources::new(catalogue, self.environment.clone());
+            // Reading a pipe would block.
+            sources.config = file.is_file().then(|| SettingsFile::read(&file).ok())?;
+            Some(sources.get(role, variable)?.text.into())
+        })
+    }
+
+    /// As [`Self::option`], for a path.
+    pub(super) fn path(&self, flag: &str, variable: &str) -> Option<PathBuf> {
+        Some(self.directory.join(self.option(flag, variable)?))
+    }
+
+    fn flag_or_variable(&self, flag: &str, variable: &str) -> Option<OsString> {
         let mut words = self.arguments.iter();
         while let Some(word) = words.next() {
             match word.split_once('=') {

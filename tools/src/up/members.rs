@@ -125,7 +125,11 @@ impl Member {
                 option("--port", "PORT").unwrap_or("9090".into()),
             ),
             Role::Gateway => (
-                option("--home", HOME_VARIABLE)?,
+                launch
+                    .environment
+                    .get(OsStr::new(HOME_VARIABLE))
+                    .filter(|home| !home.is_empty())?
+                    .clone(),
                 option("--port", "GATEWAY_PORT").unwrap_or("8545".into()),
             ),
             Role::Node => (

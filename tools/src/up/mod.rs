@@ -4,14 +4,15 @@
 //! their own: they outlive a crash of this one, and the next `up` finds them ([`members`]). In the foreground it shows the
 //! chain until it is interrupted, and then ends everything; with `--detach` it returns once the chain takes transactions.
 
-mod admin;
 mod advice;
 mod chain;
+pub(crate) mod check;
 mod docker;
 mod from_snapshot;
 mod home;
 mod launch;
 mod liveness;
+pub(crate) mod local;
 mod members;
 mod old_site;
 mod prune;
@@ -39,19 +40,20 @@ use axolotl_service::{
     signals,
     telemetry::{self, LogFormat},
 };
-use axolotl_settings::{self as settings, Plan};
+use axolotl_settings::{self as settings, Faults, Plan, Service, Sources, marks::Foreign, value};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-pub(crate) use self::admin::AdminAccess;
 pub use self::members::gateway_at;
+use self::{
+    check::TEMPLATE, from_snapshot::FromSnapshotArgs, home::Home, members::Role, start::Started,
+};
 pub use self::{
     docker::images::{BuildImagesArgs, run as build_images},
     launch::Environment,
     site::SiteArgs,
 };
-use self::{from_snapshot::FromSnapshotArgs, home::Home, members::Role, start::Started};
 use crate::config::{Settings, report};
 
 /// User and group of the images.
@@ -71,8 +73,8 @@ pub struct UpArgs {
     spares: Option<u8>,
     /// Genesis template of a custom chain, from `axolotl genesis template`; without one, a new chain is a development
     /// chain.
-    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE")]
-    genesis: Option<std::ffi::OsString>,
+    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = value::optional_path())]
+    genesis: Option<PathBuf>,
     /// Put a CREATE2 deployer and Multicall3 at their usual addresses into the genesis of a new chain.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", conflicts_with = "from_snapshot")]
@@ -83,21 +85,23 @@ pub struct UpArgs {
     /// Print no progress and no table.
     #[arg(long)]
     silent: bool,
-    /// JSON-RPC port for clients.
+    /// JSON-RPC port for clients. Saved for later starts.
     #[arg(
         long,
         env = "GATEWAY_PORT",
         default_value_t = 8545,
         value_name = "PORT"
     )]
+    #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
     port: u16,
-    /// Port of the registry.
+    /// Port of the registry. Saved for later starts.
     #[arg(
         long,
         env = "REGISTRY_PORT",
         default_value_t = 9090,
         value_name = "PORT"
     )]
+    #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
     registry_port: u16,
     /// Minimum number of nodes when scaling; passed to the registry.
     #[arg(long, env = "MIN_NODES", hide = true)]
@@ -127,9 +131,11 @@ pub struct UpArgs {
 impl UpArgs {
     /// Returns the genesis template, if one was named.
     fn template(&self) -> Option<&Path> {
-        let file = self.genesis.as_deref().filter(|file| !file.is_empty());
+        let file = self
+            .genesis
+            .as_deref()
+            .filter(|file| !file.as_os_str().is_empty());
         file.filter(|_| self.restart.from_snapshot.is_none())
-            .map(Path::new)
     }
 
     /// Distributes the settings, with the flags that outrank them.
@@ -139,14 +145,19 @@ impl UpArgs {
         mut environment: Environment,
     ) -> anyhow::Result<()> {
         // An empty setting means "none". An empty flag is a shell variable that was not set.
-        const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";
         let has_setting = environment.contains_key(std::ffi::OsStr::new(TEMPLATE))
             || settings
                 .sources
-                .get(settings::Role::Launcher, TEMPLATE)
-                .is_some();
+                .config
+                .iter()
+                .chain(&settings.sources.env_file)
+                .any(|file| file.entries.iter().any(|entry| entry.name == TEMPLATE));
         anyhow::ensure!(
-            has_setting || self.genesis.as_ref().is_none_or(|file| !file.is_empty()),
+            has_setting
+                || self
+                    .genesis
+                    .as_ref()
+                    .is_none_or(|file| !file.as_os_str().is_empty()),
             "--genesis is empty; name a file, or omit the flag for a development chain"
         );
         template::locate(self, &mut settings.sources)?;
@@ -154,10 +165,25 @@ impl UpArgs {
             .timeout
             .saturating_add(template::loading_time(self.template()));
         let template = self.template().map(std::path::absolute).transpose()?;
+        let ports = [
+            ("GATEWAY_PORT", &mut self.port),
+            ("REGISTRY_PORT", &mut self.registry_port),
+        ];
+        for ((name, port), saved) in ports
+            .into_iter()
+            .zip(self.site.ports().into_iter().flatten())
+        {
+            if settings
+                .sources
+                .get(settings::Role::Launcher, name)
+                .is_none()
+            {
+                *port = saved;
+            }
+        }
         for (name, flag) in [
             ("GATEWAY_PORT", Some(self.port.to_string())),
             ("REGISTRY_PORT", Some(self.registry_port.to_string())),
-            ("MIN_NODES", self.min_nodes.clone()),
             ("STANDARD_CONTRACTS", self.standard_contracts.clone()),
             ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
             (
@@ -169,11 +195,12 @@ impl UpArgs {
                 .for_each(|value| settings.sources.set(name, value));
         }
         self.plan = self.site.plan(settings)?;
+        let catalogue = &settings.sources.catalogue;
         let is_setting = |name: &str| {
             let name = name.trim_start_matches('\u{feff}');
-            let has = |role| settings.catalogue.has(role, name);
+            let has = |role| catalogue.has(role, name);
             name == "AXOLOTL_CONFIG"
-                || (name != "DOCKER_HOST" && settings::Role::SERVICES.into_iter().any(has))
+                || (!catalogue.is::<Foreign>(name) && settings::Role::SERVICES.into_iter().any(has))
         };
         environment.retain(|name, _| !name.to_str().is_some_and(is_setting));
         self.environment = environment;
@@ -185,6 +212,15 @@ impl UpArgs {
         if !self.silent && !self.output.json {
             output::note(text);
         }
+    }
+}
+
+impl Service for UpArgs {
+    const ROLE: settings::Role = settings::Role::Launcher;
+    type Config = Self;
+
+    fn validate(self, _: &Sources, _: &mut Faults) -> Option<Self> {
+        Some(self)
     }
 }
 
@@ -254,17 +290,32 @@ pub async fn run(
     mut settings: Settings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
+    if !args.site.docker {
+        args.site.home()?.check_owner()?;
+    }
     args.resolve(&mut settings, environment)?;
     if args.site.docker {
         Box::pin(docker::start::run(&args, &settings)).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    // Registry and gateway report their own faults when they start. Those of nodes would only show as a timeout.
-    let node = settings::Role::Node;
+    // A snapshot has its own number of validators, which is not known yet: assume the least that the settings allow.
+    let least = || {
+        args.plan
+            .text(settings::Role::Registry, "MIN_NODES")
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(1)
+    };
+    let nodes = args
+        .nodes
+        .or_else(|| args.restart.from_snapshot.is_some().then(least));
     report(
         &args.plan.findings,
-        settings.launched_faults(node, args.plan.of(node)),
+        check::faults(&settings, &args.site, &args.plan, nodes)?,
     )?;
+    let values = settings::Role::SERVICES
+        .into_iter()
+        .flat_map(|role| args.plan.of(role).values());
+    launch::withhold_descriptors(values.map(|value| value.text.as_str()));
     let home = args.site.home()?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -320,8 +371,9 @@ async fn stop_quietly(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
 
 /// Shows the chain, and keeps it supervised, until the chain is stopped by others.
 async fn attend(home: &Home, args: &UpArgs, started: &Started) -> anyhow::Result<()> {
-    let mut table =
-        (!args.silent && !args.output.json).then(|| table::Table::new(started, args.colour.on()));
+    let mut table = (!args.silent && !args.output.json)
+        .then(|| table::Table::new(started, args.colour.on()))
+        .transpose()?;
     loop {
         tokio::time::sleep(table::INTERVAL).await;
         let lock = home.try_lock();

@@ -1,7 +1,7 @@
 //! `axolotl prune`: removes what a chain on this machine does not need any more.
 //!
 //! That is what nobody else removes: older log files, and what is left of nodes whose data the registry has removed. The data
-//! itself is the registry's to remove, which knows what needs it (`axolotl registry nodes prune`).
+//! itself is the registry's to remove, which knows what needs it (`axolotl nodes prune`).
 
 use std::{
     fs, io,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::bail;
-use axolotl_client::{output, registry};
+use axolotl_client::output;
 use axolotl_common::{
     NodeId,
     registry_api::{NodeState, RecoveryPhase, Role as NodeRole, StatusResponse},
@@ -14,8 +14,9 @@ use axolotl_common::{
 use tokio::time::sleep;
 
 use super::{
-    UpArgs, admin, advice,
+    UpArgs, advice,
     home::Home,
+    local,
     members::{self, Member},
     services::{Services, exit_error, log_tail},
 };
@@ -51,7 +52,13 @@ pub(super) async fn wait(
         for service in [&mut services.gateway, &mut services.registry] {
             follow_restart(home, service, &mut exited)?;
         }
-        let status = registry::status(&admin::reader(&services.registry), CALL_TIMEOUT).await;
+        let status = async {
+            local::client(&services.registry)?
+                .with_timeout(CALL_TIMEOUT)
+                .status()
+                .await
+        }
+        .await;
         let mut problems = Vec::new();
         if let Ok(status) = &status {
             for warning in &status.warnings {
@@ -126,7 +133,7 @@ async fn revive(
     for node in status.nodes.values().filter(|_| !status.consensus_possible) {
         let is_stopped = node.role == NodeRole::Validator && node.state == NodeState::Stopped;
         if is_stopped && node.managed && revived.insert(node.id.clone()) {
-            match admin::post(registry, &format!("/nodes/{}/start", node.id)).await {
+            match local::command(registry, &format!("/nodes/{}/start", node.id)).await {
                 Ok(()) => args.note(&format!("Starting {}, which was stopped …", node.id)),
                 Err(error) => output::note(&format!("warning: starting {}: {error:#}", node.id)),
             }

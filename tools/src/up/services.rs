@@ -1,7 +1,7 @@
 //! Starts whichever of gateway, registry and supervisor does not run.
 
 use std::{
-    ffi::OsStr,
+    ffi::{OsStr, OsString},
     fs::{self, File},
     io::{Read, Seek, SeekFrom},
     net::{IpAddr, SocketAddr, TcpListener},
@@ -11,13 +11,13 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use axolotl_client::options::asked_at;
-use axolotl_settings::{self as settings, Finding, Plan, catalogue::is_security, node_env};
+use axolotl_settings::{self as settings, Catalogue, Finding, Plan, marks::Security, node_env};
 use tokio::{net::TcpStream, time::sleep};
 
 use super::{
     UpArgs,
     home::{Description, Home},
-    launch::Launch,
+    launch::{Environment, Launch},
     members::{self, HOME_VARIABLE, Member, Role},
     stop, supervisor, template,
 };
@@ -121,6 +121,31 @@ pub(super) fn in_home(
     Ok(launch)
 }
 
+/// Returns the registry's settings that `up` decides.
+pub(super) fn of_registry(
+    home: &Home,
+    plan: &Plan,
+    nodes: usize,
+    port: u16,
+) -> anyhow::Result<[(&'static str, OsString); 7]> {
+    let program = Launch::own(&[], Environment::new(), home.path())?.program;
+    let least = nodes.min(2).to_string();
+    Ok([
+        ("PORT", port.to_string().into()),
+        ("RUNTIME", "process".into()),
+        ("DATA_DIR", home.join("registry").into()),
+        ("NODES_DIR", home.join("nodes").into()),
+        ("NODE_BINARY", program.into()),
+        ("GENESIS_NODES", nodes.to_string().into()),
+        (
+            "MIN_NODES",
+            plan.text(settings::Role::Registry, "MIN_NODES")
+                .unwrap_or(&least)
+                .into(),
+        ),
+    ])
+}
+
 fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Result<Launch> {
     let mut launch = in_home(home, args, settings::Role::Registry, &["registry", "serve"])?;
     let of_nodes = args.plan.of(settings::Role::Node).iter();
@@ -128,15 +153,16 @@ fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Re
         "NODE_ENV",
         node_env::join(of_nodes.map(|(name, value)| (name.as_str(), value.text.as_str()))),
     );
-    let least = description.nodes.min(2).to_string();
-    launch.set("PORT", description.registry_port.to_string());
+    for (name, value) in of_registry(
+        home,
+        &args.plan,
+        description.nodes,
+        description.registry_port,
+    )? {
+        launch.set(name, value);
+    }
     launch.set("GATEWAY_PORT", description.port.to_string());
-    launch.set("RUNTIME", "process");
-    launch.set("DATA_DIR", home.join("registry"));
-    launch.set("NODES_DIR", home.join("nodes"));
-    launch.set("NODE_BINARY", launch.program.clone());
-    launch.set("GENESIS_NODES", description.nodes.to_string());
-    launch.set("MIN_NODES", args.min_nodes.as_ref().unwrap_or(&least));
+
     let given = args.plan.text(settings::Role::Registry, "SPARE_NODES");
     if let (None, Some(spares)) = (given, description.spares) {
         launch.set("SPARE_NODES", spares.to_string());
@@ -161,7 +187,7 @@ fn gateway(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Res
 }
 
 /// Returns the settings that processes which run already do not have.
-pub(super) fn unapplied(plan: &Plan, running: &[Member]) -> Vec<Finding> {
+pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for member in running {
         let Some(role) = member.role.of_settings() else {
@@ -176,7 +202,7 @@ pub(super) fn unapplied(plan: &Plan, running: &[Member]) -> Vec<Finding> {
             let (wanted, own) = (plan.text(role, name)?, environment.get(OsStr::new(name)));
             // The genesis is compared by its content, and what runs keeps its port. The registry warns of its nodes.
             let is_exempt = ["GENESIS_TEMPLATE_FILE", "GATEWAY_PORT"].contains(&name)
-                || (member.role == Role::Node && !is_security(name));
+                || (member.role == Role::Node && !catalogue.is::<Security>(name));
             (is_exempt || directory.join(own?) == directory.join(wanted)).then(|| wanted.to_owned())
         };
         for finding in plan.unapplied(role, value) {

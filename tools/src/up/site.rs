@@ -16,24 +16,26 @@ use axolotl_settings::{Launcher, Plan, SettingsFile, Sources};
 use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
-use super::{AdminAccess, admin, docker, home::Home};
+use super::home::Home;
 use crate::config::Settings;
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
 pub(super) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
+/// File with the ports of a chain of containers.
+pub(super) const PORTS: &str = "ports";
 
 /// Where a chain runs.
 #[derive(Args, Clone, Debug)]
 pub struct SiteArgs {
     /// Directory of the chain [default: ~/.axolotl/chain].
     #[arg(long, env = "AXOLOTL_HOME", value_name = "DIR")]
-    home: Option<PathBuf>,
+    pub(crate) home: Option<PathBuf>,
     /// A chain of Docker containers instead of processes. It runs in the background, and needs Docker Compose.
     #[arg(long)]
-    pub(super) docker: bool,
+    pub(crate) docker: bool,
     /// With --docker: this Compose file, and the `.env` beside it, instead of the built-in one.
     #[arg(long, value_name = "FILE", requires = "docker")]
-    pub(super) compose_file: Option<PathBuf>,
+    pub(crate) compose_file: Option<PathBuf>,
 }
 
 impl SiteArgs {
@@ -44,14 +46,6 @@ impl SiteArgs {
     /// Whether the chain consists of containers.
     pub fn is_docker(&self) -> bool {
         self.docker
-    }
-
-    /// Finds the chain's running registry.
-    pub(crate) fn admin_access(&self, sources: &Sources) -> anyhow::Result<AdminAccess> {
-        match self.docker {
-            true => docker::admin::access(sources),
-            false => admin::access(&self.home()?),
-        }
     }
 
     pub(crate) fn launcher(&self) -> Launcher {
@@ -105,7 +99,30 @@ impl SiteArgs {
             ));
         }
         sources.config = Some(file);
+        sources.is_remembered = true;
         Ok(())
+    }
+
+    /// Returns the ports of gateway and registry at the last start.
+    pub(super) fn ports(&self) -> Option<[u16; 2]> {
+        if !self.docker {
+            return self
+                .home()
+                .ok()?
+                .description()
+                .map(|saved| [saved.port, saved.registry_port]);
+        }
+        let text = fs::read_to_string(self.directory().ok()?.join(PORTS)).ok()?;
+        let (gateway, registry) = text.trim().split_once(' ')?;
+        Some([gateway.parse().ok()?, registry.parse().ok()?])
+    }
+
+    /// Remembers the ports of a chain of containers. Those of processes are in the home's description.
+    pub(super) fn remember_ports(&self, gateway: u16, registry: u16) -> anyhow::Result<()> {
+        Ok(write_atomic(
+            &self.directory()?.join(PORTS),
+            format!("{gateway} {registry}\n").as_bytes(),
+        )?)
     }
 
     /// Remembers the settings file, if there is one.
@@ -144,7 +161,7 @@ impl SiteArgs {
 
     /// Distributes the settings to the roles.
     pub(crate) fn plan(&self, settings: &Settings) -> anyhow::Result<Plan> {
-        let mut plan = Plan::new(&settings.catalogue, &settings.sources, self.launcher());
+        let mut plan = Plan::new(&settings.sources, self.launcher());
         let (home, here) = (self.home()?, std::env::current_dir().unwrap_or_default());
         // Services run in the home, so a relative path means a file there, or else one in the caller's directory.
         plan.map_files(|path| {
@@ -156,4 +173,11 @@ impl SiteArgs {
         });
         Ok(plan)
     }
+}
+
+/// Whether a home's chain was last started with this settings file.
+pub(super) fn remembers(home: &Home, file: &Path) -> bool {
+    let origin = fs::read(home.join(REMEMBERED[0]))
+        .and_then(|origin| fs::canonicalize(OsStr::from_bytes(&origin)));
+    origin.is_ok_and(|origin| fs::canonicalize(file).is_ok_and(|file| file == origin))
 }

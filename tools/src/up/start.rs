@@ -20,7 +20,7 @@ use super::{
 use crate::config::report;
 
 /// Validators of a new chain, unless another number is asked for.
-const DEFAULT_NODES: usize = 4;
+pub(super) const DEFAULT_NODES: usize = 4;
 
 /// A chain of processes that takes transactions.
 #[derive(Debug)]
@@ -44,15 +44,12 @@ pub(super) async fn start(
     home.check_readable()?;
     Box::pin(from_snapshot::prepare(home, args)).await?;
     let (known, genesis) = (home.description(), home.genesis());
-    let founders = genesis
-        .as_ref()
-        .map(|genesis| genesis.axolotl().validators.len());
-    let made = known.as_ref().map(|known| known.nodes).or(founders);
+    let made = home.validators();
     let asked = args.nodes.map(usize::from);
     if let (Some(made), Some(asked)) = (made, asked) {
         ensure!(
             made == asked,
-            "the chain in {} was created with {made} validators, not {asked}. Omit --nodes; `axolotl registry scale \
+            "the chain in {} was created with {made} validators, not {asked}. Omit --nodes; `axolotl scale \
              {asked}` changes the number",
             home.path().display()
         );
@@ -95,7 +92,10 @@ pub(super) async fn start(
         (Some(file), None) if home.has_store() && made.is_some() => drop(read_template(file)?),
         (file, genesis) => template::check(args, file, genesis.as_ref())?,
     }
-    report(&services::unapplied(&args.plan, &running), Vec::new())?;
+    report(
+        &services::unapplied(&sources.catalogue, &args.plan, &running),
+        Vec::new(),
+    )?;
     let mut description = Description {
         nodes: made.or(asked).unwrap_or(DEFAULT_NODES),
         spares: args

@@ -8,13 +8,13 @@ use std::{
 };
 
 use anyhow::ensure;
-use axolotl_client::{output, registry};
+use axolotl_client::output;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::{
-    admin,
     home::{Home, Lock},
+    local,
     members::{self, Member, Role},
 };
 
@@ -45,7 +45,7 @@ pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         }
         if runs_shared_registry(home).await {
             // It would pass the call on to the active replica, and end all healing.
-        } else if admin::post(registry, "/shutdown").await.is_err() {
+        } else if local::command(registry, "/shutdown").await.is_err() {
             output::note("the registry did not shut its nodes down; they are stopped directly");
         } else if !gone(home, &[Role::Node], STOP_TIMEOUT).await {
             output::note("some nodes did not stop in time; they are stopped directly");
@@ -117,8 +117,13 @@ async fn runs_shared_registry(home: &Home) -> bool {
     if members::find(home, Role::Node).is_none() {
         return true;
     }
-    let status = registry::status_json(&admin::reader(&replica), STATUS_TIMEOUT).await;
-    let status = status.and_then(registry::read_status);
+    let status = async {
+        local::client(&replica)?
+            .with_timeout(STATUS_TIMEOUT)
+            .status()
+            .await
+    }
+    .await;
     !status.is_ok_and(|status| status.replicas.len() == 1)
 }
 

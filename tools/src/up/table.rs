@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use axolotl_client::{http::client_of, json_rpc::JsonRpc, options::RegistryArgs, output, registry};
+use axolotl_client::{http::client_of, json_rpc::JsonRpc, output, registry::RegistryClient};
 use axolotl_common::registry_api::Event;
 use axolotl_service::{bearer::BearerToken, http_client::Trust, user_file};
 use serde_json::json;
 
-use super::{admin, start::Started};
+use super::{local, start::Started};
 use crate::status::{self, gateway::GatewayStatus};
 
 /// Interval at which the table is drawn.
@@ -25,7 +25,7 @@ const DECISIONS: usize = 5;
 
 /// What was drawn last.
 pub(super) struct Table {
-    registry: RegistryArgs,
+    registry: RegistryClient,
     gateway: SocketAddr,
     rpc: Option<JsonRpc>,
     colours: bool,
@@ -37,15 +37,15 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(started: &Started, colours: bool) -> Self {
+    pub(super) fn new(started: &Started, colours: bool) -> anyhow::Result<Self> {
         let gateway = &started.services.gateway;
         let file = gateway.launch.option("--token-file", "GATEWAY_TOKEN_FILE");
         let token =
             file.and_then(|file| user_file::read(&gateway.launch.directory.join(file)).ok());
         let token = token.and_then(|token| token.parse::<BearerToken>().ok());
         let http = client_of(Trust::Everybody, token.as_ref(), CALL_TIMEOUT).ok();
-        Self {
-            registry: admin::reader(&started.services.registry),
+        Ok(Self {
+            registry: local::client(&started.services.registry)?.with_timeout(CALL_TIMEOUT),
             gateway: gateway.address,
             rpc: http.and_then(|http| JsonRpc::over(http, &started.chain.url).ok()),
             colours,
@@ -53,7 +53,7 @@ impl Table {
             lines: 0,
             height: None,
             newest: 0,
-        }
+        })
     }
 
     /// Draws the table again.
@@ -61,7 +61,7 @@ impl Table {
     /// # Errors
     /// When standard output cannot be written to.
     pub(super) async fn show(&mut self) -> anyhow::Result<()> {
-        let status = match registry::status(&self.registry, CALL_TIMEOUT).await {
+        let status = match self.registry.status().await {
             Ok(status) => status,
             // It is started again.
             Err(_) => return Ok(()),

@@ -8,7 +8,7 @@ use axolotl_client::output;
 use axolotl_common::genesis::{DEV_CHAIN_ID, Difference, GenesisDocument};
 use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
 use axolotl_ledger::{
-    findings_in,
+    TemplateFile, findings_in,
     standard_contracts::{self, Selection},
 };
 use axolotl_settings::{Role, Sources};
@@ -35,8 +35,7 @@ pub(super) fn locate(args: &mut UpArgs, sources: &mut Sources) -> anyhow::Result
     let Some(file) = args
         .genesis
         .as_deref()
-        .filter(|file| !file.is_empty())
-        .map(Path::new)
+        .filter(|file| !file.as_os_str().is_empty())
     else {
         return Ok(());
     };
@@ -56,7 +55,7 @@ pub(super) fn locate(args: &mut UpArgs, sources: &mut Sources) -> anyhow::Result
                     file.display()
                 );
             }
-            args.genesis = Some(copy.into());
+            args.genesis = Some(copy);
         }
         Err(error) if error.kind() == ErrorKind::NotFound && has_chain(args, sources)? => {
             output::note(&format!(
@@ -118,28 +117,38 @@ pub(super) fn check(
             args.note(&format!("Checking the accounts of {} …", file.display()));
         }
         let template = read_template(file)?;
-        let Some(chain) = chain else {
-            let warnings = template.for_new_chain();
-            warn_of(&warnings.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?);
-            return Ok(());
-        };
-        let differences = template.differences(chain);
-        ensure!(
-            differences.is_empty(),
-            "{}: the chain here was created from a different genesis ({}); omit --genesis, or choose \
-             another --home, --port and --registry-port for a second chain",
-            file.display(),
-            Difference::summary(&differences)
-        );
-        if template.template.fixes_fee_unlike(chain) {
+        compare(file, &template, chain)?;
+        if chain.is_some_and(|chain| template.template.fixes_fee_unlike(chain)) {
             args.note(
                 "warning: the template's fixed fee has no effect on this chain, which was created without it; \
-                 `axolotl registry params set max-base-fee-multiple=1` sets it",
+                 `axolotl params set max-base-fee-multiple=1` sets it",
             );
         }
     }
     if let Some(chain) = chain {
         warn_of(&findings_in(chain.value()));
     }
+    Ok(())
+}
+
+/// Checks that a chain was made from a template, or that a new one can be.
+pub(super) fn compare(
+    file: &Path,
+    template: &TemplateFile,
+    chain: Option<&GenesisDocument>,
+) -> anyhow::Result<()> {
+    let Some(chain) = chain else {
+        let warnings = template.for_new_chain();
+        warn_of(&warnings.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?);
+        return Ok(());
+    };
+    let differences = template.differences(chain);
+    ensure!(
+        differences.is_empty(),
+        "{}: the chain here was created from a different genesis ({}); omit --genesis, or choose \
+             another --home, --port and --registry-port for a second chain",
+        file.display(),
+        Difference::summary(&differences)
+    );
     Ok(())
 }

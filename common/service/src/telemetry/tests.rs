@@ -5,11 +5,11 @@ use super::*;
 #[test]
 fn formats_and_filters_are_checked() {
     for format in [LogFormat::Text, LogFormat::Json] {
-        assert_eq!(format.as_str().parse(), Ok(format));
+        assert_eq!(format!("{format:?}").parse(), Ok(format));
     }
     assert!("xml".parse::<LogFormat>().is_err());
-    assert!(check_filter("info,axolotl_node=debug").is_ok());
-    assert!(check_filter("axolotl=loud").is_err());
+    assert!(parse_filter("info,axolotl_node=debug").is_ok());
+    assert!(parse_filter("axolotl=loud").is_err());
 }
 
 #[test]
@@ -20,4 +20,18 @@ fn a_repeated_warning_is_logged_once() {
         throttle.log(|| logged += 1);
     }
     assert_eq!(logged, 1);
+}
+
+#[test]
+fn other_names_of_log_levels_are_understood_and_misspelt_ones_refused() {
+    for (typed, read) in [
+        ("Warning", "warn"),
+        ("INFO, axolotl_rpc=warning", "info,axolotl_rpc=warn"),
+        ("libp2p,hyper", "libp2p,hyper"),
+    ] {
+        assert_eq!(parse_filter(typed).unwrap(), read);
+    }
+    for typed in ["inof", "info debug", "axolotl=loud"] {
+        assert!(parse_filter(typed).is_err(), "{typed}");
+    }
 }

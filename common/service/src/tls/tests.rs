@@ -178,7 +178,7 @@ fn the_expiry_is_read_in_both_forms_of_time() {
 #[test]
 fn files_without_a_certificate_are_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let alone = ServerTls::from_settings(Some("cert.pem".as_ref()), Some("".as_ref()));
+    let alone = ServerTls::from_settings(Some("cert.pem".into()), None);
     assert!(matches!(alone, Err(CertificateFault::Alone)), "{alone:?}");
     assert!(matches!(ServerTls::from_settings(None, None), Ok(None)));
     let fault = files(directory.path()).unwrap_err();

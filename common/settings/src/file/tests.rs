@@ -11,7 +11,7 @@ fn toml_values_read_as_variables_do() {
     for (table, name, value) in [
         (None, "PORT", "9090"),
         (None, "RPC_METHODS", "eth_,net_"),
-        (None, "RPC_TOKEN_FILE", "/etc/chain/token"),
+        (None, "RPC_TOKEN_FILE", "token"),
         (Some(Role::Node), "ADDRESS_INDEX", "true"),
         (Some(Role::Node), "SHARE", "0.5"),
     ] {
@@ -52,12 +52,28 @@ fn faults_name_their_place_and_no_value() {
             "line 2: expected a string",
         ),
         ("a.toml", "a_b = 1\nA-B = 2", "A_B is set twice"),
-        ("a.conf", "a = 1\n[secret]", "line 2: expected KEY=VALUE"),
+        ("a.conf", "A=1\nsecret", "line 2: expected KEY=VALUE"),
     ] {
         let fault = parse(name, text).unwrap_err().to_string();
         assert!(
             fault.starts_with(expected) && !fault.contains("secret"),
             "{fault}"
+        );
+    }
+}
+
+#[test]
+fn toml_is_recognised_under_any_name() {
+    for text in [
+        "port = 1",
+        "port=1",
+        "PORT = 1\n[node]\n",
+        "# note\nport = '1'\nrpc_methods = [\n'eth_',\n]",
+    ] {
+        assert_eq!(
+            parse("staged", text).unwrap().get(None, "PORT"),
+            Some("1"),
+            "{text}"
         );
     }
 }

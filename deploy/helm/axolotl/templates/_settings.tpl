@@ -1,6 +1,6 @@
 {{/*
 Settings that the Deployments or the images set as variables, each with the value that controls it. Variables override the
-settings file, so these keys would have no effect there.
+settings file, so these keys would have no effect there. The unconditional ones are generated from the `Chart` marks of the settings.
 */}}
 {{- define "axolotl.ownSettings" -}}
 axolotl_config: ""

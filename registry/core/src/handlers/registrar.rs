@@ -162,14 +162,14 @@ impl Registrar<'_> {
         let is_approved = self.state.may_validate(&node.record);
         let message = match waiting_for {
             _ if !is_approved && node.record.observer => format!(
-                "{welcome}; gateways and Prometheus use this node once an operator approves it: axolotl registry nodes approve \
+                "{welcome}; gateways and Prometheus use this node once an operator approves it: axolotl nodes approve \
                  {label}"
             ),
             _ if !is_approved && self.state.membership.ownership().is_some() => format!(
                 "{welcome}; this node may become a validator once an owner endorses it: axolotl owner endorse"
             ),
             _ if !is_approved => format!(
-                "{welcome}; this node may become a validator once an operator approves it: axolotl registry nodes approve {label}"
+                "{welcome}; this node may become a validator once an operator approves it: axolotl nodes approve {label}"
             ),
             0 => welcome.to_string(),
             1 => format!("{welcome}; waiting for 1 more node"),

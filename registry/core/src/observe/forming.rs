@@ -104,7 +104,7 @@ impl fmt::Display for Forming {
                 }
                 write!(
                     f,
-                    "; {} may join, and may become a validator once approved: axolotl registry nodes approve {}",
+                    "; {} may join, and may become a validator once approved: axolotl nodes approve {}",
                     names(unapproved, ", "),
                     names(unapproved, " ")
                 )

@@ -363,8 +363,8 @@ impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::BringBack => {
-                "start the missing validators with their data: `axolotl registry nodes start NODE`, or on their own \
-                 machines; as a last resort, POST /recover {\"epoch\":…,\"accept_data_loss\":true} continues without \
+                "start the missing validators with their data: `axolotl nodes start NODE`, or on their own \
+                 machines; as a last resort, `axolotl recover --accept-data-loss` continues without \
                  them, and may lose final blocks"
             }
             Self::AddNodes => {

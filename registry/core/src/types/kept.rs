@@ -159,7 +159,7 @@ impl fmt::Display for KeptFor {
             Self::OpenConflict { node } => write!(
                 f,
                 "the chain of {node} contradicts a record of the authority, so its data is evidence; after the investigation, \
-                 run: axolotl registry nodes prune {node}"
+                 run: axolotl nodes prune {node}"
             ),
             Self::FewCopies { have, needed } => write!(
                 f,

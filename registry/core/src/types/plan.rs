@@ -474,7 +474,7 @@ impl fmt::Display for Waiting {
                 "{node} has left the validator set, and keeps running until other nodes have fetched the older blocks and its pending transactions"
             ),
             Self::AllStopped => f.write_str(
-                "every validator was stopped or removed manually: start them with `axolotl registry nodes start NODE...`",
+                "every validator was stopped or removed manually: start them with `axolotl nodes start NODE...`",
             ),
             Self::Candidate { node, why } => write!(f, "{node} is joining: {why}"),
             Self::SpareNotReady { node, why } => write!(f, "spare {node} is not ready: {why}"),
@@ -485,7 +485,7 @@ impl fmt::Display for Waiting {
             ),
             Self::Approval { node } => write!(
                 f,
-                "{node} has caught up and is waiting for approval: axolotl registry nodes approve {node}"
+                "{node} has caught up and is waiting for approval: axolotl nodes approve {node}"
             ),
             Self::Others { missing } => write!(
                 f,

@@ -163,7 +163,7 @@ impl fmt::Display for Warning {
             Self::TrustNeverMet { validators } => write!(
                 f,
                 "RECOVERY_TRUST=byzantine: with {validators} validators a recovery requires a full quorum of survivors, so it \
-                 never runs automatically; use POST /recover"
+                 never runs automatically; use `axolotl recover --accept-data-loss`"
             ),
             Self::FullZone {
                 zone,

@@ -51,6 +51,7 @@ fn options() -> KubernetesOptions {
         tokens: TokenKey::derive(&KeyPair::from_seed(&[9; 32])),
         environment: vec![("LOG_FORMAT".to_owned(), "json".to_owned())],
         files: vec![NodeFile {
+            is_reloaded: false,
             setting: "RPC_TOKEN_FILE".to_owned(),
             path: "token".into(),
         }],

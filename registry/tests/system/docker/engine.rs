@@ -13,8 +13,8 @@ use std::{
 
 use axolotl_common::{KeyPair, NodeId, tokens::TokenKey};
 use axolotl_registry::runtime::{Change, Exit, Found, Instance, Runtime, SpawnSpec, change_queue};
-use axolotl_registry_cli::{config::DockerFilterArgs, docker_filter};
 use axolotl_registry_docker::{DockerOptions, DockerRuntime};
+use axolotl_registry_server::{config::DockerFilterArgs, docker_filter};
 use tokio::{
     net::{UnixListener, UnixStream},
     sync::{Notify, mpsc},

@@ -32,6 +32,7 @@ mod measuring;
 mod name_servers;
 mod observers;
 mod offline_keys;
+mod operator;
 mod own_machines;
 mod package_on_debian;
 mod partitions;

@@ -150,6 +150,8 @@ fn the_registry() {
     assert!(!finding.found.contains("second line"));
     let finding = after("registry", |facts| {
         registry(facts).status = Err(Unseen::new(axolotl_client::registry::Refusal {
+            reason: None,
+            is_of_command: false,
             url: "X".into(),
             code: reqwest::StatusCode::UNAUTHORIZED,
             detail: "no token".into(),

@@ -1,6 +1,7 @@
 //! Docker's command line client, which knows the user's contexts and credentials.
 
 use std::{
+    collections::BTreeMap,
     io::ErrorKind,
     process::{Command, Stdio},
 };
@@ -58,4 +59,18 @@ pub(super) fn log_tail(container: &str) -> String {
         "Last lines of `docker logs {container}`:\n{}",
         String::from_utf8_lossy(&bytes.unwrap_or_default()).trim_end()
     )
+}
+
+/// Returns the variables of a container.
+pub(in crate::up) fn variables(container: &str) -> anyhow::Result<BTreeMap<String, String>> {
+    let lines = list(&[
+        "inspect",
+        "--format",
+        "{{range .Config.Env}}{{println .}}{{end}}",
+        container,
+    ])?;
+    let pairs = lines.iter().filter_map(|line| line.split_once('='));
+    Ok(pairs
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect())
 }

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_client::output::{self, Usage};
 use axolotl_service::user_file;
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, Sources, marks::Foreign};
 use rustix::fs::{FlockOperation, flock};
 
 use super::client::{self, docker, list};
@@ -20,6 +20,8 @@ use crate::{config::Settings, up::SiteArgs};
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.registry.yml");
 /// Label with the network of a container or volume.
 pub(super) const NETWORK: &str = "org.axolotl.network";
+/// The network without `DOCKER_NETWORK`.
+pub(in crate::up) const DEFAULT_NETWORK: &str = "axolotl_blockchain";
 /// Nodes that the Compose file has.
 pub(super) const SERVICES: usize = 4;
 
@@ -35,8 +37,7 @@ impl Project {
     pub(super) fn lock(sources: &Sources) -> anyhow::Result<Self> {
         client::check_engine()?;
         let given = |role, name| sources.get(role, name).map(|value| value.text);
-        let network =
-            given(Role::Registry, "DOCKER_NETWORK").unwrap_or("axolotl_blockchain".to_owned());
+        let network = given(Role::Registry, "DOCKER_NETWORK").unwrap_or(DEFAULT_NETWORK.to_owned());
         ensure!(
             !network.contains('/'),
             Usage(format!("DOCKER_NETWORK={network}: expected a name"))
@@ -136,20 +137,6 @@ impl Project {
         )
             .into())
     }
-
-    /// Returns the variables of a service's container.
-    pub(super) fn variables(&self, service: &str) -> anyhow::Result<BTreeMap<String, String>> {
-        let lines = list(&[
-            "inspect",
-            "--format",
-            "{{range .Config.Env}}{{println .}}{{end}}",
-            &self.container(service),
-        ])?;
-        let pairs = lines.iter().filter_map(|line| line.split_once('='));
-        Ok(pairs
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect())
-    }
 }
 
 /// Compose, for the file of a chain.
@@ -215,10 +202,8 @@ impl Compose {
         let mut command = Command::new(&self.words[0]);
         let names = Role::SERVICES
             .into_iter()
-            .flat_map(|role| settings.catalogue.of(role));
-        for (name, _) in
-            names.filter(|(name, _)| !axolotl_settings::plan::OF_DOCKER_CLIENT.contains(name))
-        {
+            .flat_map(|role| settings.sources.catalogue.of(role));
+        for (name, _) in names.filter(|(name, _)| !settings.sources.catalogue.is::<Foreign>(name)) {
             command.env_remove(name);
         }
         command.env_remove("AXOLOTL_CONFIG").envs(variables);

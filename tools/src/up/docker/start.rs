@@ -7,25 +7,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use axolotl_client::{
-    http::client_of,
     output::{self, Usage},
+    registry::RegistryClient,
 };
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_genesis::{read_served, read_template};
-use axolotl_service::http_client::Trust;
-use axolotl_settings::{
-    Plan, Role, Source,
-    catalogue::{is_input_file, is_security},
-};
-use reqwest::Client;
+
+use axolotl_settings::{Plan, Role, Source, marks::Security};
+
 use tokio::time::sleep;
 
 use super::{
     client::{self, docker, log_tail},
     images,
     project::{Compose, NETWORK, Project, SERVICES},
+    running,
 };
 use crate::{
     config::{Settings, report},
@@ -33,6 +31,7 @@ use crate::{
     up::{
         UpArgs,
         chain::Chain,
+        check,
         ready::{problems_of, progress},
         template,
     },
@@ -56,22 +55,12 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
         args.restart.from_snapshot.is_none(),
         Usage(unsupported.to_owned())
     );
-    let mut plan = args.plan.clone();
-    let mut variables = plan.flatten(&settings.catalogue);
-    let faults = Role::SERVICES
-        .into_iter()
-        .flat_map(|role| settings.launched_faults(role, plan.of(role)));
-    // Compose mounts these, so the registry cannot create them.
-    let missing = variables
-        .iter()
-        .filter(|(name, path)| is_input_file(name) && !Path::new(path).exists());
-    let missing = missing.filter(|(name, _)| {
-        ["ADMIN_TOKEN_FILE", "AUTHORITY_KEY_FILE", "READ_TOKEN_FILE"].contains(&name.as_str())
-    });
-    let missing = missing.map(|(name, path)| {
-        format!("{name}={path}: no such file; `openssl rand -hex 32` prints a secret for it")
-    });
-    report(&plan.findings, faults.chain(missing).collect())?;
+    let (mut plan, catalogue) = (args.plan.clone(), &settings.sources.catalogue);
+    let mut variables = plan.flatten();
+    report(
+        &plan.findings,
+        check::faults(settings, &args.site, &plan, args.nodes)?,
+    )?;
 
     let project = Project::lock(&settings.sources)?;
     let compose = Compose::new(&args.site, &project, &settings.sources)?;
@@ -87,6 +76,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     if is_news {
         args.site.remember(&settings.sources)?;
         args.site.track_protection(&plan)?;
+        args.site.remember_ports(args.port, args.registry_port)?;
         let services = prepare(args, &project, &compose, is_kept, &mut variables)?;
         args.note(&format!(
             "Starting a registry, a gateway and {} nodes …",
@@ -97,9 +87,8 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
             anyhow::anyhow!("{error}\n{}", log_tail(&project.container("settings")))
         })?;
     } else {
-        let running = project
-            .variables("settings")
-            .or_else(|_| project.variables("registry"))?;
+        let running = client::variables(&project.container("settings"))
+            .or_else(|_| client::variables(&project.container("registry")))?;
         let mut unapplied = Vec::new();
         for role in Role::SERVICES {
             unapplied.extend(plan.unapplied(role, |name| {
@@ -110,18 +99,25 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
         args.site.remember(&settings.sources)?;
     }
 
-    let registry = Registry::find(&project, args.timeout).await?;
+    let registry = await_registry(&project, args.timeout).await?;
     let (status, gateway) = wait(args, &project, &registry).await?;
     if is_kept {
-        let genesis = match registry.get("/genesis/summary").await {
+        let genesis = match registry.fetch("/genesis/summary").await {
             Ok(summary) => summary,
-            Err(_) => registry.get("/genesis").await?,
+            Err(_) => registry.fetch("/genesis").await?,
         };
-        template::check(args, args.template(), read_served(&genesis).ok().as_ref())?;
+        template::check(
+            args,
+            args.template(),
+            read_served(&genesis.body).ok().as_ref(),
+        )?;
     }
     for warning in status.warnings.iter().chain(&gateway.warnings) {
         let is_unprotected = warning.code == "stale_settings"
-            && plan.of(Role::Node).keys().any(|name| is_security(name));
+            && plan
+                .of(Role::Node)
+                .keys()
+                .any(|name| catalogue.is::<Security>(name));
         ensure!(
             !is_unprotected,
             "{}\nRun `axolotl down --docker`, then this command again.",
@@ -131,7 +127,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     }
     let chain = Chain {
         url: gateway.url,
-        registry_url: registry.url,
+        registry_url: registry.urls().to_string(),
         status,
         is_news,
         took: started.elapsed(),
@@ -143,9 +139,9 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
             project.network
         ),
     )?;
-    let (line, registry) = (compose.line(), project.container("registry"));
+    let line = compose.line();
     args.note(&format!(
-        "\nSee it heal:\n  {line} logs -f registry\n  {line} stop node2\n  docker exec {registry} axolotl registry scale 5\n\n\
+        "\nSee it heal:\n  {line} logs -f registry\n  {line} stop node2\n  axolotl scale 5\n\n\
          Stop it with `axolotl down --docker`, or in a checkout with ./scripts/stop-auto-scaling.sh"
     ));
     Ok(())
@@ -191,7 +187,7 @@ fn prepare(
     ensure!(
         nodes <= SERVICES,
         Usage(format!(
-            "--docker starts at most {SERVICES} validators; then run `axolotl registry scale {nodes}`"
+            "--docker starts at most {SERVICES} validators; then run `axolotl scale {nodes}`"
         ))
     );
     for (service, port, setting) in [
@@ -247,37 +243,19 @@ fn prepare(
         .collect())
 }
 
-/// The chain's registry, with its admin token: it may want a token from readers.
-struct Registry {
-    url: String,
-    http: Client,
-}
-
-impl Registry {
-    /// Waits until the registry has made its token.
-    async fn find(project: &Project, timeout: Duration) -> anyhow::Result<Self> {
-        let (container, deadline) = (project.container("registry"), Instant::now() + timeout);
-        let token = loop {
-            check_running(project)?;
-            match docker(&["exec", &container, "axolotl-registry", "admin-token"]) {
-                Ok(token) => break token.parse()?,
-                Err(error) if Instant::now() >= deadline => return Err(error),
-                Err(_) => sleep(POLL).await,
-            }
-        };
-        Ok(Self {
-            url: format!("http://{}", project.published("registry", 9090)?),
-            http: client_of(Trust::System, Some(&token), CALL_TIMEOUT)?,
-        })
-    }
-
-    async fn get(&self, path: &str) -> anyhow::Result<Vec<u8>> {
-        let response = self.http.get(format!("{}{path}", self.url)).send().await?;
-        Ok(response.error_for_status()?.bytes().await?.into())
-    }
-
-    async fn status(&self) -> anyhow::Result<StatusResponse> {
-        serde_json::from_slice(&self.get("/status").await?).context("the registry's status")
+/// Waits until the registry has made its admin token: it may want a token from readers.
+async fn await_registry(project: &Project, timeout: Duration) -> anyhow::Result<RegistryClient> {
+    let (container, deadline) = (project.container("registry"), Instant::now() + timeout);
+    loop {
+        check_running(project)?;
+        match project
+            .published("registry", 9090)
+            .and_then(|address| running::operator(&container, address))
+        {
+            Ok(client) => return Ok(client.with_timeout(CALL_TIMEOUT)),
+            Err(error) if Instant::now() >= deadline => return Err(error),
+            Err(_) => sleep(POLL).await,
+        }
     }
 }
 
@@ -296,7 +274,7 @@ fn check_running(project: &Project) -> anyhow::Result<()> {
 async fn wait(
     args: &UpArgs,
     project: &Project,
-    registry: &Registry,
+    registry: &RegistryClient,
 ) -> anyhow::Result<(StatusResponse, GatewayStatus)> {
     let (deadline, address) = (
         Instant::now() + args.timeout,

@@ -11,7 +11,10 @@ use super::{
     client::{docker, each, list},
     project::{NETWORK, Project},
 };
-use crate::up::{SiteArgs, site::REMEMBERED};
+use crate::up::{
+    SiteArgs,
+    site::{PORTS, REMEMBERED},
+};
 
 /// Time for all nodes to exit; each takes 8 s at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -60,9 +63,10 @@ pub(in crate::up) async fn run(
     }
     if wipe {
         let directory = site.directory()?;
-        for name in REMEMBERED
-            .into_iter()
-            .chain(["docker-compose.yml", crate::up::template::PIPED])
+        for name in
+            REMEMBERED
+                .into_iter()
+                .chain([PORTS, "docker-compose.yml", crate::up::template::PIPED])
         {
             axolotl_storage::files::remove_if_there(&directory.join(name))?;
         }

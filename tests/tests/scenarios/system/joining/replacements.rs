@@ -27,7 +27,9 @@ async fn copies(cluster: &Cluster) -> anyhow::Result<usize> {
 /// Drains a node as the user that runs it, who has no token.
 async fn drain(data: &Path) -> anyhow::Result<()> {
     let socket = control_socket::find(data)?;
-    let http = http_client::builder().unix_socket(socket).timeout(CALL);
+    let http = http_client::builder()
+        .unix_socket(socket.path())
+        .timeout(CALL);
     let answer = http.build()?.post("http://localhost/drain").send().await?;
     let (status, text) = (answer.status(), answer.text().await?);
     ensure!(status.is_success(), "{status}: {text}");

@@ -1,0 +1,128 @@
+//! Starts a node, a gateway or a registry from its settings.
+//!
+//! A service never builds the whole command line: the code that declares it would stay in its resident memory.
+
+use std::{ffi::OsString, process::ExitCode};
+
+use axolotl_client::output;
+use axolotl_common::variables;
+use axolotl_gateway::GatewayArgs;
+use axolotl_node::config::NodeArgs;
+use axolotl_registry_server::config::ServeArgs;
+use axolotl_settings::{Line, Service, catalogue::command_of, plan};
+use axolotl_tools::config::report;
+
+use crate::{EXIT_USAGE, settings};
+
+/// A command that runs until it is stopped.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ServiceKind {
+    Node,
+    Gateway,
+    Registry,
+}
+
+impl ServiceKind {
+    /// Returns the service that a command line starts, if any, and the line without the service's name.
+    pub(crate) fn named_by(
+        arguments: &[OsString],
+        is_registry: bool,
+    ) -> Option<(Self, Vec<OsString>)> {
+        let (mut rest, mut at) = (arguments.to_vec(), 1);
+        let mut next_name = || {
+            // The only flag that may come before a command.
+            while let Some(value) = rest.get(at)?.as_encoded_bytes().strip_prefix(b"--config") {
+                at += if value.is_empty() { 2 } else { 1 };
+            }
+            rest.remove(at).into_string().ok()
+        };
+        let service = match (is_registry, next_name()?.as_str()) {
+            (false, "node") => Self::Node,
+            (false, "gateway") => Self::Gateway,
+            (false, "registry") if next_name()? == "serve" => Self::Registry,
+            (true, "serve") => Self::Registry,
+            _ => return None,
+        };
+        Some((service, rest))
+    }
+
+    pub(crate) fn command(self) -> clap::Command {
+        match self {
+            Self::Node => command_of::<NodeArgs>()
+                .name("node")
+                .about("Run a node")
+                .after_help(NODE_EXAMPLES),
+            Self::Gateway => command_of::<GatewayArgs>()
+                .name("gateway")
+                .about("Run the JSON-RPC gateway (load balancing and failover)")
+                .after_help(GATEWAY_EXAMPLES),
+            Self::Registry => command_of::<ServeArgs>()
+                .name("serve")
+                .about("Run the registry")
+                .after_help(REGISTRY_EXAMPLES),
+        }
+    }
+
+    pub(crate) fn run(self, line: Line) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Node => start::<NodeArgs>("node", line, axolotl_node::process::run),
+            Self::Gateway => {
+                start::<GatewayArgs>("gateway", line, |config, _| axolotl_gateway::run(config))
+            }
+            Self::Registry => start::<ServeArgs>(
+                "registry serve",
+                line,
+                axolotl_registry_server::process::run,
+            ),
+        }
+    }
+}
+
+const NODE_EXAMPLES: &str = "Examples:
+  axolotl node --registry-url http://127.0.0.1:9090 --join-token-file join_token
+  axolotl node --node-id node1 --genesis-file genesis.json \\
+    --bootstrap-peers /dns4/node2/tcp/50051/p2p/12D3KooW…    # without a registry";
+const GATEWAY_EXAMPLES: &str = "Examples:
+  axolotl gateway                           # nodes of the registry on this machine
+  axolotl gateway --nodes http://10.0.0.1:8545,http://10.0.0.2:8545    # without a registry";
+const REGISTRY_EXAMPLES: &str = "Examples:
+  axolotl registry serve --runtime process       # starts four nodes on this machine
+  axolotl registry serve --tls-port 9443         # you start the nodes, on other machines";
+
+fn start<S: Service>(
+    name: &str,
+    line: Line,
+    run: fn(S::Config, &[String]) -> ExitCode,
+) -> anyhow::Result<ExitCode> {
+    let settings = settings::load(&line)?;
+    let sources = &settings.sources;
+    let values = plan::of_service(sources, S::ROLE);
+    let (findings, of_nodes) = settings.surroundings(S::ROLE, &values);
+    report(&findings, Vec::new())?;
+    let help = format!("axolotl {name} --help");
+    let others = [line.unknown_flags, of_nodes].concat();
+    let mut faults = match S::read(&values, sources) {
+        Ok(config) if others.is_empty() => {
+            let names = settings::environment()
+                .into_keys()
+                .map(|name| name.to_string_lossy().into_owned());
+            let unread = variables::unread(names.collect(), S::ROLE.name(), &help, |name| {
+                sources.catalogue.has(S::ROLE, name)
+            });
+            drop(settings);
+            return Ok(run(config, &unread));
+        }
+        read => read.err().unwrap_or_default(),
+    };
+    faults.lines.splice(..0, others);
+    output::note(&format!(
+        "axolotl {name}: invalid configuration:\n{}\nSee `{help}`.",
+        faults.lines.join("\n")
+    ));
+    // systemd does not restart a service after a usage error.
+    Ok(if faults.is_transient() {
+        ExitCode::FAILURE
+    } else {
+        EXIT_USAGE.into()
+    })
+}

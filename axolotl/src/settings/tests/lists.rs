@@ -1,0 +1,120 @@
+//! Generates the lists of settings in the Compose file and the Helm chart. `AXOLOTL_UPDATE_DOCS=1` rewrites them.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use axolotl_settings::{
+    Launcher, Role,
+    marks::{Chart, Foreign, Input},
+    plan::nodes_inherit,
+};
+
+use crate::settings::catalogue;
+
+/// Compares the lines after the one with `heading`, as long as they are entries, with a list.
+fn check(
+    file: &str,
+    heading: &str,
+    is_entry: fn(&str) -> bool,
+    list: impl Iterator<Item = String>,
+) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
+    let mut lines: Vec<String> = fs::read_to_string(&path)
+        .unwrap()
+        .lines()
+        .map(str::to_owned)
+        .collect();
+    let first = lines
+        .iter()
+        .position(|line| line.contains(heading))
+        .expect(heading)
+        + 1;
+    let end = first
+        + lines[first..]
+            .iter()
+            .take_while(|line| is_entry(line))
+            .count();
+    let list: Vec<String> = list.collect();
+    if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
+        lines.splice(first..end, list);
+        return fs::write(path, lines.join("\n") + "\n").unwrap();
+    }
+    assert_eq!(
+        lines[first..end],
+        list,
+        "{file} is out of date; run this test with AXOLOTL_UPDATE_DOCS=1"
+    );
+}
+
+#[test]
+fn the_compose_file_and_the_chart_list_the_declared_settings() {
+    const COMPOSE: &str = "docker-compose.registry.yml";
+    // It has a mount of its own, in the short form.
+    const OPTIONAL_MOUNT: &str = "ALERT_WEBHOOK_SECRET_FILE";
+    let catalogue = catalogue();
+    let names = |role| {
+        catalogue
+            .of(role)
+            .map(|(name, _)| name)
+            .collect::<BTreeSet<_>>()
+    };
+    let all: BTreeSet<&str> = Role::SERVICES.into_iter().flat_map(names).collect();
+    let mut passed = BTreeSet::new();
+    for role in Role::SERVICES {
+        let mut own = names(role);
+        own.retain(|name| match role {
+            Role::Node => nodes_inherit(&catalogue, name),
+            // The gateway's port is fixed inside its container.
+            Role::Gateway if *name == "GATEWAY_PORT" => false,
+            // The registry gets the nodes' list too.
+            Role::Registry if nodes_inherit(&catalogue, name) || *name == "NODE_ENV" => false,
+            _ => !Launcher::Compose.decides(&catalogue, role, name),
+        });
+        own.extend((role != Role::Registry).then_some("NODE_ENV"));
+        check(
+            COMPOSE,
+            &format!("&{role}-settings"),
+            |line| !line.is_empty(),
+            own.iter().map(|name| format!("  {name}:")),
+        );
+        passed.extend(own);
+    }
+    let others = all
+        .difference(&passed)
+        .filter(|name| !catalogue.is::<Foreign>(name));
+    check(
+        COMPOSE,
+        "&other-settings",
+        |line| !line.is_empty(),
+        others.map(|name| format!("  {name}: ${{{name}:-}}")),
+    );
+    let files = passed
+        .iter()
+        .filter(|name| catalogue.is::<Input>(name) && **name != OPTIONAL_MOUNT);
+    let mount = |name: &&str| {
+        format!(
+            "      - {{type: bind, source: \"${{{name}:-/dev/null}}\", target: /host/{}, read_only: true}}",
+            name.to_lowercase()
+        )
+    };
+    check(
+        COMPOSE,
+        &format!("- ${{{OPTIONAL_MOUNT}"),
+        |line| !line.is_empty(),
+        files.map(mount),
+    );
+
+    let of_chart = all.iter().filter_map(|name| {
+        let Chart(value) = catalogue.mark(name)?;
+        Some(format!(
+            "{}: {}",
+            name.to_lowercase(),
+            if value.is_empty() { "\"\"" } else { value }
+        ))
+    });
+    check(
+        "deploy/helm/axolotl/templates/_settings.tpl",
+        "axolotl_config:",
+        |line| !line.starts_with('{'),
+        of_chart,
+    );
+}

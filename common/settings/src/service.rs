@@ -1,0 +1,159 @@
+//! Turns the values of a role into its configuration. A start and `axolotl config check` both go this way.
+
+use std::{
+    error::Error,
+    ffi::{OsStr, OsString},
+};
+
+use clap::{Arg, Args, Command};
+
+use crate::{
+    catalogue::{Catalogue, Role, command_of, is_path, variable_of},
+    faults::Faults,
+    line::Line,
+    marks::{NonEmpty, Security},
+    plan,
+    sources::{Source, Sources, Value, Values},
+};
+
+/// The declared settings of a role.
+pub trait Service: Args {
+    /// The role.
+    const ROLE: Role;
+    /// What the role runs with.
+    type Config;
+
+    /// Checks how the values fit together, and reads the files that they name. Returns `None` only after adding a fault.
+    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Self::Config>;
+
+    /// Returns the configuration for exactly these values.
+    ///
+    /// # Errors
+    /// Lists every fault.
+    fn read(values: &Values, sources: &Sources) -> Result<Self::Config, Faults> {
+        Faults::collect(|faults| {
+            let command = with_values(command_of::<Self>(), values, sources, faults);
+            let args = command
+                .try_get_matches_from(["axolotl"])
+                .and_then(|matches| Self::from_arg_matches(&matches));
+            faults
+                .check(Self::ROLE.name(), args)?
+                .validate(sources, faults)
+        })
+    }
+
+    /// Returns the configuration for these flags alone, for a service inside another program.
+    ///
+    /// # Errors
+    /// Lists every fault.
+    fn from_flags(flags: &[&str]) -> Result<Self::Config, Faults> {
+        let command = command_of::<Self>();
+        let arguments = ["axolotl"].iter().chain(flags).map(OsString::from);
+        let line = Line::of_service(&command, arguments.collect()).map_err(Faults::one)?;
+        if !line.unknown_flags.is_empty() {
+            return Err(Faults::one(line.unknown_flags.join("\n")));
+        }
+        let sources =
+            Sources::new(Catalogue::new(&[(Self::ROLE, &command)]), []).with_flags(line.flags);
+        Self::read(&plan::of_service(&sources, Self::ROLE), &sources)
+    }
+}
+
+/// Makes each valid value the default of its argument, and adds the faults of the others.
+fn with_values(
+    command: Command,
+    values: &Values,
+    sources: &Sources,
+    faults: &mut Faults,
+) -> Command {
+    command.mut_args(|argument| {
+        let value = variable_of(&argument).and_then(|name| values.get(name));
+        let items = value.map(|value| valid_items(&argument, value, sources, faults));
+        with_default(argument.env(None), items.unwrap_or_default())
+    })
+}
+
+/// Gives an argument these values, if there are any, unless its flag is used.
+pub(crate) fn with_default(argument: Arg, items: Vec<OsString>) -> Arg {
+    if items.is_empty() {
+        return argument;
+    }
+    // clap wants static text, and a process reads its settings a few times at most.
+    let items = items
+        .into_iter()
+        .map(|item| &*Box::leak(item.into_boxed_os_str()));
+    argument
+        .default_values(items)
+        .hide_default_value(true)
+        .required(false)
+}
+
+/// Returns a value, or the items of a list, as far as the argument's parser accepts them.
+pub(crate) fn valid_items(
+    argument: &Arg,
+    value: &Value,
+    sources: &Sources,
+    faults: &mut Faults,
+) -> Vec<OsString> {
+    let name = variable_of(argument).unwrap_or_default();
+    let text = value.text.as_str();
+    let is_optional = argument.get_default_values().is_empty();
+    if text.is_empty() && value.source == Source::Flag && argument.get::<NonEmpty>().is_some() {
+        faults.invalid(name, text, "it is empty; name a file, or omit the flag");
+    }
+    let is_blank = text.trim().is_empty() && argument.get::<Security>().is_none();
+    let mut items: Vec<OsString> = match argument.get_value_delimiter() {
+        Some(delimiter) => text
+            .split(delimiter)
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(Into::into)
+            .collect(),
+        None if is_optional && (text.is_empty() || is_blank) => Vec::new(),
+        None if is_path(argument) => vec![sources.original(name, text)],
+        None => vec![text.trim().into()],
+    };
+    items.retain(|item| {
+        let Some(why) = refusal(argument, item) else {
+            return true;
+        };
+        let item = item.to_string_lossy();
+        let shown = sources.catalogue.shown(name, &item);
+        if text.is_empty() {
+            faults.invalid(name, shown, "it is empty; omit it to use the default");
+        } else if shown == item {
+            faults.invalid(name, shown, why);
+        } else {
+            // A parser may quote what it refuses.
+            let parts = item
+                .split(',')
+                .map(str::trim)
+                .filter(|part| part.contains('@'));
+            faults.invalid(
+                name,
+                &shown,
+                parts.fold(why, |why, part| why.replace(part, &shown)),
+            );
+        }
+        false
+    });
+    items
+}
+
+/// Returns why the parser of an argument refuses a value. clap runs a parser only as part of a command.
+pub(crate) fn refusal(argument: &Arg, value: &OsStr) -> Option<String> {
+    let alone = Arg::new("value")
+        .value_parser(argument.get_value_parser().clone())
+        .ignore_case(true);
+    let read = Command::new("axolotl").arg(alone).try_get_matches_from([
+        "axolotl".as_ref(),
+        "--".as_ref(),
+        value,
+    ]);
+    let error = read.err()?;
+    Some(
+        error
+            .source()
+            .map_or_else(|| error.kind().to_string(), ToString::to_string),
+    )
+}

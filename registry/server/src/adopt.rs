@@ -1,0 +1,511 @@
+//! Makes a new store for an existing chain, from its genesis and its authority key.
+//!
+//! For use when the registry's store is lost but the authority key was backed up. The new store must be
+//! empty: everything that it adopts is signed with that key, and nothing else may be lost.
+
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_common::{
+    Appointment, Authority, KeyPair, PublicKey, SignedRecord,
+    genesis::GenesisDocument,
+    membership::{RecordKind, check_members},
+    recovery::check_restart,
+};
+use axolotl_registry::{
+    authority::{SecretError, load_or_make_key, read_key, replace, write_key},
+    store::{self, Store},
+};
+use axolotl_registry_core::{
+    AuthoritySigner,
+    stored::{StoredEpoch, StoredGenesis, Write},
+    types::{
+        ledger::{Ledger, Provenance},
+        node::NodeRecord,
+    },
+};
+use axolotl_service::user_file;
+use axolotl_storage::{
+    files::{copy_text, write_atomic},
+    genesis_file::{
+        GenesisSummary, is_large, read_genesis,
+        staged::{GENESIS_FILE, SUMMARY_FILE},
+    },
+};
+
+/// Returns the file with the appointment of the authority key, where the genesis names another one.
+pub fn appointment_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("appointment.json")
+}
+
+/// Reads an appointment; `None` when there is no such file.
+///
+/// # Errors
+/// When the file cannot be read.
+pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>> {
+    let name = || path.display().to_string();
+    match user_file::read(path) {
+        Ok(text) => Ok(Some(serde_json::from_str(&text).with_context(name)?)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(name),
+    }
+}
+
+/// Makes a store in `data_dir` for the chain of `genesis`, with the authority key in `key_file`. If that key is not the one
+/// in the genesis, `appointment` names the file in which the holders of the offline keys appointed it. Repeating the call
+/// with the same files changes nothing. `password` is that of encrypted keys.
+///
+/// # Errors
+/// When the files do not belong together, or the store belongs to another chain.
+pub fn adopt(
+    data_dir: &Path,
+    key_file: &Path,
+    genesis: &Path,
+    back_up: &Path,
+    appointment: Option<&Path>,
+    password: Option<&str>,
+) -> anyhow::Result<GenesisDocument> {
+    let key = read_key(back_up, password)?
+        .with_context(|| format!("{}: there is no such file", back_up.display()))?;
+    adopt_by(
+        data_dir,
+        genesis,
+        appointment,
+        &AuthoritySigner::Key(key),
+        |key| {
+            write_key(key_file, key, password)?;
+            // The file that `serve` will read there.
+            load_or_make_key(key_file, password, Some(key.public()))?;
+            Ok(())
+        },
+    )
+}
+
+/// As [`adopt`], for an authority key that lies behind a program: only its public half is known here.
+///
+/// # Errors
+/// As [`adopt`].
+pub fn adopt_outside(
+    data_dir: &Path,
+    genesis: &Path,
+    key: PublicKey,
+    appointment: Option<&Path>,
+) -> anyhow::Result<GenesisDocument> {
+    let signer = AuthoritySigner::Outside(key);
+    adopt_by(data_dir, genesis, appointment, &signer, |_| Ok(()))
+}
+
+/// Checks that the chain of a genesis, which was read from the file `genesis`, follows this authority key.
+fn check_authority(
+    key: PublicKey,
+    document: &GenesisDocument,
+    appointment: Option<&Appointment>,
+    genesis: &Path,
+) -> anyhow::Result<()> {
+    let authorities = document.axolotl().authorities();
+    let authority = authorities.appointed(&document.chain(), appointment);
+    match (authorities.first, authority) {
+        (Some(_), None) => bail!(
+            "the appointment is not approved by the offline keys of the genesis {}; let its holders complete it with \
+             `axolotl authority appoint`",
+            genesis.display()
+        ),
+        (_, Some(authority)) if authority.key == key => Ok(()),
+        (_, Some(Authority { key: expected, .. })) => {
+            bail!("the key given is that of authority {key}, but the chain's is {expected}")
+        }
+        (None, None) => bail!(
+            "the genesis {} names no authority key: its membership is fixed, and no registry can \
+             speak for it",
+            genesis.display()
+        ),
+    }
+}
+
+/// Makes room for the registry of `authority` where one was started on an empty directory and formed no chain. Its store and
+/// the key that it generated move to `unused-*`.
+pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result<()> {
+    let directory = store::directory(data_dir);
+    if !directory.is_dir() {
+        return Ok(());
+    }
+    // The caller reports a store that is in use or cannot be read.
+    let Ok(stored) = Store::open(&directory).and_then(|store| store.load()) else {
+        return Ok(());
+    };
+    let Some(start) = stored
+        .starts
+        .keys()
+        .next_back()
+        .filter(|_| stored.genesis.is_none())
+    else {
+        return Ok(());
+    };
+    let aside = data_dir.join(format!("unused-{}", start.id));
+    let name = || aside.display().to_string();
+    fs::create_dir_all(&aside).with_context(name)?;
+    let key = data_dir.join("authority_key");
+    if stored.authority != Some(authority) && key.exists() {
+        fs::rename(key, aside.join("authority_key")).with_context(name)?;
+    }
+    fs::rename(directory, aside.join("store")).with_context(name)
+}
+
+/// Makes the store; `keep` writes the authority key, if it is here.
+fn adopt_by(
+    data_dir: &Path,
+    genesis: &Path,
+    appointment: Option<&Path>,
+    signer: &AuthoritySigner,
+    keep: impl FnOnce(&KeyPair) -> Result<(), SecretError>,
+) -> anyhow::Result<GenesisDocument> {
+    let key = signer.public();
+    // Larger documents stay in a file, from which nodes get them.
+    let large = if is_large(genesis) {
+        Some(read_genesis(genesis, &env::temp_dir())?)
+    } else {
+        None
+    };
+    let (document, summary) = match &large {
+        Some(head) => (head.document.clone(), GenesisSummary::of(head)),
+        None => {
+            let text = user_file::read(genesis).with_context(|| genesis.display().to_string())?;
+            GenesisSummary::or_document(text.as_bytes())
+                .with_context(|| genesis.display().to_string())?
+        }
+    };
+    let appointment = appointment.map(read_appointment).transpose()?.flatten();
+    check_authority(key, &document, appointment.as_deref(), genesis)?;
+    set_aside_unused(data_dir, key)?;
+    let mut store = Store::open(&store::directory(data_dir))?;
+    if let Some(stored) = store.load()?.genesis {
+        let stored = stored.read()?;
+        ensure!(
+            stored.hash() == document.hash(),
+            "the store in {} belongs to another chain (genesis {}); choose an empty directory",
+            data_dir.display(),
+            stored.hash()
+        );
+        return Ok(document);
+    }
+    ensure!(
+        store.authority()?.is_none_or(|known| known == key),
+        "the store in {} belongs to another authority key; choose an empty directory",
+        data_dir.display()
+    );
+    if let AuthoritySigner::Key(key) = signer {
+        keep(key)?;
+    }
+    if let Some(appointment) = &appointment {
+        let text = serde_json::to_vec_pretty(appointment)?;
+        replace(&appointment_path(data_dir), 0o644, &text)?;
+    }
+    if store.authority()?.is_none() {
+        store.write(&Write::Authority(key))?;
+    }
+    let members = &document.axolotl().validators;
+    let records: Vec<NodeRecord> = members
+        .iter()
+        .zip(1..)
+        .map(|(member, place)| NodeRecord::of_member(member, place))
+        .collect();
+    store.write(&Write::Nodes(records))?;
+    store.write(&Write::Ledger(Ledger {
+        provenance: Provenance::Adopted,
+        ..Ledger::default()
+    }))?;
+    let record = document.epoch();
+    let signature = signer.sign(&record.sign_bytes(&document.chain()));
+    let record = SignedRecord {
+        appointment,
+        ..record.with_signature(signature)
+    };
+    if let Some(head) = &large {
+        copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
+        ensure!(
+            head.is_of(genesis)?,
+            "{}: it changed while it was read; repeat the command when it is complete",
+            genesis.display()
+        );
+    }
+    if let Some(summary) = &summary {
+        write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(summary)?)?;
+    }
+    store.write(&Write::Genesis(Box::new(StoredGenesis {
+        document: document.value().clone(),
+        hash: (!document.has_alloc()).then(|| document.hash()),
+        record,
+    })))?;
+    Ok(document)
+}
+
+/// Lets the store of an adopted chain continue with the record of a restart, which `file` holds: its validators take the
+/// place of those in the genesis. Repeating the call changes nothing.
+///
+/// # Errors
+/// When the file holds another record, or one that nobody answers for.
+pub fn adopt_restart(
+    data_dir: &Path,
+    document: &GenesisDocument,
+    file: &Path,
+) -> anyhow::Result<()> {
+    let name = || file.display().to_string();
+    let text = user_file::read_up_to(file, u64::MAX)
+        .with_context(name)?
+        .into_bytes();
+    let signed: SignedRecord = serde_json::from_slice(&text).with_context(name)?;
+    ensure!(
+        signed.record.kind == RecordKind::Restart,
+        "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
+        name()
+    );
+    let (chain, authorities) = (document.chain(), document.axolotl().authorities());
+    ensure!(
+        authorities.signer(&chain, &signed).is_some(),
+        "{}: the authority of the chain did not sign it",
+        name()
+    );
+    check_restart(&chain, &authorities, &signed).with_context(name)?;
+    let mut store = Store::open(&store::directory(data_dir))?;
+    let number = signed.record.number;
+    if store.load()?.epoch.in_force >= number {
+        return Ok(());
+    }
+    for lost in &document.axolotl().validators {
+        store.write(&Write::Forget {
+            managed: lost.node_id.clone(),
+            node: Some(lost.node_id.clone()),
+        })?;
+    }
+    let members = signed.record.members.iter().zip(1..);
+    let records = members.map(|(member, place)| NodeRecord::of_member(member, place));
+    store.write(&Write::Nodes(records.collect()))?;
+    store.write(&Write::Learned {
+        signed: Box::new(signed),
+        epoch: StoredEpoch {
+            in_force: number,
+            pending: None,
+        },
+    })?;
+    Ok(())
+}
+
+/// Lets the store of an adopted chain continue with the newest epoch of those whose records `file` holds: all since the genesis,
+/// in their order. Repeating the call changes nothing.
+///
+/// # Errors
+/// When one of them does not follow the one before it, or the authority did not sign it.
+pub fn adopt_records(
+    data_dir: &Path,
+    document: &GenesisDocument,
+    file: &Path,
+) -> anyhow::Result<()> {
+    let name = || file.display().to_string();
+    let text = user_file::read_up_to(file, u64::MAX)
+        .with_context(name)?
+        .into_bytes();
+    let records: Vec<SignedRecord> = serde_json::from_slice(&text).with_context(name)?;
+    let (chain, authorities) = (document.chain(), document.axolotl().authorities());
+    let mut last = document.epoch().hash(&chain);
+    for signed in &records {
+        let record = &signed.record;
+        ensure!(
+            record.succeeds == last && authorities.signer(&chain, signed).is_some(),
+            "{}: the record of epoch {} is not the next one of this chain; specify the file that `axolotl \
+             snapshot verify --records` wrote with the same genesis",
+            name(),
+            record.number
+        );
+        check_members(record).with_context(name)?;
+        last = record.hash(&chain);
+    }
+    let mut store = Store::open(&store::directory(data_dir))?;
+    let known = store.load()?.epoch.in_force;
+    for signed in records
+        .into_iter()
+        .filter(|signed| signed.record.number > known)
+    {
+        let epoch = StoredEpoch {
+            in_force: signed.record.number,
+            pending: None,
+        };
+        let signed = Box::new(signed);
+        store.write(&Write::Learned { signed, epoch })?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use axolotl_common::{
+        Epoch, EpochRecord, Hash, Height, Member, NodeId, ValidatorSet, VolumeId,
+        genesis::{AxolotlGenesis, dev_genesis},
+        recovery::restart_record,
+    };
+
+    use super::*;
+
+    fn files(dir: &Path, authority: &KeyPair) -> Hash {
+        let validators: Vec<Member> = (1..=4u8)
+            .map(|i| Member {
+                node_id: NodeId::numbered(i.into()),
+                public_key: KeyPair::from_seed(&[i; 32]).public(),
+                volume_id: VolumeId([i; 16]),
+            })
+            .collect();
+        let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
+            "validators": validators, "authorityKey": authority.public(),
+        }))
+        .unwrap();
+        let document = GenesisDocument::from_value(dev_genesis(&axolotl, 1)).unwrap();
+        fs::write(dir.join("genesis.json"), document.value().to_string()).unwrap();
+        document.hash()
+    }
+
+    /// The data directory of a registry that has adopted a chain, and the genesis of that.
+    fn adopted(dir: &Path, authority: &KeyPair) -> (PathBuf, GenesisDocument) {
+        files(dir, authority);
+        let (data, key) = (dir.join("data"), dir.join("key"));
+        write_key(&key, authority, None).unwrap();
+        let (copy, genesis) = (data.join("authority_key"), dir.join("genesis.json"));
+        let document = adopt(&data, &copy, &genesis, &key, None, None);
+        (data, document.unwrap())
+    }
+
+    #[test]
+    fn a_lost_store_is_made_again_from_its_back_up() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
+        let (authority, other) = (KeyPair::from_seed(&[9; 32]), KeyPair::from_seed(&[8; 32]));
+        let hash = files(dir.path(), &authority);
+        write_key(&path("key"), &authority, None).unwrap();
+        write_key(&path("other"), &other, None).unwrap();
+
+        let wrong = adopt(
+            &path("data"),
+            &path("data/authority_key"),
+            &path("genesis.json"),
+            &path("other"),
+            None,
+            None,
+        );
+        let wrong = wrong.unwrap_err().to_string();
+        assert!(wrong.contains("the chain's is"), "{wrong}");
+        for _ in 0..2 {
+            let done = adopt(
+                &path("data"),
+                &path("data/authority_key"),
+                &path("genesis.json"),
+                &path("key"),
+                None,
+                None,
+            );
+            assert_eq!(done.unwrap().hash(), hash);
+        }
+        let store = Store::open(&store::directory(&path("data"))).unwrap();
+        assert_eq!(store.authority().unwrap(), Some(authority.public()));
+        let stored = store.load().unwrap();
+        let labels: Vec<String> = stored.nodes.keys().map(ToString::to_string).collect();
+        assert_eq!(labels, ["node1", "node2", "node3", "node4"]);
+        assert!(
+            stored.genesis.unwrap().record.verify(
+                &GenesisDocument::parse(&fs::read(path("genesis.json")).unwrap())
+                    .unwrap()
+                    .chain(),
+                &authority.public()
+            )
+        );
+        assert_eq!(
+            load_or_make_key(&path("data/authority_key"), None, Some(authority.public()))
+                .unwrap()
+                .public(),
+            authority.public()
+        );
+
+        let mut begun = Store::open(&store::directory(&path("begun"))).unwrap();
+        begun.write(&Write::Authority(other.public())).unwrap();
+        drop(begun);
+        let refused = adopt(
+            &path("begun"),
+            &path("begun/authority_key"),
+            &path("genesis.json"),
+            &path("key"),
+            None,
+            None,
+        );
+        assert!(
+            refused
+                .unwrap_err()
+                .to_string()
+                .contains("another authority key")
+        );
+    }
+
+    #[test]
+    fn a_store_continues_with_the_newest_epoch_of_its_chain() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
+        let authority = KeyPair::from_seed(&[9; 32]);
+        let (data, document) = adopted(dir.path(), &authority);
+        let chain = document.chain();
+        let (mut last, mut records) = (document.epoch(), Vec::new());
+        for number in [3, 4] {
+            last = EpochRecord {
+                number: Epoch(number),
+                kind: RecordKind::Planned,
+                succeeds: last.hash(&chain),
+                ..last
+            };
+            records.push(last.clone().sign(&chain, &authority));
+        }
+        let adopt = |records: &[SignedRecord]| {
+            fs::write(path("records.json"), serde_json::to_vec(records).unwrap()).unwrap();
+            adopt_records(&data, &document, &path("records.json"))
+        };
+        assert!(adopt(&records[1..]).is_err(), "one is missing");
+        for _ in 0..2 {
+            adopt(&records).unwrap();
+        }
+        let store = Store::open(&store::directory(&data)).unwrap();
+        let stored = store.load().unwrap();
+        assert_eq!(stored.epoch.in_force, Epoch(4));
+        assert_eq!(stored.records.len(), 2);
+    }
+
+    #[test]
+    fn a_store_continues_with_the_validators_of_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name);
+        let authority = KeyPair::from_seed(&[9; 32]);
+        let (data, document) = adopted(dir.path(), &authority);
+        let chain = document.chain();
+        let old = ValidatorSet::new(&chain, &document.epoch(), document.axolotl().quorum);
+        let members = [5, 6].map(|number: u8| Member {
+            node_id: NodeId::numbered(number.into()),
+            public_key: KeyPair::from_seed(&[number; 32]).public(),
+            volume_id: VolumeId([number; 16]),
+        });
+        let record = restart_record(&old, (Height(7), Hash([7; 32])), members.into());
+        let write = |key: &KeyPair| {
+            let signed = record.clone().sign(&chain, key);
+            fs::write(path("restart.json"), serde_json::to_vec(&signed).unwrap()).unwrap();
+        };
+        write(&KeyPair::from_seed(&[8; 32]));
+        let refused = adopt_restart(&data, &document, &path("restart.json"));
+        assert!(refused.is_err());
+        write(&authority);
+        for _ in 0..2 {
+            adopt_restart(&data, &document, &path("restart.json")).unwrap();
+        }
+        let stored = Store::open(&store::directory(&data))
+            .unwrap()
+            .load()
+            .unwrap();
+        assert_eq!(stored.epoch.in_force, record.number);
+        let labels: Vec<String> = stored.nodes.keys().map(ToString::to_string).collect();
+        assert_eq!(labels, ["node5", "node6"]);
+    }
+}

@@ -1,0 +1,272 @@
+//! Puts the parts together: store, secrets, runtime, reconciler, HTTP.
+
+mod listeners;
+mod runtimes;
+
+use std::{net::SocketAddr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
+
+use anyhow::{Context, bail};
+use axolotl_common::PublicKey;
+use axolotl_registry::{
+    authority::{load_or_make_key, read_or_make_bearer_token},
+    duties::Duties,
+    http::{self, Api},
+    join_token,
+    runtime::change_queue,
+    service::{Registry, Setup},
+    signing::AuthorityKey,
+    store::Store,
+};
+use axolotl_registry_core::{AuthoritySigner, Rules, Settings, Warning};
+use axolotl_service::{control_socket, password};
+use futures::future::BoxFuture;
+use tokio::task::JoinSet;
+
+pub(crate) use self::listeners::Listeners;
+use crate::{
+    adopt::{appointment_path, read_appointment},
+    cluster_backup::open_store,
+    config::{Config, GenesisConfig, Prepared, RuntimeKind},
+};
+
+/// A registry that runs.
+pub struct App {
+    registry: Registry,
+    address: SocketAddr,
+    tls_address: Option<SocketAddr>,
+    tasks: JoinSet<()>,
+}
+
+impl App {
+    /// Opens the embedded store, listens, and starts all parts.
+    ///
+    /// # Errors
+    /// When a directory, file or port cannot be used.
+    pub fn start(config: Config) -> BoxFuture<'static, anyhow::Result<Self>> {
+        Box::pin(async {
+            create_data_dir(&config.data_dir)?;
+            let store = open_store(&config).await?;
+            Self::start_on(config, store).await
+        })
+    }
+
+    /// Listens, and starts all parts on a store.
+    pub(crate) fn start_on(
+        config: Config,
+        store: Store,
+    ) -> BoxFuture<'static, anyhow::Result<Self>> {
+        Box::pin(Self::open(config, store))
+    }
+
+    async fn open(config: Config, mut store: Store) -> anyhow::Result<Self> {
+        let store_id = store.store_id()?;
+        let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
+        let Prepared {
+            template,
+            differences,
+        } = {
+            let (genesis, data_dir) = (config.genesis.clone(), config.data_dir.clone());
+            let prepare = move || genesis.prepare(chain.as_ref(), &data_dir);
+            tokio::task::spawn_blocking(prepare).await??
+        };
+        // The settings were checked without reading a large template.
+        if config.runtime != RuntimeKind::None && !template.validator_keys().is_empty() {
+            bail!("{}", GenesisConfig::OWNERS_NEED_NO_RUNTIME);
+        }
+        let authority = authority_key(&config, store.authority()?)?;
+        let derived = authority.derive().await?;
+        let appointment = read_appointment(&appointment_path(&config.data_dir))?;
+        if let Some(appointment) = appointment.as_ref().filter(|a| a.key != authority.public()) {
+            bail!(
+                "{}: it appoints {}, not the authority key of this registry; restore the file or the key",
+                appointment_path(&config.data_dir).display(),
+                appointment.key
+            );
+        }
+        // A single registry leaves its store alone, so that replacing the file replaces the appointment.
+        let appointment = match config.replica.is_some() || appointment.is_none() {
+            true => store.share_appointment(appointment)?,
+            false => appointment,
+        };
+        let admin_token = read_or_make_bearer_token(&config.admin_token_file)?;
+        let read_token = config.read_token_file.as_deref();
+        let read_token = read_token.map(read_or_make_bearer_token).transpose()?;
+        let listeners = Listeners::bind(&config, &derived.ca)?;
+        let (address, tls_address) = listeners.addresses();
+
+        config.deprecated.warn();
+        let own = config.data_dir.join("join_token");
+        let shared = config.deprecated.join_token_file();
+        let setup = Setup {
+            core: Settings {
+                rules: Rules {
+                    template_differences: differences,
+                    ..config.rules.clone()
+                },
+                genesis: template,
+                authority: match authority {
+                    AuthorityKey::Here(key) => AuthoritySigner::Key(key),
+                    AuthorityKey::Outside(command) => AuthoritySigner::Outside(command.public()),
+                },
+                appointment,
+            },
+            token_key: join_token::import(&mut store, derived.tokens, &own, shared.as_deref())?,
+            signing: config.signing.clone(),
+            join_token_file: own,
+            shared_token_file: shared,
+            admin_token: admin_token.clone(),
+            read_token,
+        };
+        let registry = {
+            let opened = tokio::task::spawn_blocking(move || Registry::open(store, setup));
+            opened.await??
+        };
+        let started = *registry.newest_event().borrow();
+        tracing::info!(%address, authority = %registry.authority_key(), "listening on http://{address}");
+        if config.rules.open_registration {
+            tracing::warn!(
+                "REGISTRATION=open: any node that reaches this port may connect to the network; set \
+                 REGISTRATION=token for anything but a trial"
+            );
+        }
+        if config.rules.plain_http {
+            tracing::warn!("{}", Warning::PlainHttp);
+        }
+
+        let mut tasks = JoinSet::new();
+        let (changes, heard) = change_queue();
+        let runtime =
+            runtimes::make(&config, store_id, address, &registry, &changes, &mut tasks).await?;
+        let duties = Duties {
+            runtime: Arc::clone(&runtime),
+            changes: heard,
+            scale_interval: config.scale_interval,
+            has_stored_lease: config.replica.is_some() && !config.rules.takes_lease,
+            signing: config.signing.clone(),
+            alerts: config.alerts,
+            started,
+            traces: config.traces,
+        };
+        duties.start(&registry, &mut tasks).await?;
+        let (gateway, hosts) = (config.gateway.clone(), config.hosts.clone());
+        let api = Api::new(
+            registry.clone(),
+            runtime,
+            gateway,
+            hosts,
+            config.backups.clone(),
+        );
+        tasks.spawn(api.publish_live());
+        let router = http::router(api);
+        let own = http::operators_router(&admin_token, router.clone());
+        let ending = registry.ending().clone();
+        tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
+        if let Some(expiry) = listeners.expiry() {
+            registry.metrics().add_expiry(expiry);
+        }
+        if let Some(address) = tls_address {
+            tracing::info!(%address, "other machines find the registry at https://…:{}", address.port());
+        }
+        listeners.serve(&mut tasks, router, registry.ending());
+        // The queue stays open for as long as the reconciler listens.
+        tasks.spawn({
+            let ending = registry.ending().clone();
+            async move {
+                ending.cancelled().await;
+                drop(changes);
+            }
+        });
+        Ok(Self {
+            registry,
+            address,
+            tls_address,
+            tasks,
+        })
+    }
+
+    /// Returns the address on which the registry listens.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the address on which the registry listens for other machines, if it does.
+    pub fn tls_address(&self) -> Option<SocketAddr> {
+        self.tls_address
+    }
+
+    /// Returns the handle of the registry.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// Runs until `stop` resolves or a part ends. The nodes that were started continue to run.
+    ///
+    /// # Errors
+    /// When the registry had to end.
+    pub fn run_until<'a>(
+        self,
+        stop: impl Future<Output = ()> + Send + 'a,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
+        self.run(Box::pin(stop))
+    }
+
+    fn run(mut self, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            let ending = self.registry.ending().clone();
+            tokio::select! {
+                () = stop => tracing::info!("the registry is shutting down; its nodes keep running"),
+                () = ending.cancelled() => {}
+                Some(ended) = self.tasks.join_next() => {
+                    ending.cancel();
+                    ended.context("a registry task exited")?;
+                }
+            }
+            ending.cancel();
+            while let Some(ended) = self.tasks.join_next().await {
+                ended.context("a registry task failed")?;
+            }
+            if let Some(why) = self.registry.fatal() {
+                anyhow::bail!("{why}");
+            }
+            self.registry.close().await?;
+            Ok(())
+        })
+    }
+}
+
+/// Returns the authority key that the settings name; the store may belong to no other.
+pub(crate) fn authority_key(
+    config: &Config,
+    on_record: Option<PublicKey>,
+) -> anyhow::Result<AuthorityKey> {
+    let file = &config.authority_key_file;
+    let Some(command) = config.signing.clone() else {
+        let password = password::of_keys(config.key_password_file.as_deref())?;
+        let password = password.as_ref().map(|password| password.as_str());
+        let key = load_or_make_key(file, password, on_record)?;
+        return Ok(AuthorityKey::Here(key));
+    };
+    if let Some(expected) = on_record.filter(|known| *known != command.public()) {
+        bail!(
+            "AUTHORITY_PUBLIC_KEY={}: the store belongs to authority {expected}; name that key, or another DATA_DIR",
+            command.public()
+        );
+    }
+    if file.exists() {
+        tracing::warn!(
+            "{}: AUTHORITY_COMMAND signs, and this file is not read; keep it elsewhere, so that a thief of this machine does \
+             not find the key",
+            file.display()
+        );
+    }
+    Ok(AuthorityKey::Outside(command))
+}
+
+/// Creates the data directory, for its owner alone.
+pub fn create_data_dir(data_dir: &Path) -> anyhow::Result<()> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(data_dir)
+        .with_context(|| format!("DATA_DIR {}", data_dir.display()))
+}

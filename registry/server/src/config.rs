@@ -1,0 +1,564 @@
+//! The settings of the registry, and how they fit together.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use axolotl_common::{PublicKey, membership::MAX_MEMBERS, registry_api::MAX_SPARES};
+use axolotl_registry::{
+    alerts::AlertSettings,
+    authority::{read_bearer_token, read_key},
+    http::{BackupConfig, GatewayAddress, OwnHosts},
+    runtime::{NodeFile, PortBases},
+    signing::SigningCommand,
+};
+use axolotl_registry_core::{
+    Rules, Timings,
+    types::{backup::BackupRules, rules::Trust},
+};
+use axolotl_service::{
+    password,
+    telemetry::{LogFormat, parse_filter},
+};
+use axolotl_settings::{
+    Faults, Role, Service, Sources, Values,
+    marks::{Chart, Input, NonEmpty, Security, Unused},
+    node_env,
+    path::is_pipe,
+    plan, value,
+};
+use clap::{ArgAction, Args};
+use humantime::format_duration;
+use reqwest::Url;
+
+mod alerts;
+mod backups;
+mod deprecated;
+mod docker;
+mod engines;
+mod gateway;
+mod genesis;
+mod hosts;
+mod kubernetes;
+mod limits;
+mod observers;
+mod signing;
+mod store;
+mod tls;
+mod traces;
+
+pub use alerts::AlertArgs;
+pub use backups::OnlineBackupArgs;
+pub(crate) use docker::is_name;
+pub use docker::{DockerArgs, DockerConfig, DockerFilterArgs};
+pub use engines::EngineConfig;
+
+pub use gateway::GatewayArgs;
+pub use genesis::{GenesisArgs, GenesisConfig, Prepared};
+pub use hosts::HostArgs;
+pub use kubernetes::{KubernetesArgs, KubernetesConfig};
+pub use limits::NodeLimits;
+pub use observers::ObserverArgs;
+
+pub use signing::SigningArgs;
+pub use store::{ReplicaArgs, ReplicaConfig, StoreArgs};
+pub use tls::TlsArgs;
+pub use traces::TraceArgs;
+
+/// Shortest interval or timeout.
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
+const RUNTIMES: [(&str, RuntimeKind); 4] = [
+    ("process", RuntimeKind::Process),
+    ("docker", RuntimeKind::Docker),
+    ("kubernetes", RuntimeKind::Kubernetes),
+    ("none", RuntimeKind::None),
+];
+
+/// Arguments of `serve`.
+#[derive(Debug, Args)]
+pub struct ServeArgs {
+    /// Port of the HTTP API.
+    #[arg(long, env = "PORT", default_value = "9090")]
+    #[arg(value_parser = value::port(), add = Unused::always("the registry's port is REGISTRY_PORT"), add = Chart(""))]
+    pub port: u16,
+    /// Address to listen on; local nodes that the registry starts listen there too.
+    #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
+    #[arg(value_parser = value::ip(), add = Unused::LISTENER, add = Chart(""))]
+    pub bind_addr: IpAddr,
+    /// Minimum number of nodes when scaling.
+    #[arg(long, env = "MIN_NODES", default_value = "2", value_parser = value::at_least(1_usize))]
+    pub min_nodes: usize,
+    /// Maximum number of nodes when scaling; spares come on top, and a replacement in progress may add one.
+    #[arg(long, env = "MAX_NODES", default_value = "10")]
+    #[arg(value_parser = value::within("a whole number", 1..=MAX_MEMBERS))]
+    pub max_nodes: usize,
+    /// Desired number of voting nodes [default: GENESIS_NODES].
+    #[arg(long, env = "TARGET_NODES", value_parser = value::at_least(1_usize))]
+    pub target_nodes: Option<usize>,
+    /// Synced non-voting nodes that are kept to replace validators at once, 0 to 16.
+    #[arg(long, env = "SPARE_NODES", default_value = "0")]
+    #[arg(value_parser = value::within("a whole number", 0..=MAX_SPARES), add = Chart("nodes.spares"))]
+    pub spare_nodes: u8,
+    /// Nodes that must register before the genesis is built.
+    #[arg(long, env = "GENESIS_NODES", default_value = "4")]
+    #[arg(value_parser = value::at_least(1_usize), add = Unused::with_processes("use --nodes"))]
+    pub genesis_nodes: usize,
+    /// Node runtime: process (on this machine), docker (containers), kubernetes (pods) or none (you start the nodes).
+    #[arg(long, env = "RUNTIME", default_value = "none")]
+    #[arg(value_parser = value::choice(&RUNTIMES), add = Unused::always("`axolotl up` runs processes, and `axolotl up --docker` containers"), add = Chart(""))]
+    pub runtime: RuntimeKind,
+    /// Registry data directory: store, keys and tokens.
+    #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
+    #[arg(add = Unused::DIRECTORY, add = Chart(""))]
+    pub data_dir: PathBuf,
+    /// Interval at which nodes send heartbeats.
+    #[arg(long, env = "HEALTH_CHECK_INTERVAL", default_value = "5s")]
+    #[arg(value_parser = value::time_from(MIN_INTERVAL))]
+    pub health_check_interval: Duration,
+    /// Mark a node unhealthy after this long without a heartbeat.
+    #[arg(long, env = "UNHEALTHY_AFTER", default_value = "15s")]
+    #[arg(value_parser = value::time_from(MIN_INTERVAL))]
+    pub unhealthy_after: Duration,
+    /// For tests: divides the [`Timings`], and the seal veto and idle block interval of a new development chain.
+    #[arg(long, env = "TEST_TIMER_DIVISOR", hide = true, default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=5))]
+    pub test_timer_divisor: u32,
+    /// Maximum interval between reconciliations of observed and desired state.
+    #[arg(long, env = "SCALE_INTERVAL", default_value = "10s")]
+    #[arg(value_parser = value::time_from(MIN_INTERVAL))]
+    pub scale_interval: Duration,
+    /// Fault model for quorum recovery: crash (survivors are honest; recovery is automatic when survivors + quorum >
+    /// validators) or byzantine (as many may be malicious as the chain tolerates; recovery needs that many more
+    /// survivors).
+    #[arg(long, env = "RECOVERY_TRUST", default_value = "crash")]
+    #[arg(value_parser = value::choice(&[("crash", Trust::Crash), ("byzantine", Trust::Byzantine)]), add = Security)]
+    pub recovery_trust: Trust,
+    /// Who may join: token (nodes that have a token) or open (any node that reaches the port). Neither makes a node a
+    /// validator.
+    #[arg(long, env = "REGISTRATION", default_value = "token", action = ArgAction::Set)]
+    #[arg(value_parser = value::choice(&[("token", false), ("open", true)]), add = Security)]
+    pub registration: bool,
+    /// Comma-separated keys of externally managed nodes that may become validators.
+    #[arg(long, env = "APPROVED_KEYS", value_delimiter = ',')]
+    #[arg(value_parser = value::parsed::<PublicKey>("a public key, 64 hexadecimal digits"), add = Security)]
+    pub approved_keys: Vec<PublicKey>,
+    /// Retention period for a replaced validator's data, if space allows; extended while the data may still be needed.
+    #[arg(long, env = "KEEP_REPLACED", default_value = "24h")]
+    #[arg(value_parser = value::time_from(Duration::ZERO))]
+    pub keep_replaced: Duration,
+    /// File with the admin token [default: <DATA_DIR>/admin_token]; created if missing.
+    #[arg(long, env = "ADMIN_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
+    pub admin_token_file: Option<PathBuf>,
+    /// File with the token required to read /status, /events, /metrics and similar endpoints; created if missing. If
+    /// unset, no token is required.
+    #[arg(long, env = "READ_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
+    pub read_token_file: Option<PathBuf>,
+    /// File with the authority key [default: <DATA_DIR>/authority_key]; created on first start.
+    #[arg(long, env = "AUTHORITY_KEY_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
+    pub authority_key_file: Option<PathBuf>,
+    /// File whose first line is the password of the authority key; a new key is encrypted with it.
+    #[arg(long, env = "KEY_PASSWORD_FILE", add = Input::File, add = Security, add = NonEmpty)]
+    pub key_password_file: Option<PathBuf>,
+    /// The authority key behind a program.
+    #[command(flatten)]
+    pub signing: SigningArgs,
+    /// Where the dashboard finds the gateway.
+    #[command(flatten)]
+    pub gateway: GatewayArgs,
+    /// Names of the registry.
+    #[command(flatten)]
+    pub hosts: HostArgs,
+    /// The listener for other machines.
+    #[command(flatten)]
+    pub tls: TlsArgs,
+    /// The store in etcd, for replicas.
+    #[command(flatten)]
+    pub replica: ReplicaArgs,
+    /// What a genesis formed here is made from.
+    #[command(flatten)]
+    pub genesis: GenesisArgs,
+    /// RUNTIME=process: node binary [default: `axolotl` next to this binary].
+    #[arg(long, env = "NODE_BINARY", add = Unused::WIRING)]
+    pub node_binary: Option<PathBuf>,
+    /// RUNTIME=process: directory of the nodes' data and logs [default: <DATA_DIR>/nodes].
+    #[arg(long, env = "NODES_DIR", add = Unused::DIRECTORY, add = NonEmpty)]
+    pub nodes_dir: Option<PathBuf>,
+    /// Settings for the registry's nodes only, as KEY=VALUE separated by commas. Most node settings also reach them as plain
+    /// variables.
+    #[arg(long, env = "NODE_ENV")]
+    pub node_env: Vec<String>,
+    /// RUNTIME=process: libp2p port of node1; node k uses this port + k - 1, or the next free one.
+    #[arg(long, env = "P2P_PORT_BASE", default_value = "50051")]
+    #[arg(value_parser = value::port_base(), add = Unused::WITH_DOCKER)]
+    pub p2p_port_base: u16,
+    /// RUNTIME=process: HTTP port of node1.
+    #[arg(long, env = "HTTP_PORT_BASE", default_value = "8080")]
+    #[arg(value_parser = value::port_base(), add = Unused::WITH_DOCKER)]
+    pub http_port_base: u16,
+    /// RUNTIME=process: JSON-RPC port of node1. 8545 is reserved for `axolotl gateway`.
+    #[arg(long, env = "RPC_PORT_BASE", default_value = "8546")]
+    #[arg(value_parser = value::port_base(), add = Unused::WITH_DOCKER)]
+    pub rpc_port_base: u16,
+    /// Observers that the registry starts.
+    #[command(flatten)]
+    pub observers: ObserverArgs,
+    /// Limits of each node.
+    #[command(flatten)]
+    pub limits: NodeLimits,
+    /// Settings of containers.
+    #[command(flatten)]
+    pub docker: DockerArgs,
+    /// Settings of pods.
+    #[command(flatten)]
+    pub kubernetes: KubernetesArgs,
+    /// Alerts that the registry posts.
+    #[command(flatten)]
+    pub alerts: AlertArgs,
+    /// Online backups.
+    #[command(flatten)]
+    pub backups: OnlineBackupArgs,
+    /// Traces that the registry sends.
+    #[command(flatten)]
+    pub traces: TraceArgs,
+    /// Log format: text or json.
+    #[arg(long, env = "LOG_FORMAT", default_value = "text")]
+    pub log_format: LogFormat,
+    /// Log filter, such as `info` or `axolotl_registry=debug`.
+    #[arg(long, env = "RUST_LOG", default_value = "info", value_parser = parse_filter)]
+    pub rust_log: String,
+    /// Deprecated settings.
+    #[command(flatten)]
+    pub deprecated: deprecated::DeprecatedArgs,
+}
+
+/// The runtime that starts nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RuntimeKind {
+    /// Children of the registry.
+    Process,
+    /// Containers of a Docker engine.
+    Docker,
+    /// Pods of a Kubernetes cluster.
+    Kubernetes,
+    /// None: the registry only watches.
+    None,
+}
+
+/// Settings of local nodes.
+#[derive(Clone, Debug)]
+pub struct ProcessConfig {
+    /// The node's program.
+    pub binary: PathBuf,
+    /// Directory of the nodes' data and logs.
+    pub nodes_dir: PathBuf,
+    /// Ports of node1.
+    pub ports: PortBases,
+}
+
+/// Settings of the nodes that the registry starts, under every runtime.
+#[derive(Clone, Debug, Default)]
+pub struct NodeSettings {
+    /// Their variables.
+    pub environment: Vec<(String, String)>,
+    /// The files that the runtime delivers.
+    pub files: Vec<NodeFile>,
+}
+
+impl NodeSettings {
+    /// Returns the values that nodes get.
+    pub fn values(sources: &Sources) -> Values {
+        let mut values = plan::of_managed_nodes(sources);
+        // Without a collector, the variable may be meant for another program.
+        if !values.contains_key("OTEL_EXPORTER_OTLP_ENDPOINT") {
+            values.remove("OTEL_TRACES_SAMPLER_ARG");
+        }
+        values
+    }
+
+    fn new(sources: &Sources) -> Self {
+        let mut settings = Self::default();
+        for (setting, value) in Self::values(sources) {
+            let path = absolute(value.text.as_ref());
+            let is_created = |input| {
+                input == Input::OrCreated
+                    && sources
+                        .get(Role::Registry, &setting)
+                        .is_some_and(|own| own.text == value.text)
+            };
+            // A file that is not here may be in the node's own volume or directory.
+            match sources.catalogue.mark::<Input>(&setting) {
+                Some(input) if path.is_file() || is_created(input) => {
+                    settings.files.push(NodeFile {
+                        setting,
+                        path,
+                        is_reloaded: input == Input::Reloaded,
+                    });
+                }
+                _ => settings.environment.push((setting, value.text)),
+            }
+        }
+        settings
+    }
+}
+
+/// Settings of `serve`, read and checked.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Address to listen on.
+    pub listen: SocketAddr,
+    /// Address to listen on with TLS, for other machines.
+    pub tls: Option<SocketAddr>,
+    /// Settings of a replica; `None`: the store is embedded.
+    pub replica: Option<ReplicaConfig>,
+    /// Settings of the rules.
+    pub rules: Rules,
+    /// Where browsers find the gateway.
+    pub gateway: GatewayAddress,
+    /// Names at which browsers may open the registry.
+    pub hosts: OwnHosts,
+    /// What a genesis formed here is made from.
+    pub genesis: GenesisConfig,
+    /// Longest time between two runs of the reconciler.
+    pub scale_interval: Duration,
+    /// The runtime that starts nodes.
+    pub runtime: RuntimeKind,
+    /// Settings of local nodes.
+    pub process: ProcessConfig,
+    /// Limits of each node that the registry starts.
+    pub limits: NodeLimits,
+    /// Settings of containers.
+    pub docker: DockerConfig,
+    /// Settings of pods.
+    pub kubernetes: KubernetesConfig,
+    /// Where alerts are posted to, if they are.
+    pub alerts: Option<AlertSettings>,
+    /// Settings of online backups.
+    pub backups: BackupConfig,
+    /// Collector of traces, if there is one.
+    pub traces: Option<Url>,
+    /// Settings of the nodes that the registry starts.
+    pub nodes: NodeSettings,
+    /// Whether `NODE_ENV` holds something else than settings, such as Node.js's `production`.
+    pub ignores_node_env: bool,
+    /// Directory of the registry's data.
+    pub data_dir: PathBuf,
+    /// Deprecated settings.
+    pub deprecated: deprecated::DeprecatedArgs,
+    /// File of the admin token.
+    pub admin_token_file: PathBuf,
+    /// File of the token that readers must show, if they must show one.
+    pub read_token_file: Option<PathBuf>,
+    /// File of the authority key.
+    pub authority_key_file: PathBuf,
+    /// File with the password of the authority key, if it has one.
+    pub key_password_file: Option<PathBuf>,
+    /// Program that signs with the authority key, in place of its file.
+    pub signing: Option<SigningCommand>,
+    /// Format of log lines.
+    pub log_format: LogFormat,
+    /// Filter of log lines.
+    pub rust_log: String,
+}
+
+fn default_binary() -> PathBuf {
+    let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("axolotl-registry"));
+    own.with_file_name("axolotl")
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+impl ServeArgs {
+    fn target_nodes(&self) -> usize {
+        self.target_nodes.unwrap_or(self.genesis_nodes)
+    }
+
+    fn check_combinations(&self, faults: &mut Faults) {
+        let counts @ [min, genesis, target, max] = [
+            self.min_nodes,
+            self.genesis_nodes,
+            self.target_nodes(),
+            self.max_nodes,
+        ];
+        if !counts.is_sorted() {
+            let fault = format!(
+                "expected 1 <= MIN_NODES <= GENESIS_NODES <= TARGET_NODES <= MAX_NODES, got \
+                 MIN_NODES={min}, GENESIS_NODES={genesis}, TARGET_NODES={target}, MAX_NODES={max}"
+            );
+            faults.conflict(
+                &["MIN_NODES", "GENESIS_NODES", "TARGET_NODES", "MAX_NODES"],
+                fault,
+            );
+        }
+        if self.unhealthy_after / 2 < self.health_check_interval {
+            let fault = format!(
+                "UNHEALTHY_AFTER={}: must be at least twice HEALTH_CHECK_INTERVAL ({}), or one lost heartbeat is a failure",
+                format_duration(self.unhealthy_after),
+                format_duration(self.health_check_interval)
+            );
+            faults.conflict(&["UNHEALTHY_AFTER", "HEALTH_CHECK_INTERVAL"], fault);
+        }
+        if self.signing.authority_command.is_some() != self.signing.authority_public_key.is_some() {
+            faults.conflict(
+                &["AUTHORITY_PUBLIC_KEY"],
+                "AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together",
+            );
+        }
+        let overlaps = |tls: &SocketAddr| {
+            tls.ip() == self.bind_addr
+                || tls.ip().is_unspecified()
+                || self.bind_addr.is_unspecified()
+        };
+        if let Some(tls) = self.tls.address().filter(overlaps) {
+            faults.distinct_ports(&[("PORT", self.port), ("TLS_PORT", tls.port())]);
+        }
+    }
+
+    /// Checks the secrets that exist. A pipe is left to the start, since it can be read only once.
+    fn check_secrets(&self, faults: &mut Faults) {
+        for (name, file) in [
+            ("ADMIN_TOKEN_FILE", &self.admin_token_file),
+            ("READ_TOKEN_FILE", &self.read_token_file),
+        ] {
+            if let Some(file) = file.as_deref().filter(|file| !is_pipe(file)) {
+                faults.check(name, read_bearer_token(file));
+            }
+        }
+        if let Some(Err(error)) = self.key_password_file.as_deref().map(password::check) {
+            faults.add(error);
+        }
+        // Decrypting a key is slow by design, and is left to the start too.
+        let is_plain = self.key_password_file.is_none() && self.signing.authority_command.is_none();
+        if let Some(file) = self
+            .authority_key_file
+            .as_deref()
+            .filter(|file| is_plain && !is_pipe(file))
+        {
+            faults.check("AUTHORITY_KEY_FILE", read_key(file, None));
+        }
+    }
+
+    fn rules(&self, docker: &DockerConfig, faults: &mut Faults) -> Rules {
+        let timings = Timings {
+            heartbeat_interval: self.health_check_interval,
+            unhealthy_after: self.unhealthy_after,
+            ..Timings::PRODUCTION
+        };
+        Rules {
+            min_nodes: self.min_nodes,
+            max_nodes: self.max_nodes,
+            target_nodes: self.target_nodes(),
+            spare_nodes: self.spare_nodes.into(),
+            genesis_nodes: self.genesis_nodes,
+            timings: timings.divided_by(self.test_timer_divisor),
+            // A registry that runs the nodes of the genesis itself waits for no others.
+            genesis_timeout: match self.runtime {
+                RuntimeKind::Docker => docker.genesis_timeout,
+                RuntimeKind::Process | RuntimeKind::Kubernetes | RuntimeKind::None => {
+                    Duration::ZERO
+                }
+            },
+            trust: self.recovery_trust,
+            open_registration: self.registration,
+            template_differences: None,
+            plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
+            approved_keys: self.approved_keys.iter().copied().collect(),
+            keep_replaced: self.keep_replaced,
+            backups: self.backups.backup_max_age.unwrap_or(BackupRules::DEFAULT),
+            zones: docker.zones(self.runtime),
+            observers: self.observers.read(faults),
+            node_disk: self.limits.node_disk,
+            shares_disk: match self.runtime {
+                RuntimeKind::Process => true,
+                RuntimeKind::Docker => docker.engines.len() <= 1,
+                RuntimeKind::Kubernetes | RuntimeKind::None => false,
+            },
+            disk_forecast_window: self.limits.disk_forecast_window,
+            full_copies: self.limits.full_copies,
+            takes_lease: self.runtime == RuntimeKind::Kubernetes,
+        }
+    }
+}
+
+impl Service for ServeArgs {
+    const ROLE: Role = Role::Registry;
+    type Config = Config;
+
+    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
+        self.check_combinations(faults);
+        self.check_secrets(faults);
+        let (listen, tls) = (
+            SocketAddr::new(self.bind_addr, self.port),
+            self.tls.address(),
+        );
+        let replica = self.replica.read(listen, tls, faults);
+        let has_store =
+            replica.is_some() || axolotl_registry::store::directory(&self.data_dir).is_dir();
+        let genesis =
+            GenesisConfig::read(&self.genesis, self.test_timer_divisor, has_store, faults);
+        if genesis
+            .as_ref()
+            .is_some_and(GenesisConfig::names_validators)
+            && self.runtime != RuntimeKind::None
+        {
+            faults.add(GenesisConfig::OWNERS_NEED_NO_RUNTIME);
+        }
+        let binary = self.node_binary.clone().unwrap_or_else(default_binary);
+        if self.runtime == RuntimeKind::Process && !binary.is_file() {
+            faults.invalid(
+                "NODE_BINARY",
+                binary.display(),
+                "no such binary; RUNTIME=process requires it",
+            );
+        }
+        let docker = DockerConfig::read(&self.docker, faults);
+        let data_dir = absolute(&self.data_dir);
+        let or_own = |path: Option<&Path>, name| path.map_or_else(|| data_dir.join(name), absolute);
+        Some(Config {
+            listen,
+            tls,
+            replica,
+            rules: self.rules(&docker, faults),
+            gateway: self.gateway.address(),
+            hosts: self.hosts.own(),
+            scale_interval: self.scale_interval,
+            runtime: self.runtime,
+            process: ProcessConfig {
+                binary: absolute(&binary),
+                nodes_dir: or_own(self.nodes_dir.as_deref(), "nodes"),
+                ports: PortBases {
+                    p2p: self.p2p_port_base,
+                    http: self.http_port_base,
+                    rpc: self.rpc_port_base,
+                },
+            },
+            limits: self.limits,
+            docker,
+            kubernetes: KubernetesConfig::read(&self.kubernetes, faults),
+            alerts: self.alerts.read(faults).map(|alerts| AlertSettings {
+                timer_divisor: self.test_timer_divisor,
+                ..alerts
+            }),
+            backups: self.backups.read(faults),
+            traces: self.traces.otlp_endpoint,
+            nodes: NodeSettings::new(sources),
+            ignores_node_env: node_env::parse(&self.node_env.join(",")).is_none(),
+            deprecated: self.deprecated,
+            admin_token_file: or_own(self.admin_token_file.as_deref(), "admin_token"),
+            read_token_file: self.read_token_file.as_deref().map(absolute),
+            authority_key_file: or_own(self.authority_key_file.as_deref(), "authority_key"),
+            key_password_file: self.key_password_file.as_deref().map(absolute),
+            signing: self.signing.command(),
+            data_dir,
+            log_format: self.log_format,
+            rust_log: self.rust_log,
+            genesis: genesis?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

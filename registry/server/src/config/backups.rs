@@ -1,0 +1,61 @@
+//! Settings of online backups.
+
+use std::{path::PathBuf, time::Duration};
+
+use axolotl_registry::http::BackupConfig;
+use axolotl_registry_core::types::backup::BackupRules;
+use axolotl_service::{password, user_file};
+use axolotl_settings::{
+    Faults,
+    marks::{Input, NonEmpty, Security},
+    value,
+};
+use clap::Args;
+
+use super::absolute;
+
+/// Arguments about online backups.
+#[derive(Debug, Args)]
+pub struct OnlineBackupArgs {
+    /// File whose first line is the password that encrypts the authority key and the store for `axolotl backup`. Needed unless
+    /// that runs as the registry's user on its machine.
+    #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
+    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    pub backup_password_file: Option<PathBuf>,
+    /// Warn when there is no backup younger than this; `off` never warns [default: 36h, once there is a backup].
+    #[arg(long, env = "BACKUP_MAX_AGE", value_name = "TIME")]
+    #[arg(value_parser = value::expecting("a time from 1s, such as 36h, or off", max_age))]
+    pub backup_max_age: Option<BackupRules>,
+    /// File with the CAs (PEM) of nodes that serve JSON-RPC over TLS; backups are read from that port [default: the system's].
+    #[arg(long, env = "CA_FILE", value_name = "FILE")]
+    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    pub ca_file: Option<PathBuf>,
+}
+
+impl OnlineBackupArgs {
+    pub(super) fn read(&self, faults: &mut Faults) -> BackupConfig {
+        let file = self.backup_password_file.as_deref();
+        faults.load("BACKUP_PASSWORD_FILE", file, |file| {
+            anyhow::ensure!(
+                !axolotl_settings::path::is_pipe(file),
+                "it is read for each backup, so it cannot be a pipe"
+            );
+            Ok(password::read(file)?)
+        });
+        BackupConfig {
+            password_file: file.map(absolute),
+            ca_file: self.ca_file.as_deref().map(absolute),
+        }
+    }
+}
+
+fn max_age(text: &str) -> Option<BackupRules> {
+    if text.eq_ignore_ascii_case("off") {
+        return Some(BackupRules::OFF);
+    }
+    let max_age = user_file::value::duration(text).ok()?;
+    (max_age >= Duration::from_secs(1)).then_some(BackupRules {
+        max_age,
+        is_required: true,
+    })
+}

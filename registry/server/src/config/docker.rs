@@ -1,0 +1,193 @@
+//! Settings of RUNTIME=docker.
+
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+
+use axolotl_common::Zone;
+use axolotl_service::registry_urls::RegistryUrls;
+use axolotl_settings::{
+    Faults,
+    marks::{Chart, Foreign, NonEmpty, Unused},
+    value,
+};
+use clap::Args;
+
+use super::{
+    MIN_INTERVAL, RuntimeKind,
+    engines::{self, EngineConfig},
+};
+
+/// Least memory that a node may be limited to: it needs that much at rest.
+pub(super) const MIN_MEMORY: u64 = 64 << 20;
+/// Supported kinds of engine addresses.
+const HOSTS: [&str; 4] = ["unix://", "tcp://", "http://", "ssh://"];
+/// What [`is_name`] accepts.
+const A_NAME: &str = "letters, digits, '_', '.' and '-', a letter or digit first";
+/// Where containers of the compose file find the registry.
+const REGISTRY_URL: &str = "http://registry:9090";
+
+/// Arguments of `docker-filter`.
+#[derive(Debug, Args)]
+pub struct DockerFilterArgs {
+    /// Socket to listen on; set DOCKER_HOST=unix://SOCKET for the registry.
+    #[arg(long, value_name = "SOCKET", default_value = "/data/docker.sock")]
+    pub listen: PathBuf,
+    /// Socket of the Docker engine.
+    #[arg(long, value_name = "SOCKET", default_value = "/var/run/docker.sock")]
+    pub engine: PathBuf,
+    /// Docker network of the nodes, as configured in the registry.
+    #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
+    pub docker_network: String,
+}
+
+/// Arguments of RUNTIME=docker.
+#[derive(Debug, Args)]
+pub struct DockerArgs {
+    /// RUNTIME=docker: address of the Docker engine.
+    #[arg(
+        long,
+        env = "DOCKER_HOST",
+        default_value = "unix:///var/run/docker.sock"
+    )]
+    #[arg(value_parser = value::text("unix:///path, tcp://host:port or ssh://user@host", is_engine), add = Unused::ENGINE, add = Foreign)]
+    pub docker_host: String,
+    /// RUNTIME=docker: engines on separate machines, as comma-separated ZONE=URL pairs, such as
+    /// eu-1=ssh://user@10.0.0.1,eu-2=tcp://10.0.0.2:2376. Validators are spread across the zones.
+    #[arg(long, env = "DOCKER_HOSTS", value_delimiter = ',', add = Unused::ENGINE)]
+    pub docker_hosts: Vec<EngineConfig>,
+    /// RUNTIME=docker: directory with ca.pem, cert.pem and key.pem; enables TLS for tcp:// engines.
+    #[arg(long, env = "DOCKER_CERT_PATH", add = Unused::ENGINE, add = Foreign, add = NonEmpty)]
+    pub docker_cert_path: Option<PathBuf>,
+    /// RUNTIME=docker: network of the nodes' containers; created if missing.
+    #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
+    #[arg(value_parser = value::text(A_NAME, is_name), add = Unused::WITHOUT_DOCKER)]
+    pub docker_network: String,
+    /// RUNTIME=docker: node image.
+    #[arg(long, env = "DOCKER_IMAGE", default_value = "axolotl-node:latest")]
+    #[arg(value_parser = value::text("the name of an image", |name| !name.is_empty()), add = Unused::WITHOUT_DOCKER)]
+    pub docker_image: String,
+    /// RUNTIME=docker: name prefix of the containers and volumes that the registry creates.
+    #[arg(long, env = "DOCKER_NAME_PREFIX", default_value = "")]
+    #[arg(value_parser = value::text(A_NAME, |prefix| prefix.is_empty() || is_name(prefix)), add = Unused::ENGINE)]
+    pub docker_name_prefix: String,
+    /// RUNTIME=docker: memory limit per node, such as 512m.
+    #[arg(long, env = "DOCKER_NODE_MEMORY", default_value = "512m")]
+    #[arg(value_parser = value::size(MIN_MEMORY), add = Unused::WITHOUT_DOCKER)]
+    pub docker_node_memory: u64,
+    /// REGISTRY_URL of the nodes that this registry starts: its URL, or those of all replicas, comma-separated [default:
+    /// http://registry:9090, or its own address with RUNTIME=process].
+    #[arg(long, env = "NODE_REGISTRY_URL")]
+    #[arg(add = Unused::WIRING.unless_overridden(), add = Chart("registry.service.clusterIP"))]
+    pub node_registry_url: Option<RegistryUrls>,
+    /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' libp2p ports; each node uses the next free
+    /// one.
+    #[arg(long, env = "PORT_START", default_value = "50054")]
+    #[arg(value_parser = value::port_base(), add = Unused::WITHOUT_DOCKER)]
+    pub port_start: u16,
+    /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' JSON-RPC ports.
+    #[arg(long, env = "RPC_PORT_START", default_value = "8550")]
+    #[arg(value_parser = value::port_base(), add = Unused::WITHOUT_DOCKER)]
+    pub rpc_port_start: u16,
+    /// RUNTIME=docker: delay before starting the nodes still needed for the genesis.
+    #[arg(long, env = "GENESIS_TIMEOUT", default_value = "30s")]
+    #[arg(value_parser = value::time_from(MIN_INTERVAL), add = Unused::WITHOUT_DOCKER)]
+    pub genesis_timeout: Duration,
+}
+
+/// Settings of containers.
+#[derive(Clone, Debug)]
+pub struct DockerConfig {
+    /// Address of the engine.
+    pub host: String,
+    /// Several engines, which are used instead.
+    pub engines: Vec<EngineConfig>,
+    /// Directory with the certificates for TLS.
+    pub certificates: Option<PathBuf>,
+    /// Nodes that are missing from the genesis are started after this time.
+    pub genesis_timeout: Duration,
+    /// Network of the containers.
+    pub network: String,
+    /// Image of nodes.
+    pub image: String,
+    /// Prefix of the names of containers and volumes.
+    pub name_prefix: String,
+    /// Most memory of a container, in bytes.
+    pub memory: u64,
+    /// URLs at which nodes reach the registry, if they were given.
+    pub node_registry_url: Option<String>,
+    /// First port for libp2p.
+    pub p2p_port: u16,
+    /// First port for JSON-RPC.
+    pub rpc_port: u16,
+}
+
+impl DockerConfig {
+    pub(super) fn read(args: &DockerArgs, faults: &mut Faults) -> Self {
+        engines::check(&args.docker_hosts, faults);
+        let has_engines = !args.docker_hosts.is_empty();
+        let node_registry_url = args.node_registry_url.as_ref().map(ToString::to_string);
+        if has_engines
+            && node_registry_url
+                .as_deref()
+                .is_none_or(|url| url == REGISTRY_URL)
+        {
+            faults.conflict(&["NODE_REGISTRY_URL"], "NODE_REGISTRY_URL: with DOCKER_HOSTS it must be an address of this registry that all these machines \
+                 reach, such as https://10.0.0.9:9443 with TLS_PORT=9443");
+        }
+        Self {
+            host: args.docker_host.clone(),
+            engines: args.docker_hosts.clone(),
+            certificates: args.docker_cert_path.clone(),
+            // With several engines no other tool makes nodes.
+            genesis_timeout: if has_engines {
+                Duration::ZERO
+            } else {
+                args.genesis_timeout
+            },
+            network: args.docker_network.clone(),
+            image: args.docker_image.clone(),
+            name_prefix: args.docker_name_prefix.clone(),
+            memory: args.docker_node_memory,
+            node_registry_url,
+            p2p_port: args.port_start,
+            rpc_port: args.rpc_port_start,
+        }
+    }
+
+    /// Returns `REGISTRY_URL` for containers and pods.
+    pub fn registry_url(&self) -> String {
+        let given = self.node_registry_url.as_deref();
+        given.unwrap_or(REGISTRY_URL).to_owned()
+    }
+
+    /// Returns the zones in which this runtime can start nodes.
+    pub fn zones(&self, runtime: RuntimeKind) -> BTreeSet<Zone> {
+        let engines = self.engines.iter();
+        let engines = engines.filter(|_| runtime == RuntimeKind::Docker);
+        let machines = engines.map(|engine| &engine.machine);
+        machines
+            .filter_map(|machine| machine.zone.clone())
+            .collect()
+    }
+}
+
+fn is_engine(host: &str) -> bool {
+    HOSTS.iter().any(|scheme| host.starts_with(scheme))
+}
+
+/// Whether the engine accepts a text as a name; a path is none.
+pub(crate) fn is_name(text: &str) -> bool {
+    let first = text.chars().next();
+    let plain = |c: char| c.is_ascii_alphanumeric() || ['_', '.', '-'].contains(&c);
+    first.is_some_and(|c| c.is_ascii_alphanumeric()) && text.chars().all(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_those_of_the_engine() {
+        assert!(is_name("axolotl_blockchain") && is_name("a-1.b"));
+        assert!(!is_name("") && !is_name("-a") && !is_name("a b") && !is_name("a/b"));
+    }
+}

@@ -1,0 +1,132 @@
+//! `DOCKER_HOSTS`: several Docker engines, each on a machine of its own.
+
+use std::{collections::BTreeSet, str::FromStr};
+
+use axolotl_registry_core::instance::Machine;
+use axolotl_settings::Faults;
+
+/// Marks an address that the URL of an engine does not contain.
+const ADDRESS: &str = "?address=";
+
+/// An engine, and its machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EngineConfig {
+    /// Address of the engine, as in `DOCKER_HOST`.
+    pub host: String,
+    /// The machine. Its name is the address at which others reach the ports of its nodes.
+    pub machine: Machine,
+}
+
+impl FromStr for EngineConfig {
+    type Err = &'static str;
+
+    fn from_str(entry: &str) -> Result<Self, Self::Err> {
+        if entry.contains(char::is_whitespace) {
+            return Err("separate engines with commas, not spaces");
+        }
+        parse(entry).ok_or(
+            "expected ZONE=URL, such as eu-1=ssh://user@10.0.0.1, eu-1=tcp://10.0.0.1:2376 or \
+             eu-1=unix:///var/run/docker.sock?address=10.0.0.1",
+        )
+    }
+}
+
+/// Checks that each machine is named once.
+pub(super) fn check(engines: &[EngineConfig], faults: &mut Faults) {
+    let mut seen = BTreeSet::new();
+    for name in engines.iter().map(|engine| &engine.machine.name) {
+        if !seen.insert(name) {
+            faults.add(format!(
+                "DOCKER_HOSTS: two engines at {name}; name each machine once"
+            ));
+        }
+    }
+}
+
+fn parse(entry: &str) -> Option<EngineConfig> {
+    let (zone, rest) = entry.split_once('=')?;
+    let (url, address) = match rest.split_once(ADDRESS) {
+        Some((url, address)) => (url, Some(address)),
+        None => (rest, None),
+    };
+    let (scheme, place) = url.split_once("://")?;
+    let named = match scheme {
+        "unix" => None,
+        "tcp" | "ssh" => host_of(place),
+        _ => return None,
+    };
+    let name = address.or(named).filter(|name| is_host(name))?;
+    Some(EngineConfig {
+        host: url.to_owned(),
+        machine: Machine {
+            name: name.to_owned(),
+            zone: Some(zone.parse().ok()?),
+        },
+    })
+}
+
+/// Returns the host in `user@host:port/path`.
+fn host_of(place: &str) -> Option<&str> {
+    let authority = place.split('/').next()?;
+    let host = authority.rsplit('@').next()?;
+    host.split(':').next()
+}
+
+/// Whether a text is a host name or an IPv4 address.
+fn is_host(text: &str) -> bool {
+    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.');
+    !text.is_empty() && text.chars().all(plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_engine_has_a_zone_and_an_address_for_others() {
+        let table = [
+            ("a=ssh://user@10.0.0.1", "ssh://user@10.0.0.1", "10.0.0.1"),
+            (
+                "a=tcp://one.example:2376",
+                "tcp://one.example:2376",
+                "one.example",
+            ),
+            (
+                "a=unix:///run/d.sock?address=10.0.0.9",
+                "unix:///run/d.sock",
+                "10.0.0.9",
+            ),
+            (
+                "a=tcp://192.168.0.1:2376?address=10.0.0.1",
+                "tcp://192.168.0.1:2376",
+                "10.0.0.1",
+            ),
+        ];
+        for (entry, host, name) in table {
+            let engine = parse(entry).unwrap();
+            let zone = engine.machine.zone.as_ref().map(ToString::to_string);
+            let found = (&*engine.host, &*engine.machine.name, zone.as_deref());
+            assert_eq!(found, (host, name, Some("a")), "{entry}");
+        }
+        for wrong in [
+            "tcp://10.0.0.1:2376",
+            "a=10.0.0.1",
+            "a b=tcp://10.0.0.1",
+            "a=unix:///run/d.sock",
+            "a=tcp://:2376",
+            "a=tcp://[::1]:2376",
+            "a=podman://10.0.0.1",
+        ] {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn each_machine_is_named_once() {
+        let mut faults = Faults::default();
+        let engines =
+            ["a=tcp://one:2376", "b=ssh://one", "c=ssh://two"].map(|entry| entry.parse().unwrap());
+        check(&engines, &mut faults);
+        assert_eq!(faults.lines.len(), 1, "{faults}");
+    }
+}

@@ -1,0 +1,351 @@
+//! What a genesis formed by this registry is made from.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_common::genesis::{
+    DEV_CHAIN_ID, Difference, GenesisDocument, GenesisTemplate, MAX_IDLE_INTERVAL_MS,
+    MAX_TEMPLATE_BYTES, Timing,
+};
+use axolotl_ledger::{
+    Finding, TemplateError, TemplateFile, findings_in,
+    standard_contracts::{self, Selection},
+};
+use axolotl_registry::service::wall_ms;
+use axolotl_registry_core::Warning;
+use axolotl_service::user_file;
+use axolotl_settings::{Faults, marks::Input, path::is_pipe, value};
+use axolotl_storage::{
+    files::{copy_text, remove_if_there},
+    genesis_file::{is_large, staged},
+};
+use clap::Args;
+use humantime::format_duration;
+
+use super::MIN_INTERVAL;
+
+/// Arguments about the genesis.
+#[derive(Debug, Args)]
+pub struct GenesisArgs {
+    /// Genesis template of a custom chain: geth's JSON without validators, as `axolotl genesis template` writes it. If unset or
+    /// an empty file, a new chain is a development chain, with ten accounts whose keys are public.
+    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", add = Input::File)]
+    pub genesis_template_file: Option<PathBuf>,
+    /// Interval between empty blocks of a new development chain; a template has its own.
+    #[arg(long, env = "EMPTY_BLOCK_INTERVAL", default_value = "5s")]
+    #[arg(value_parser = value::time_from(MIN_INTERVAL))]
+    pub empty_block_interval: Duration,
+    /// Minimum interval between blocks of a new development chain; a template has its own. Fewer, larger blocks cost less
+    /// CPU and disk.
+    #[arg(long, env = "MIN_BLOCK_INTERVAL", default_value = "0s")]
+    #[arg(value_parser = value::time_from(Duration::ZERO))]
+    pub min_block_interval: Duration,
+    /// Whether the genesis of a new chain gets a CREATE2 deployer and Multicall3 at their usual addresses: true, false, or
+    /// multicall3 for that one alone.
+    #[arg(
+        long,
+        env = "STANDARD_CONTRACTS",
+        default_value = "false",
+        value_name = "WHICH"
+    )]
+    #[arg(value_parser = value::choice(&Selection::NAMES))]
+    pub standard_contracts: Selection,
+}
+
+/// Settings of the genesis.
+#[derive(Clone, Debug)]
+pub struct GenesisConfig {
+    /// What a genesis formed here is made from.
+    source: Source,
+    /// The standard contracts that it gets.
+    standard_contracts: Selection,
+}
+
+#[derive(Clone, Debug)]
+enum Source {
+    Development(Timing),
+    /// A file and its content.
+    Template(PathBuf, Box<TemplateFile>),
+    /// A file that is read only for a new chain: reading takes long, and needs the data directory.
+    LargeTemplate(PathBuf),
+    /// A pipe, or a file that cannot be used. That matters only if the store holds no chain.
+    Deferred(PathBuf),
+}
+
+/// The result of [`GenesisConfig::prepare`].
+#[derive(Debug)]
+pub struct Prepared {
+    /// What a genesis is formed from, if the store has none.
+    pub template: GenesisTemplate,
+    /// Where the template that is named differs from the genesis in the store.
+    pub differences: Option<String>,
+}
+
+/// Why a file holds no template.
+#[derive(Debug, thiserror::Error)]
+enum TemplateFault {
+    #[error(
+        "{0}; `axolotl genesis template` writes one, which the registry's user must be able to read"
+    )]
+    Unreadable(#[from] io::Error),
+    #[error(transparent)]
+    Content(#[from] TemplateError),
+}
+
+impl GenesisConfig {
+    /// Why a template with owners is refused where the registry starts nodes.
+    pub(crate) const OWNERS_NEED_NO_RUNTIME: &str = "GENESIS_TEMPLATE_FILE: the template names owners, who start their own \
+        validators; run `axolotl registry serve` with RUNTIME=none (docs/consortium.md)";
+
+    /// Returns whether the template names its validators' keys; `false` for a large one, which was not read yet.
+    pub(super) fn names_validators(&self) -> bool {
+        matches!(&self.source, Source::Template(_, file) if !file.template.validator_keys().is_empty())
+    }
+
+    /// Reads and checks the settings; `None` when one is wrong.
+    pub(super) fn read(
+        args: &GenesisArgs,
+        timer_divisor: u32,
+        has_store: bool,
+        faults: &mut Faults,
+    ) -> Option<Self> {
+        let timing = timing(args, timer_divisor, faults);
+        let source = match args.genesis_template_file.clone() {
+            None => Source::Development(timing),
+            Some(path) if is_large(&path) => Source::LargeTemplate(path),
+            Some(path) if is_pipe(&path) => Source::Deferred(path),
+            Some(path) => match read_template(&path) {
+                Ok(None) => Source::Development(timing),
+                Ok(Some(file)) => Source::Template(path, Box::new(file)),
+                Err(_) if has_store => Source::Deferred(path),
+                Err(fault) => {
+                    faults.add(format!("{}: {fault}", setting(&path)));
+                    return None;
+                }
+            },
+        };
+        Some(Self {
+            source,
+            standard_contracts: args.standard_contracts,
+        })
+    }
+
+    /// Checks the settings against the chain in the store, or for a new one, and logs the fields that have no effect.
+    /// Returns what a genesis is formed from; the accounts of a large template go to `data_dir`.
+    ///
+    /// # Errors
+    /// When no chain may be made from the template, or it was named for a development chain.
+    pub fn prepare(
+        &self,
+        chain: Option<&GenesisDocument>,
+        data_dir: &Path,
+    ) -> anyhow::Result<Prepared> {
+        let Some(chain) = chain else {
+            let template = self.for_new_chain(data_dir)?;
+            return Ok(Prepared {
+                template,
+                differences: None,
+            });
+        };
+        staged::complete(data_dir, chain)?;
+        let differences = self.compare(chain)?;
+        ensure!(
+            !standard_contracts::are_missing_in(chain.value(), self.standard_contracts),
+            "STANDARD_CONTRACTS: the chain in DATA_DIR was created without them; unset it, or start a new chain in \
+             another directory"
+        );
+        warn_of(&findings_in(chain.value()));
+        // No second genesis is ever formed.
+        let template = GenesisTemplate::development(&Timing::default());
+        Ok(Prepared {
+            template,
+            differences,
+        })
+    }
+
+    /// Returns where the template differs from a formed chain. A file that was moved or edited must not keep the registry from
+    /// restarting, but nobody who names a template wants a chain whose keys are public.
+    fn compare(&self, chain: &GenesisDocument) -> anyhow::Result<Option<String>> {
+        let is_development = chain.chain().id.0 == DEV_CHAIN_ID;
+        let summary = |file: &TemplateFile| {
+            let found = file.differences(chain);
+            (!found.is_empty()).then(|| Difference::summary(&found))
+        };
+        let (path, differences) = match &self.source {
+            Source::Development(_) => return Ok(None),
+            Source::Template(path, file) => (path, summary(file)),
+            // Comparing the accounts would delay each restart and failover; `axolotl doctor` does it.
+            Source::LargeTemplate(path) => (
+                path,
+                chain
+                    .has_alloc()
+                    .then(|| "it has fewer accounts".to_owned()),
+            ),
+            Source::Deferred(path) if is_development && is_pipe(path) => (
+                path,
+                read_template(path)
+                    .with_context(|| setting(path))?
+                    .as_ref()
+                    .and_then(summary),
+            ),
+            Source::Deferred(path) => {
+                tracing::info!(
+                    "{} is not read: the store has the genesis of chain {}",
+                    setting(path),
+                    chain.chain().id
+                );
+                return Ok(None);
+            }
+        };
+        if let Some(differences) = differences.clone() {
+            ensure!(
+                !is_development,
+                "{}: the chain in DATA_DIR was created from a different genesis ({differences}); specify its original \
+                 template or none, or start a new chain in another directory",
+                setting(path)
+            );
+            tracing::warn!("{}", Warning::TemplateIgnored { differences });
+        }
+        Ok(differences)
+    }
+
+    /// Reads a template through a copy, since a pipe has no size and cannot be read twice.
+    fn by_copy(&self, path: &Path, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
+        let copy = data_dir.join("genesis.piped");
+        copy_text(path, &copy)?;
+        let source = if is_large(&copy) {
+            Source::LargeTemplate(copy.clone())
+        } else {
+            let file = read_template(&copy)?
+                .context("it is empty; for a development chain, name no template")?;
+            Source::Template(path.to_owned(), Box::new(file))
+        };
+        let template = Self { source, ..*self }.for_new_chain(data_dir);
+        remove_if_there(&copy)?;
+        template
+    }
+
+    fn for_new_chain(&self, data_dir: &Path) -> anyhow::Result<GenesisTemplate> {
+        let checked = |path: &Path, file: &TemplateFile| {
+            warn_of(&file.for_new_chain().with_context(|| setting(path))?);
+            anyhow::Ok(file.template.clone())
+        };
+        let mut template = match &self.source {
+            Source::Development(timing) => GenesisTemplate::development(timing),
+            Source::Template(path, file) => checked(path, file)?,
+            Source::Deferred(path) => {
+                return self.by_copy(path, data_dir).with_context(|| setting(path));
+            }
+            Source::LargeTemplate(path) => {
+                tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
+                let file = staged::stage(path, data_dir, wall_ms() / 1_000);
+                let file = file.context("GENESIS_TEMPLATE_FILE")?;
+                ensure!(
+                    self.standard_contracts
+                        .contracts()
+                        .iter()
+                        .all(|wanted| file.possible_contracts.contains(wanted)),
+                    "STANDARD_CONTRACTS: they cannot be added to a template above 2 MiB; pass --standard-contracts to \
+                     the command that writes the template"
+                );
+                checked(path, &file)?
+            }
+        };
+        if let Some(alloc) = template.alloc_mut() {
+            standard_contracts::add_to(alloc, self.standard_contracts);
+        }
+        Ok(template)
+    }
+}
+
+fn setting(path: &Path) -> String {
+    format!("GENESIS_TEMPLATE_FILE={}", path.display())
+}
+
+fn warn_of(findings: &[Finding]) {
+    for finding in findings {
+        tracing::warn!("{finding}");
+    }
+}
+
+fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Timing {
+    let (empty, least) = (args.empty_block_interval, args.min_block_interval);
+    if empty > Duration::from_millis(MAX_IDLE_INTERVAL_MS) {
+        let why = format!(
+            "at most {} s; a longer interval needs a genesis template",
+            MAX_IDLE_INTERVAL_MS / 1_000
+        );
+        faults.invalid("EMPTY_BLOCK_INTERVAL", format_duration(empty), why);
+    }
+    if least > empty {
+        let fault = format!(
+            "MIN_BLOCK_INTERVAL={}: at most EMPTY_BLOCK_INTERVAL ({})",
+            format_duration(least),
+            format_duration(empty)
+        );
+        faults.conflict(&["EMPTY_BLOCK_INTERVAL"], fault);
+    }
+    let mut timing = Timing {
+        empty_block_interval_ms: empty.as_millis() as u64,
+        min_block_interval_ms: least.as_millis() as u64,
+        ..Timing::default()
+    };
+    for time in [
+        &mut timing.seal_veto_ms,
+        &mut timing.empty_block_interval_ms,
+        &mut timing.min_block_interval_ms,
+    ] {
+        *time /= u64::from(timer_divisor);
+    }
+    timing
+}
+
+/// Reads a template and checks that nodes accept what is formed from it; `None` for an empty file.
+fn read_template(path: &Path) -> Result<Option<TemplateFile>, TemplateFault> {
+    let text = user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64)?;
+    // The Compose file of release c010081 mounts /dev/null where no template is named.
+    if text.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(TemplateFile::read(&text, wall_ms() / 1_000)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn templates_are_checked_as_nodes_do() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("chain.json");
+        let fault = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            read_template(&path).err().map(|fault| fault.to_string())
+        };
+        assert_eq!(fault(""), None);
+        assert!(read_template(&path).unwrap().is_none());
+        assert_eq!(fault(r#"{"config": {"chainId": 5}, "alloc": {}}"#), None);
+        for (text, named) in [
+            ("{", "not JSON"),
+            (r#"{"config": {"chainId": 5}}"#, "alloc"),
+            (
+                r#"{"config": {"chainId": 5}, "alloc": {"0x12": {"balance": "1"}}}"#,
+                "alloc.0x12",
+            ),
+            (
+                r#"{"config": {"chainId": 5, "laterTime": 1}, "alloc": {}}"#,
+                "config.laterTime",
+            ),
+            (&" ".repeat(MAX_TEMPLATE_BYTES + 1), "larger than"),
+        ] {
+            let found = fault(text).unwrap_or_default();
+            assert!(found.contains(named), "no {named} in {found:?}");
+        }
+        let gone = read_template(&directory.path().join("gone")).unwrap_err();
+        assert!(gone.to_string().contains("No such file"), "{gone}");
+    }
+}

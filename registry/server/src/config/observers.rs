@@ -1,0 +1,56 @@
+//! Settings of observers that the registry starts.
+
+use std::time::Duration;
+
+use axolotl_registry_core::types::observers::{LoadTarget, MAX_OBSERVERS, ObserverRules};
+use axolotl_settings::{Faults, value};
+use clap::Args;
+
+/// Arguments about observers.
+#[derive(Debug, Args)]
+pub struct ObserverArgs {
+    /// Minimum number of observers: nodes that serve reads and never vote.
+    #[arg(long, env = "MIN_OBSERVERS", default_value = "0")]
+    #[arg(value_parser = value::at_least(0_usize))]
+    pub min_observers: usize,
+    /// Maximum number of observers, for autoscaling and manual scaling. They do not count toward MAX_NODES.
+    #[arg(long, env = "MAX_OBSERVERS", default_value = "4")]
+    #[arg(value_parser = value::within("a whole number", 0..=MAX_OBSERVERS))]
+    pub max_observers: usize,
+    /// Autoscaling target: reads per second per observer. If unset, read load does not trigger scaling.
+    #[arg(long, env = "OBSERVER_TARGET_RPS", value_parser = value::at_least(1_u32))]
+    pub observer_target_rps: Option<u32>,
+    /// Autoscaling target: CPU usage per observer, in percent of one core; requires MIN_OBSERVERS=1 or more.
+    #[arg(long, env = "OBSERVER_TARGET_CPU", value_parser = value::at_least(1_u32))]
+    pub observer_target_cpu: Option<u32>,
+    /// Observers are removed once the load has been low for this long.
+    #[arg(long, env = "OBSERVER_COOL_DOWN", default_value = "3m")]
+    #[arg(value_parser = value::time_from(Duration::from_secs(1)))]
+    pub observer_cool_down: Duration,
+}
+
+impl ObserverArgs {
+    pub(super) fn read(&self, faults: &mut Faults) -> ObserverRules {
+        let (min, max) = (self.min_observers, self.max_observers);
+        let reads = self.observer_target_rps.map(LoadTarget::ReadsPerSecond);
+        let cpu = self.observer_target_cpu.map(LoadTarget::CpuPercent);
+        if min > max {
+            faults.conflict(
+                &["MAX_OBSERVERS"],
+                format!("MIN_OBSERVERS={min}: at most MAX_OBSERVERS ({max})"),
+            );
+        }
+        if reads.is_some() && cpu.is_some() {
+            faults.add("OBSERVER_TARGET_RPS and OBSERVER_TARGET_CPU are both set: choose one");
+        }
+        if cpu.is_some() && min == 0 {
+            faults.conflict(&["MIN_OBSERVERS"], "OBSERVER_TARGET_CPU: needs MIN_OBSERVERS=1 at least, since the first observer measures the load");
+        }
+        ObserverRules {
+            min,
+            max,
+            target: reads.or(cpu),
+            cool_down: self.observer_cool_down,
+        }
+    }
+}

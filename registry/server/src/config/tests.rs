@@ -1,0 +1,241 @@
+//! The settings: defaults, faults, order.
+
+use axolotl_registry_core::types::observers::LoadTarget;
+
+use super::*;
+
+fn read(flags: &[&str]) -> Result<Config, Faults> {
+    ServeArgs::from_flags(flags)
+}
+
+#[test]
+fn the_defaults_are_those_of_the_contract() {
+    let config = read(&[]).unwrap();
+    let rules = &config.rules;
+    assert_eq!(config.listen.port(), 9090);
+    assert_eq!(
+        (
+            rules.min_nodes,
+            rules.genesis_nodes,
+            rules.target_nodes,
+            rules.max_nodes
+        ),
+        (2, 4, 4, 10)
+    );
+    assert_eq!(rules.timings.heartbeat_interval, Duration::from_secs(5));
+    assert_eq!(rules.timings.unhealthy_after, Duration::from_secs(15));
+    assert_eq!(config.scale_interval, Duration::from_secs(10));
+    assert!(!rules.open_registration);
+    assert!(
+        config
+            .admin_token_file
+            .ends_with("registry-data/admin_token")
+    );
+    assert_eq!(
+        read(&["--genesis-nodes", "7"]).unwrap().rules.target_nodes,
+        7
+    );
+}
+
+#[test]
+fn spares_are_bounded_and_come_on_top_of_the_maximum() {
+    let spares = |count| read(&["--max-nodes", "4", "--spare-nodes", count]);
+    assert_eq!(read(&[]).unwrap().rules.spare_nodes, 0);
+    assert_eq!(spares("16").unwrap().rules.max_living(), 20);
+    for wrong in ["17", "two"] {
+        let faults = spares(wrong).unwrap_err().to_string();
+        assert!(faults.contains("SPARE_NODES="), "{faults}");
+    }
+}
+
+#[test]
+fn plain_http_for_other_machines_is_warned_of_unless_it_is_meant() {
+    let warns = |flags: &[&str]| read(flags).unwrap().rules.plain_http;
+    assert!(!warns(&[]));
+    assert!(!warns(&["--tls-port", "9443"]));
+    for address in ["0.0.0.0", "::", "10.0.0.9"] {
+        assert!(warns(&["--bind-addr", address]), "{address}");
+        let meant = ["--bind-addr", address, "--insecure-http", "true"];
+        assert!(!warns(&meant), "{address}");
+    }
+}
+
+#[test]
+fn all_faults_are_named_at_once() {
+    let faults = read(&[
+        "--insecure-http",
+        "perhaps",
+        "--port",
+        "x",
+        "--min-nodes",
+        "9",
+        "--unhealthy-after",
+        "6s",
+        "--runtime",
+        "podman",
+        "--registration",
+        "maybe",
+        "--recovery-trust",
+        "blind",
+        "--approved-keys",
+        "0x12",
+        "--keep-replaced",
+        "for ever",
+        "--rpc-port-base",
+        "80",
+        "--docker-image",
+        " ",
+        "--empty-block-interval",
+        "61s",
+        "--min-block-interval",
+        "soon",
+        "--log-format",
+        "xml",
+        "--docker-host",
+        "podman://host",
+        "--docker-hosts",
+        "a=b",
+        "--docker-network",
+        "a b",
+        "--docker-node-memory",
+        "1m",
+        "--port-start",
+        "0",
+        "--genesis-timeout",
+        "soon",
+    ])
+    .unwrap_err();
+    let text = faults.to_string();
+    for name in [
+        "INSECURE_HTTP",
+        "PORT=",
+        "MIN_NODES=9",
+        "UNHEALTHY_AFTER",
+        "RUNTIME",
+        "REGISTRATION",
+        "RECOVERY_TRUST",
+        "APPROVED_KEYS",
+        "KEEP_REPLACED",
+        "RPC_PORT_BASE",
+        "DOCKER_IMAGE",
+        "EMPTY_BLOCK_INTERVAL",
+        "MIN_BLOCK_INTERVAL",
+        "LOG_FORMAT",
+        "DOCKER_HOST=",
+        "DOCKER_HOSTS",
+        "DOCKER_NETWORK",
+        "DOCKER_NODE_MEMORY",
+        "PORT_START",
+        "GENESIS_TIMEOUT",
+    ] {
+        assert!(text.contains(name), "{name} is missing in:\n{text}");
+    }
+    assert_eq!(faults.lines.len(), 20, "{text}");
+}
+
+#[test]
+fn nodes_may_be_given_the_urls_of_all_replicas() {
+    let list = "https://a:9443,https://b:9443";
+    let config = read(&["--node-registry-url", list]).unwrap();
+    assert_eq!(config.docker.registry_url(), list);
+    assert_eq!(read(&[]).unwrap().docker.node_registry_url, None);
+    let faults = read(&["--node-registry-url", "https://a:9443,b:9443"]).unwrap_err();
+    let is_named = faults.to_string().contains("\"b:9443\": expected");
+    assert!(is_named, "{faults}");
+}
+
+#[test]
+fn several_engines_need_an_address_of_the_registry() {
+    let engines = [
+        "--runtime",
+        "docker",
+        "--docker-hosts",
+        "a=ssh://one,b=ssh://two",
+    ];
+    let faults = read(&engines).unwrap_err();
+    assert!(faults.to_string().contains("NODE_REGISTRY_URL"), "{faults}");
+    let url = ["--node-registry-url", "http://10.0.0.9:9090"];
+    let config = read(&[&engines[..], &url].concat()).unwrap();
+    let zones: Vec<String> = config.rules.zones.iter().map(ToString::to_string).collect();
+    assert_eq!(zones, ["a", "b"]);
+    assert_eq!(config.rules.genesis_timeout, Duration::ZERO);
+}
+
+#[test]
+fn numbers_must_be_in_order() {
+    for flags in [
+        ["--min-nodes", "0"],
+        ["--min-nodes", "5"],
+        ["--target-nodes", "3"],
+        ["--target-nodes", "11"],
+        ["--max-nodes", "3"],
+        ["--max-nodes", "1000"],
+    ] {
+        assert!(read(&flags).is_err(), "{flags:?}");
+    }
+}
+
+#[test]
+fn observers_have_bounds_and_one_target() {
+    let observers = |flags: &[&str]| read(flags).map(|config| config.rules.observers);
+    let rules = observers(&["--max-observers", "6", "--observer-target-rps", "200"]).unwrap();
+    let target = Some(LoadTarget::ReadsPerSecond(200));
+    assert_eq!((rules.min, rules.max, rules.target), (0, 6, target));
+    let rules = observers(&["--min-observers", "1", "--observer-target-cpu", "50"]).unwrap();
+    assert_eq!(rules.target, Some(LoadTarget::CpuPercent(50)));
+    assert_eq!(
+        observers(&["--observer-target-rps", ""]).unwrap().target,
+        None
+    );
+    let wrong: [&[&str]; 5] = [
+        &["--min-observers", "5"],
+        &["--max-observers", "1000"],
+        &["--observer-target-rps", "0"],
+        &["--observer-target-cpu", "50"],
+        &[
+            "--min-observers=1",
+            "--observer-target-cpu=50",
+            "--observer-target-rps=50",
+        ],
+    ];
+    for flags in wrong {
+        let faults = observers(flags).unwrap_err();
+        assert_eq!(faults.lines.len(), 1, "{flags:?}: {faults}");
+    }
+}
+
+#[test]
+fn limits_of_nodes_are_read_with_their_units() {
+    let limits = |flags: &[&str]| read(flags).map(|config| config.limits);
+    let none = NodeLimits {
+        disk_forecast_window: Duration::from_secs(6 * 3_600),
+        ..NodeLimits::default()
+    };
+    assert_eq!(limits(&["--node-cpus", ""]).unwrap(), none);
+    let flags = [
+        "--node-cpus=0.5",
+        "--node-disk=20g",
+        "--disk-forecast-window=1day",
+        "--full-copies=3",
+        "--process-node-memory=512m",
+    ];
+    let expected = NodeLimits {
+        node_cpus: Some(0.5),
+        node_disk: Some(20 << 30),
+        disk_forecast_window: Duration::from_secs(86_400),
+        full_copies: Some(3),
+        process_node_memory: Some(512 << 20),
+    };
+    assert_eq!(limits(&flags).unwrap(), expected);
+    let wrong = [
+        "--node-cpus=0",
+        "--node-cpus=nan",
+        "--node-disk=1m",
+        "--process-node-memory=much",
+        "--disk-forecast-window=5s",
+        "--full-copies=1",
+    ];
+    let faults = limits(&wrong[1..]).unwrap_err();
+    assert_eq!(faults.lines.len(), 5, "{faults}");
+    assert!(limits(&wrong[..1]).is_err());
+}

@@ -1,0 +1,94 @@
+//! The registry and the Docker filter as processes: log, threads, signals and exit code.
+
+use std::{process::ExitCode, time::Duration};
+
+use axolotl_common::error_chain;
+use axolotl_service::{
+    log_files, signals,
+    telemetry::{self, LogFormat},
+    watchdog::Watchdog,
+};
+use rustix::thread::disable_transparent_huge_pages;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    app::App,
+    config::{Config, DockerFilterArgs},
+    docker_filter, replica,
+};
+
+/// Longest time for the shutdown.
+const END_TIMEOUT: Duration = Duration::from_secs(8);
+/// Threads for blocking work on the disk: more would only wait for the same lock.
+const BLOCKING_THREADS: usize = 8;
+
+pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .max_blocking_threads(BLOCKING_THREADS)
+        .enable_all()
+        .build()?;
+    Ok(runtime)
+}
+
+/// Runs the filter until it is stopped. As the first process of a container it ends by no signal that it does not handle.
+pub async fn filter_docker(args: &DockerFilterArgs) -> anyhow::Result<()> {
+    telemetry::init(LogFormat::Text, "", "info");
+
+    let requested = signals::stop_requested()?;
+    tokio::select! {
+    () = requested => Ok(()),
+    ended = docker_filter::run(args) => ended, }
+}
+
+/// Runs the registry until it is stopped. `warnings` about its settings go to its log.
+pub fn run(config: Config, warnings: &[String]) -> ExitCode {
+    // A huge page of which little is used stays resident as a whole. On a kernel without huge pages there is
+    // nothing to turn off. Nodes that this process starts inherit the setting.
+    let _ = disable_transparent_huge_pages(true);
+    telemetry::init_concise(config.log_format, &config.rust_log);
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    if config.ignores_node_env {
+        tracing::warn!("NODE_ENV is ignored: it is not a list of KEY=VALUE");
+    }
+    let result = runtime().and_then(|runtime| {
+        let result = runtime.block_on(serve_until_signal(config));
+        runtime.shutdown_timeout(END_TIMEOUT);
+        result
+    });
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tracing::error!("the registry exited: {}", error_chain(error.as_ref()));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
+    let signalled = signals::stop_requested()?;
+    tokio::spawn(log_files::rotate_own());
+    if let Some(settings) = config.replica.clone() {
+        let stop = CancellationToken::new();
+        let stopping = stop.clone();
+        tokio::spawn(async move {
+            signalled.await;
+            stopping.cancel();
+        });
+        return Box::pin(replica::serve(config, settings, stop)).await;
+    }
+    let app = {
+        // Opening or migrating the store has no time limit.
+        let _starting = Watchdog::start(|| async {});
+        App::start(config).await?
+    };
+    let registry = app.registry().clone();
+    let _watchdog = Watchdog::start(move || {
+        let registry = registry.clone();
+        // Takes the lock on core and store. An obstacle is no reason for a restart.
+        async move { registry.unready().await }
+    });
+    app.run_until(signalled).await
+}

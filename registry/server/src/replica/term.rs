@@ -1,0 +1,231 @@
+//! The term of the active replica: one start of the registry, for as long as the replica holds the leader key.
+
+use std::{sync::Arc, time::Duration};
+
+use axolotl_common::registry_api::ReplicaStatus;
+use axolotl_registry::{
+    etcd::{self, LeaseId},
+    replica::{
+        Leadership,
+        election::{Candidacy, LEASE_TTL, Member, POLL_INTERVAL, Roster},
+    },
+    service::{Registry, ServiceError, wall_ms},
+    store::{
+        Store, StoreError,
+        shared::{SharedTables, Writer},
+    },
+};
+use axolotl_registry_core::{
+    failover::{Revision, WRITE_INTERVAL},
+    types::replicas::{ControlPlane, MemberHealth, StoreMember},
+};
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout_at},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::Replica;
+use crate::{app::App, process};
+
+/// A replica steps down when it has not renewed its lease for this long. That is more than the lease's time to live, which etcd
+/// extends during its own elections; a replica that was replaced meanwhile cannot write.
+const STEP_DOWN_AFTER: Duration = LEASE_TTL.saturating_add(Duration::from_secs(2));
+/// A registry that takes no input for this long is hung, and makes room for a standby.
+const HUNG_AFTER: Duration = Duration::from_secs(60);
+/// Interval at which the members of etcd are probed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// Time for blocking work to end after the term.
+const END_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Runs the registry until the term is lost or `stop` is cancelled.
+///
+/// # Errors
+/// When the registry fails for a reason that another term would meet again.
+pub(super) async fn run(
+    replica: &Arc<Replica>,
+    candidacy: &Candidacy,
+    since: Revision,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let ended = CancellationToken::new();
+    let members = watch::Sender::new(Vec::new());
+    let responsive = watch::Sender::new(Instant::now());
+    let store_members = watch::Sender::new(Vec::new());
+    let term = Term {
+        store_members: store_members.subscribe(),
+        replica: Arc::clone(replica),
+        lease: candidacy.lease(),
+        ended: ended.clone(),
+        stop: stop.clone(),
+        members: members.subscribe(),
+        responsive: responsive.clone(),
+    };
+    let holding = async {
+        let held = hold(replica, candidacy, since, &members, &responsive);
+        if let Some(why) = ended.run_until_cancelled(held).await {
+            tracing::warn!("this replica is no longer the active registry: {why}");
+            ended.cancel();
+        }
+        std::future::pending().await
+    };
+    let outcome = tokio::select! {
+        outcome = term.serve(since) => outcome,
+        never = holding => never,
+        never = probe_store(replica, &store_members) => never,
+    };
+    match outcome {
+        Err(error) if ended.is_cancelled() => {
+            tracing::warn!("this replica is no longer the active registry: {error:#}");
+            Ok(())
+        }
+        outcome => outcome,
+    }
+}
+
+/// Renews the lease and publishes the replicas. Returns why the term is over.
+async fn hold(
+    replica: &Replica,
+    candidacy: &Candidacy,
+    since: Revision,
+    members: &watch::Sender<Vec<Member>>,
+    responsive: &watch::Sender<Instant>,
+) -> &'static str {
+    let is_own = |leader: &Member| (leader.since, leader.lease) == (since, candidacy.lease());
+    let mut deadline = Instant::now() + STEP_DOWN_AFTER;
+    loop {
+        let sent = Instant::now();
+        let renewal = async {
+            let is_renewed = candidacy.renew().await?;
+            Ok::<_, StoreError>((is_renewed, Roster::read(&replica.etcd).await?))
+        };
+        match timeout_at(deadline, renewal).await {
+            Err(_) => return "its lease was not renewed in time",
+            Ok(Err(error)) => tracing::debug!(%error, "the lease was not renewed; retrying"),
+            Ok(Ok((true, roster))) if roster.leader.as_ref().is_some_and(is_own) => {
+                deadline = sent + STEP_DOWN_AFTER;
+                members.send_replace(roster.replicas);
+            }
+            Ok(Ok(_)) => return "its lease expired",
+        }
+        if responsive.borrow().elapsed() > HUNG_AFTER {
+            return "the registry hangs";
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Publishes the health of etcd's members, and logs each change.
+async fn probe_store(replica: &Replica, members: &watch::Sender<Vec<StoreMember>>) -> ! {
+    let is_down = |member: &StoreMember| matches!(member.health, MemberHealth::Down { .. });
+    loop {
+        // If no member responds, the term ends for that reason.
+        if let Ok(found) = etcd::members::probe(&replica.etcd).await {
+            let before = members.send_replace(found.clone());
+            for StoreMember { name, health, .. } in found {
+                let was_down = before.iter().any(|old| old.name == name && is_down(old));
+                match health {
+                    MemberHealth::Down { cause } if !was_down => {
+                        tracing::warn!("etcd member {name} is down: {cause}");
+                    }
+                    MemberHealth::Up if was_down => tracing::info!("etcd member {name} is back"),
+                    _ => {}
+                }
+            }
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+struct Term {
+    replica: Arc<Replica>,
+    lease: LeaseId,
+    ended: CancellationToken,
+    stop: CancellationToken,
+    members: watch::Receiver<Vec<Member>>,
+    store_members: watch::Receiver<Vec<StoreMember>>,
+    /// When the registry last took an input.
+    responsive: watch::Sender<Instant>,
+}
+
+impl Term {
+    /// Runs the registry on a runtime of its own, so that none of its tasks outlives the term.
+    async fn serve(self, since: Revision) -> anyhow::Result<()> {
+        let replica = &self.replica;
+        let asked_ms = wall_ms();
+        let loading = self
+            .ended
+            .run_until_cancelled(SharedTables::load(&replica.etcd));
+        let Some(tables) = loading.await else {
+            return Ok(());
+        };
+        let tables = tables.inspect_err(|error| {
+            if matches!(error, StoreError::Etcd(_)) {
+                self.ended.cancel();
+            }
+        })?;
+        replica.witness.observe(tables.position(), asked_ms)?;
+        let store = Store::shared(tables.written_by(Writer {
+            since,
+            lease: self.lease,
+            ended: self.ended.clone(),
+            witness: Some(replica.witness.clone()),
+            runtime: Handle::current(),
+        }));
+        replica.check_store(&store)?;
+        replica.publish(Leadership::Own);
+        spawn_blocking(move || {
+            let runtime = process::runtime()?;
+            let outcome = runtime.block_on(self.ended.run_until_cancelled(self.run_on(store)));
+            runtime.shutdown_timeout(END_TIMEOUT);
+            outcome.unwrap_or(Ok(()))
+        })
+        .await?
+    }
+
+    async fn run_on(&self, mut store: Store) -> anyhow::Result<()> {
+        store.drop_unwitnessed(&self.replica.witness.get())?;
+        let app = App::start_on(self.replica.config.clone(), store).await?;
+        let registry = app.registry().clone();
+        registry.metrics().add_replica(&self.replica.metrics);
+        let reporting = async {
+            // It fails only when the registry is ending, which reports the cause.
+            let _ = self.report_replicas(&registry).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            outcome = app.run_until(self.stop.cancelled()) => outcome,
+            never = reporting => never,
+        }
+    }
+
+    /// Shows the replicas in the status, and writes regularly and for each new one: witnesses trust a store that they see written.
+    async fn report_replicas(&self, registry: &Registry) -> Result<(), ServiceError> {
+        let (mut known, mut due) = (Vec::new(), Instant::now());
+        let mut members = self.members.clone();
+        while members.changed().await.is_ok() {
+            let members = members.borrow_and_update().clone();
+            if Instant::now() >= due || members.iter().any(|member| !known.contains(member)) {
+                due = Instant::now() + WRITE_INTERVAL - 2 * POLL_INTERVAL;
+                registry.touch_store().await?;
+            }
+            let shown = members.iter().map(|member| ReplicaStatus {
+                url: member.announcement.url.clone(),
+                active: member.lease == self.lease,
+            });
+            let store = self.store_members.borrow().clone();
+            let control = ControlPlane {
+                replicas: shown.collect(),
+                store,
+            };
+            registry
+                .note(move |core| core.note_control_plane(control))
+                .await;
+            self.responsive.send_replace(Instant::now());
+            known = members;
+        }
+        Ok(())
+    }
+}

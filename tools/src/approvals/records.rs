@@ -1,0 +1,96 @@
+//! What a key has signed, kept on disk: one record for each epoch, one authority for each generation.
+//!
+//! Any two groups of holders that reach the threshold share a holder. That excludes two decisions only if this holder refuses
+//! the second, however long ago the first was.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, bail};
+use axolotl_common::{Appointment, ChainRef, EpochRecord};
+use axolotl_storage::files::{create_private_dir, read_if_there, write_atomic};
+use clap::Args;
+
+/// Largest file with a hash or a public key.
+const MAX_ENTRY_BYTES: u64 = 128;
+
+/// Where it is kept what a key has signed.
+#[derive(Args, Clone, Debug, Default)]
+pub struct RecordsArgs {
+    /// Directory that records what the key has signed, to prevent signing conflicting records with the same number
+    /// [default: the key's file name with .records appended]
+    #[arg(long, value_name = "DIR")]
+    pub records: Option<PathBuf>,
+}
+
+impl RecordsArgs {
+    /// Makes durable which record has a number, before `key` signs it.
+    ///
+    /// # Errors
+    /// When the key has signed another one with this number, or the directory cannot be written.
+    pub(crate) fn reserve_epoch(
+        &self,
+        key: &Path,
+        chain: &ChainRef,
+        record: &EpochRecord,
+    ) -> anyhow::Result<()> {
+        let entry = format!("{}-{}", chain.genesis, record.number);
+        match self.reserve(key, &entry, &record.hash(chain).to_string())? {
+            None => Ok(()),
+            Some(path) => bail!(
+                "epoch {}: another record was signed with this number, and this one is refused; if no node follows the \
+                 other record or ever will, remove {}",
+                record.number,
+                path.display()
+            ),
+        }
+    }
+
+    /// Makes durable which authority has a generation, before `key` appoints it.
+    ///
+    /// # Errors
+    /// When the key has appointed another one to this generation, or the directory cannot be written.
+    pub(crate) fn reserve_generation(
+        &self,
+        key: &Path,
+        chain: &ChainRef,
+        appointment: &Appointment,
+    ) -> anyhow::Result<()> {
+        let generation = appointment.generation;
+        let entry = format!("{}-generation-{generation}", chain.genesis);
+        match self.reserve(key, &entry, &appointment.key.to_string())? {
+            None => Ok(()),
+            Some(_) => bail!(
+                "generation {generation}: {} has appointed another authority to it; choose a higher generation",
+                key.display()
+            ),
+        }
+    }
+
+    /// Writes an entry unless it exists. Returns its path if it holds another value.
+    fn reserve(&self, key: &Path, entry: &str, value: &str) -> anyhow::Result<Option<PathBuf>> {
+        let default = || PathBuf::from(format!("{}.records", key.display()));
+        let dir = self.records.clone().unwrap_or_else(default);
+        let unwritable = || {
+            let dir = dir.display();
+            format!("{dir}: it cannot be written; specify a persistent directory with --records")
+        };
+        create_private_dir(&dir).with_context(unwritable)?;
+        // One process at a time: two could each find the number free.
+        let lock = File::create(dir.join("lock")).and_then(|file| file.lock().map(|()| file));
+        let _lock = lock.with_context(unwritable)?;
+        let path = dir.join(entry);
+        match read_if_there(&path, MAX_ENTRY_BYTES)? {
+            Some(known) => Ok((known != value.as_bytes()).then_some(path)),
+            None => {
+                write_atomic(&path, value.as_bytes())?;
+                Ok(None)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

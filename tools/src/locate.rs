@@ -1,0 +1,219 @@
+//! The one way in which a command finds its chain (decision 54), and the clients for what it has found.
+
+mod search;
+
+use std::path::PathBuf;
+
+use anyhow::bail;
+use axolotl_client::{
+    json_rpc::{Endpoint, JsonRpc},
+    options::{
+        CALL_TIMEOUT, EndpointArgs, RegistryArgs, RpcArgs, WHICH_CHAIN, check_url, read_token,
+    },
+    output::Usage,
+    registry::RegistryClient,
+};
+
+use axolotl_settings::{Role, Source, Sources, Value};
+use clap::Args;
+
+use self::search::Search;
+use crate::up::local::LocalChain;
+
+/// Which chain an operator's command is about.
+#[derive(Args, Clone, Debug, Default)]
+pub struct ChainArgs {
+    #[command(flatten)]
+    pub(crate) registry: RegistryArgs,
+    /// Data directory of a registry that runs on this machine.
+    #[arg(long, value_name = "DIR", conflicts_with = "docker", help_heading = WHICH_CHAIN)]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// With --registry: file with its admin token.
+    #[arg(long, env = "ADMIN_TOKEN_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
+    pub(crate) admin_token_file: Option<PathBuf>,
+}
+
+/// What a command needs of its chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// JSON-RPC; by default at port 8545.
+    Rpc,
+    /// To read from the registry; by default at port 9090.
+    Read,
+    /// An operator's rights; by default in the user's home.
+    Backup,
+    /// An operator's rights; by default in `./registry-data`.
+    Operate,
+}
+
+impl Purpose {
+    fn needs_rights(self) -> bool {
+        matches!(self, Self::Backup | Self::Operate)
+    }
+
+    fn default_port(self) -> u16 {
+        if self == Self::Rpc { 8545 } else { 9090 }
+    }
+
+    /// Orders two things of registry and gateway: the one that the command calls comes first.
+    fn order<T>(self, registry: T, gateway: T) -> [T; 2] {
+        if self == Self::Rpc {
+            [gateway, registry]
+        } else {
+            [registry, gateway]
+        }
+    }
+
+    fn ports(self, chain: &LocalChain) -> [Option<u16>; 2] {
+        self.order(chain.registry, chain.gateway)
+            .map(|address| Some(address?.port()))
+    }
+}
+
+/// A chain that was found.
+#[derive(Debug)]
+pub(crate) enum Target {
+    /// Only its URL is known, or those of its registry's replicas.
+    Url {
+        url: String,
+    },
+    Local(Box<LocalChain>),
+}
+
+impl From<LocalChain> for Target {
+    fn from(chain: LocalChain) -> Self {
+        Self::Local(chain.into())
+    }
+}
+
+impl std::fmt::Display for Target {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Url { url } => f.write_str(url),
+            Self::Local(chain) => chain.fmt(f),
+        }
+    }
+}
+
+impl ChainArgs {
+    /// Returns the arguments of a command that lacks some of these flags.
+    pub(crate) fn of_settings(sources: &Sources) -> Self {
+        let path = |name| {
+            sources
+                .get(Role::Client, name)
+                .map(|value| PathBuf::from(sources.original(name, &value.text)))
+        };
+        let mut args = Self {
+            admin_token_file: path("ADMIN_TOKEN_FILE"),
+            ..Self::default()
+        };
+        args.registry.local.home = path("AXOLOTL_HOME");
+        args
+    }
+
+    pub(crate) fn find(&self, sources: &Sources, purpose: Purpose) -> anyhow::Result<Target> {
+        match &self.data_dir {
+            Some(directory) => Ok(LocalChain::in_data_dir(directory).into()),
+            None => Search {
+                sources,
+                local: &self.registry.local,
+                purpose,
+            }
+            .run(),
+        }
+    }
+
+    /// Returns a client with an operator's rights.
+    pub(crate) fn operator(&self, target: &Target) -> anyhow::Result<RegistryClient> {
+        match (target, &self.admin_token_file) {
+            (Target::Local(chain), _) => chain.operator(),
+            (Target::Url { url }, Some(file)) => self
+                .registry
+                .client(url, Some(read_token("--admin-token-file", file)?)),
+            (Target::Url { url }, None) => bail!(Usage(format!(
+                "the registry at {url} needs --admin-token-file; if it should run on this machine, start it, or name it \
+                 with --home, --docker or --data-dir"
+            ))),
+        }
+    }
+
+    /// Returns a client for reading.
+    pub(crate) fn reader(
+        &self,
+        target: &Target,
+        sources: &Sources,
+    ) -> anyhow::Result<RegistryClient> {
+        let url = match target {
+            Target::Local(chain) => return chain.reader(),
+            Target::Url { url } => url,
+        };
+        // The admin token of one chain, in a variable or a file, is not for a URL that is typed beside it.
+        let is_flag = |name| {
+            sources
+                .get(Role::Client, name)
+                .is_some_and(|value| value.source == Source::Flag)
+        };
+        let is_meant = self.registry.read_token_file.is_none()
+            && !is_flag("AXOLOTL_REGISTRY")
+            && !is_flag("REGISTRY_URL");
+        let admin = |file: &PathBuf| read_token("--admin-token-file", file);
+        let token = match &self.admin_token_file {
+            Some(file) if is_flag("ADMIN_TOKEN_FILE") => Some(admin(file)?),
+            Some(file) if is_meant => admin(file).ok(),
+            _ => None,
+        };
+        self.registry.client(url, token)
+    }
+}
+
+/// Returns a client for reading from the chain's registry.
+///
+/// # Errors
+/// When the chain is ambiguous or stopped, or a URL or file is invalid.
+pub fn registry(args: &RegistryArgs, sources: &Sources) -> anyhow::Result<RegistryClient> {
+    let args = ChainArgs {
+        registry: args.clone(),
+        ..ChainArgs::of_settings(sources)
+    };
+    args.reader(&args.find(sources, Purpose::Read)?, sources)
+}
+
+/// Returns a client of the chain's JSON-RPC.
+pub(crate) fn rpc(args: &RpcArgs, sources: &Sources) -> anyhow::Result<JsonRpc> {
+    check_url("--rpc", &args.endpoint.rpc)?;
+    rpc_at(
+        &Search {
+            sources,
+            local: &args.local,
+            purpose: Purpose::Rpc,
+        }
+        .run()?,
+        &args.endpoint,
+        sources,
+    )
+}
+
+/// As [`rpc`], for a chain that was found.
+pub(crate) fn rpc_at(
+    target: &Target,
+    args: &EndpointArgs,
+    sources: &Sources,
+) -> anyhow::Result<JsonRpc> {
+    let (url, own_token) = match target {
+        Target::Url { url } => (url.clone(), None),
+        Target::Local(chain) => chain.endpoint()?,
+    };
+    // In a chain's settings file, RPC_TOKEN_FILE is the nodes' token, and the gateway may have another.
+    let is_given = sources
+        .get(Role::Client, "RPC_TOKEN_FILE")
+        .is_some_and(|value| !is_in_file(&value));
+    let token = match own_token {
+        Some(file) if !is_given => read_token("the gateway's token", &file).ok(),
+        _ => args.token.read()?,
+    };
+    JsonRpc::at(&Endpoint { url, token }, CALL_TIMEOUT)
+}
+
+fn is_in_file(value: &Value) -> bool {
+    matches!(value.source, Source::File { .. })
+}

@@ -1,0 +1,355 @@
+//! The order in which flags, settings and running chains are consulted.
+//!
+//! The first of these that names a chain decides:
+//!
+//! 1. flags;
+//! 2. URLs in variables or the settings file;
+//! 3. the rest of the settings file: a home, a chain that was started with it, a data directory, ports;
+//! 4. `AXOLOTL_HOME`, and ports in variables;
+//! 5. the default that the command had in earlier releases, if a chain is there;
+//! 6. the only chain that runs on this machine.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
+
+use anyhow::{bail, ensure};
+use axolotl_client::{
+    options::{LocalArgs, asked_at},
+    output::{self, Usage},
+};
+use axolotl_registry::{replica::witness, store};
+use axolotl_service::control_socket;
+use axolotl_settings::{Role, Source, Sources, Value};
+
+use super::{Purpose, Target, is_in_file};
+use crate::up::local::{LocalChain, SERVICE_DIRECTORY};
+
+/// Time for a connection to a default port of this machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One search for a chain.
+pub(super) struct Search<'a> {
+    pub(super) sources: &'a Sources,
+    pub(super) local: &'a LocalArgs,
+    pub(super) purpose: Purpose,
+}
+
+/// The result of a step: the chain, if the step names one.
+type Found = anyhow::Result<Option<Target>>;
+
+impl Search<'_> {
+    pub(super) fn run(&self) -> anyhow::Result<Target> {
+        for step in [
+            Self::by_flags,
+            Self::by_urls,
+            Self::by_file,
+            Self::by_variables,
+            Self::by_default,
+        ] {
+            if let Some(target) = step(self)? {
+                return Ok(target);
+            }
+        }
+        let mut chains = running(true);
+        chains.retain(|chain| self.purpose != Purpose::Rpc || chain.gateway.is_some());
+        match only(chains)? {
+            Some(chain) => {
+                if self.purpose != Purpose::Operate {
+                    output::note(&format!("Using the only chain on this machine: {chain}"));
+                }
+                Ok(chain.into())
+            }
+            None if self.purpose.needs_rights() => {
+                ensure!(
+                    !Path::new(SERVICE_DIRECTORY).exists(),
+                    "no chain of this user is running; for the installed service, start axolotl-registry and run this as root"
+                );
+                Ok(self.home()?.into())
+            }
+            None => Ok(self.at_port(self.purpose.default_port())),
+        }
+    }
+
+    /// Returns a setting. A file that a home remembers describes the chain that is already chosen.
+    fn get(&self, name: &str) -> Option<Value> {
+        self.sources.get(Role::Client, name).filter(|value| {
+            !(value.text.is_empty() || self.sources.is_remembered && is_in_file(value))
+        })
+    }
+
+    /// Returns the URL that the command calls, and that of the other service.
+    fn urls(&self) -> [Option<Value>; 2] {
+        let registry = ["AXOLOTL_REGISTRY", "REGISTRY_URL"]
+            .into_iter()
+            .filter_map(|name| self.get(name));
+        self.purpose.order(
+            registry.min_by_key(|url| url.source != Source::Flag),
+            self.get("AXOLOTL_RPC"),
+        )
+    }
+
+    fn home(&self) -> anyhow::Result<LocalChain> {
+        LocalChain::in_home(self.local.home.as_deref(), self.sources)
+    }
+
+    /// Returns the chain in `DATA_DIR`, unless that is a node's.
+    fn data_dir(&self) -> Option<Target> {
+        let directory = self
+            .get("DATA_DIR")
+            .filter(|value| self.purpose == Purpose::Operate || is_in_file(value))?;
+        let directory = Path::new(&directory.text);
+        let is_registry = store::directory(directory).is_dir() || witness::path(directory).exists();
+        (is_registry && self.purpose != Purpose::Rpc)
+            .then(|| LocalChain::in_data_dir(directory).into())
+    }
+
+    fn by_flags(&self) -> Found {
+        let [url, _] = self.urls();
+        let is_flag = |value: &Value| value.source == Source::Flag;
+        let (url, has_home) = (
+            url.filter(is_flag),
+            self.get("AXOLOTL_HOME").as_ref().is_some_and(is_flag),
+        );
+        ensure!(
+            url.is_none() || !(has_home || self.local.docker) || self.purpose == Purpose::Backup,
+            Usage("name the chain once: by its URL, or with --home or --docker".to_owned())
+        );
+        Ok(match url {
+            _ if self.local.docker => Some(self.containers()?),
+            Some(url) => Some(Target::Url { url: url.text }),
+            None if has_home => Some(self.home()?.into()),
+            None => None,
+        })
+    }
+
+    fn containers(&self) -> anyhow::Result<Target> {
+        let network = LocalChain::network_of(self.local.home.as_deref(), self.sources)?;
+        let mut chains = LocalChain::containers(network.as_deref())?;
+        if self.purpose == Purpose::Backup && network.is_none() {
+            // A schedule must not move on to another chain while its own is down.
+            chains.retain(LocalChain::is_default_network);
+        } else if chains.iter().any(LocalChain::is_running) {
+            chains.retain(LocalChain::is_running);
+        }
+        match only(chains)? {
+            Some(chain) => Ok(chain.into()),
+            None => bail!(
+                "the registry's container is not running; start it with `axolotl up --docker`, or check DOCKER_NETWORK"
+            ),
+        }
+    }
+
+    fn by_urls(&self) -> Found {
+        // On a replica's machine, REGISTRY_URL is meant for the nodes, and the socket needs no token.
+        if self.purpose == Purpose::Operate
+            && self.get("AXOLOTL_REGISTRY").is_none()
+            && (self.sources.config.is_none()
+                || self.get("DATA_DIR").as_ref().is_some_and(is_in_file))
+            && let Some(own) = self.data_dir()
+        {
+            return Ok(Some(own));
+        }
+        match self.urls() {
+            [Some(url), _] => Ok(Some(Target::Url { url: url.text })),
+            // A node's or gateway's own file names a registry too, and its JSON-RPC is on this machine.
+            [None, Some(other)] if is_in_file(&other) && self.has_only_client_settings() => {
+                let [missing, _] = self.purpose.order("axolotl_registry", "axolotl_rpc");
+                bail!(Usage(format!(
+                    "{} names a chain by URL, but lacks {missing}; add it, or name the chain with a flag",
+                    other.source
+                )))
+            }
+            [None, _] => Ok(None),
+        }
+    }
+
+    /// Returns the roles of each key in the settings file.
+    fn roles_in_file(&self) -> impl Iterator<Item = Vec<Role>> {
+        let entries = self.sources.config.iter().flat_map(|file| &file.entries);
+        entries.map(|entry| self.sources.catalogue.roles(&entry.name))
+    }
+
+    fn has_only_client_settings(&self) -> bool {
+        let is_of_operator = ["AXOLOTL_REGISTRY", "AXOLOTL_RPC", "ADMIN_TOKEN_FILE"]
+            .iter()
+            .any(|name| self.get(name).as_ref().is_some_and(is_in_file));
+        is_of_operator
+            && self
+                .roles_in_file()
+                .all(|roles| roles.contains(&Role::Client))
+            && !self.get("AXOLOTL_HOME").as_ref().is_some_and(is_in_file)
+    }
+
+    fn by_file(&self) -> Found {
+        let Some(file) = self
+            .sources
+            .config
+            .as_ref()
+            .filter(|_| !self.sources.is_remembered)
+        else {
+            return Ok(None);
+        };
+        let in_file = |name| self.get(name).filter(is_in_file);
+        if in_file("AXOLOTL_HOME").is_some()
+            || (self.local.home.is_some() && self.home()?.remembers(&file.path))
+        {
+            return Ok(Some(self.home()?.into()));
+        }
+        let mut started = running(false);
+        started.retain(|chain| chain.remembers(&file.path));
+        if started.len() == 1 && self.local.home.is_none() {
+            return Ok(started.pop().map(Into::into));
+        }
+        if let Some(own) = in_file("DATA_DIR").and_then(|_| self.data_dir()) {
+            return Ok(Some(own));
+        }
+        // PORT is a node's too.
+        let is_of_registry = self.roles_in_file().any(|roles| roles == [Role::Registry])
+            || self.sources.in_table(Role::Registry, "PORT").is_some();
+        let registry =
+            in_file("REGISTRY_PORT").or_else(|| in_file("PORT").filter(|_| is_of_registry));
+        let gateway = in_file("GATEWAY_PORT").or_else(|| {
+            self.sources
+                .get(Role::Node, "RPC_PORT")
+                .filter(|port| is_in_file(port) && self.purpose == Purpose::Rpc)
+        });
+        let parse = |port: Value| {
+            port.text
+                .trim()
+                .parse()
+                .map_err(|_| Usage(format!("{}: {:?} is not a port", port.source, port.text)))
+        };
+        match self.purpose.order(
+            registry.map(parse).transpose()?,
+            gateway.map(parse).transpose()?,
+        ) {
+            [None, None] => Ok(None),
+            ports => self.by_ports(ports),
+        }
+    }
+
+    fn by_variables(&self) -> Found {
+        if self.purpose == Purpose::Operate
+            && let Some(own) = self.data_dir()
+        {
+            return Ok(Some(own));
+        }
+        if self.local.home.is_some() {
+            let chain = self.home()?;
+            // At the default port, another user's or a forwarded chain may answer, as it did in earlier releases.
+            let has_own_port = self.purpose.ports(&chain)[0]
+                .is_some_and(|port| chain.is_running() || port != self.purpose.default_port());
+            if has_own_port || self.purpose.needs_rights() {
+                return Ok(Some(chain.into()));
+            }
+        }
+        if self.purpose == Purpose::Operate && self.get("DOCKER_NETWORK").is_some() {
+            return self.containers().map(Some);
+        }
+        // Kubernetes puts the URLs of services into variables of these names.
+        let port = |name| self.get(name)?.text.trim().parse().ok();
+        match self
+            .purpose
+            .order(port("REGISTRY_PORT"), port("GATEWAY_PORT"))
+        {
+            [Some(port), _] if self.purpose != Purpose::Backup => self.by_ports([Some(port), None]),
+            _ => Ok(None),
+        }
+    }
+
+    fn by_ports(&self, [own, other]: [Option<u16>; 2]) -> Found {
+        let port = own.unwrap_or(self.purpose.default_port());
+        let Some(chain) = self.holder(port, false).or_else(|| self.holder(port, true)) else {
+            return Ok(Some(self.at_port(port)));
+        };
+        if let (Some(wanted), Some(found)) = (other, self.purpose.ports(&chain)[1]) {
+            ensure!(
+                wanted == found,
+                "the settings name a chain with port {wanted}, which is not running; port {port} belongs to another ({chain})"
+            );
+        }
+        Ok(Some(chain.into()))
+    }
+
+    fn holder(&self, port: u16, with_containers: bool) -> Option<LocalChain> {
+        let mut holders = running(with_containers)
+            .into_iter()
+            .filter(|chain| self.purpose.ports(chain)[0] == Some(port));
+        // Chains on different addresses may share a port.
+        holders.find(|chain| {
+            self.purpose.order(chain.registry, chain.gateway)[0]
+                .is_some_and(|address| address.ip() == self.host())
+        })
+    }
+
+    fn host(&self) -> IpAddr {
+        let named = self
+            .get("BIND_ADDR")
+            .filter(is_in_file)
+            .and_then(|address| address.text.parse().ok());
+        named.map_or(Ipv4Addr::LOCALHOST.into(), asked_at)
+    }
+
+    fn at_port(&self, port: u16) -> Target {
+        Target::Url {
+            url: format!("http://{}", SocketAddr::new(self.host(), port)),
+        }
+    }
+
+    /// A default stays in force while its chain is down: another chain's health, or its funds, are no substitute.
+    fn by_default(&self) -> Found {
+        let port = self.purpose.default_port();
+        Ok(match self.purpose {
+            // The default DATA_DIR of `registry serve`.
+            Purpose::Operate => Some(Path::new("registry-data"))
+                .filter(|directory| control_socket::find(directory).is_ok())
+                .map(|directory| LocalChain::in_data_dir(directory).into()),
+            Purpose::Backup => Some(self.home()?)
+                .filter(|chain| chain.registry.is_some())
+                .map(Into::into),
+            Purpose::Rpc | Purpose::Read => {
+                self.holder(port, false).map(Into::into).or_else(|| {
+                    let is_down = |chain: LocalChain| {
+                        !chain.is_running() && self.purpose.ports(&chain)[0] == Some(port)
+                    };
+                    let is_taken = self.urls()[1].is_some()
+                        || TcpStream::connect_timeout(&(self.host(), port).into(), CONNECT_TIMEOUT)
+                            .is_ok()
+                        || Path::new(SERVICE_DIRECTORY).exists()
+                        || self.local.home.is_some()
+                        || self.home().is_ok_and(is_down);
+                    is_taken.then(|| self.at_port(port))
+                })
+            }
+        })
+    }
+}
+
+/// Lists the chains that run. Asking Docker takes tens of milliseconds, and fails where there is none.
+fn running(with_containers: bool) -> Vec<LocalChain> {
+    let mut chains = LocalChain::processes();
+    if with_containers {
+        chains.extend(
+            LocalChain::containers(None)
+                .into_iter()
+                .flatten()
+                .filter(LocalChain::is_running),
+        );
+    }
+    chains
+}
+
+/// Returns the chain, if there is one; several are refused.
+fn only(mut chains: Vec<LocalChain>) -> Result<Option<LocalChain>, Usage> {
+    if chains.len() < 2 {
+        return Ok(chains.pop());
+    }
+    let choices: Vec<String> = chains.iter().map(ToString::to_string).collect();
+    Err(Usage(format!(
+        "several chains run on this machine; name one:\n  {}",
+        choices.join("\n  ")
+    )))
+}

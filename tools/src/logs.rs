@@ -1,0 +1,189 @@
+//! `axolotl logs`: the log of a service or node, from its file, its container or the journal.
+//!
+//! Logs never leave their machine. For any other chain or node, this shows the registry's events.
+
+use std::{
+    collections::VecDeque,
+    io::{self, BufRead, BufReader},
+    os::unix::process::CommandExt,
+    process::{Command, ExitCode, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_client::{output, registry::RegistryClient};
+use axolotl_common::{NodeId, registry_api::Event};
+use axolotl_settings::Sources;
+use clap::Args;
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::{
+    locate::{ChainArgs, Purpose, Target},
+    up::local::Log,
+};
+
+/// The stream of events has no end. After this much silence, the stored ones count as read.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
+/// A registry sends keep-alives far more often.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest line of that stream; an event takes a few hundred bytes.
+const MAX_LINE_BYTES: usize = 1 << 20;
+
+/// Arguments of `axolotl logs`.
+#[derive(Args, Clone, Debug)]
+pub struct LogsArgs {
+    /// A node's label, `registry`, `gateway` or `supervisor`.
+    #[arg(default_value = "registry")]
+    node: NodeId,
+    /// Keep printing new lines.
+    #[arg(short, long)]
+    follow: bool,
+    /// Number of earlier lines to print.
+    #[arg(short = 'n', long, default_value_t = 100, value_name = "LINES")]
+    tail: usize,
+    /// Print one JSON object for each line.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    chain: ChainArgs,
+}
+
+impl LogsArgs {
+    fn print(&self, line: &str) -> anyhow::Result<()> {
+        if self.json {
+            return output::print(&format!(
+                "{}\n",
+                json!({ "source": self.node, "line": line })
+            ));
+        }
+        output::print(&format!("{line}\n"))
+    }
+}
+
+/// Prints a log.
+///
+/// # Errors
+/// When the chain has no such node, or its log cannot be read.
+pub async fn run(args: LogsArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let target = args.chain.find(sources, Purpose::Operate)?;
+    if let Target::Local(chain) = &target
+        && let Some(log) = chain.log(args.node.as_str())
+    {
+        local(&args, log)?;
+    } else {
+        events(&args, &args.chain.reader(&target, sources)?).await?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn local(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
+    let (program, options, follow, name) = match log {
+        Log::File(path) => ("tail", &["-n"][..], "-F", path.into_os_string()),
+        Log::Container { name } => ("docker", &["logs", "--tail"][..], "-f", name.into()),
+        Log::Unit { name } => (
+            "journalctl",
+            &["--no-pager", "--output=cat", "-n"][..],
+            "-f",
+            format!("--unit={name}").into(),
+        ),
+    };
+    let mut command = Command::new(program);
+    command
+        .args(options)
+        .arg(args.tail.to_string())
+        .args(args.follow.then_some(follow))
+        .arg(name)
+        .stdin(Stdio::null());
+    // Docker replays a container's log on standard error.
+    if !args.json {
+        return Err(command.stderr(io::stdout()).exec()).context(program);
+    }
+    let (reader, writer) = io::pipe()?;
+    let mut child = command
+        .stderr(writer.try_clone()?)
+        .stdout(writer)
+        .spawn()
+        .context(program)?;
+    drop(command);
+    let printed = BufReader::new(reader)
+        .split(b'\n')
+        .try_for_each(|line| args.print(&String::from_utf8_lossy(&line?)));
+    if printed.is_err() {
+        child.kill()?;
+    }
+    let status = child.wait()?;
+    printed?;
+    ensure!(status.success(), "{program} failed ({status})");
+    Ok(())
+}
+
+async fn events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()> {
+    let node = Some(&args.node).filter(|name| name.as_str() != "registry");
+    let mut stream = EventStream {
+        response: registry.get("/events").await?,
+        buffer: VecDeque::new(),
+    };
+    let mut backlog = VecDeque::from([stream
+        .next(STREAM_TIMEOUT)
+        .await?
+        .context("the registry sent no event")?]);
+    let is_wanted = |event: &Event| node.is_none() || event.node.as_ref() == node;
+    backlog.retain(is_wanted);
+    let mut is_known = !backlog.is_empty();
+    while let Some(event) = stream.next(BACKLOG_TIMEOUT).await? {
+        is_known |= is_wanted(&event);
+        backlog.extend(Some(event).filter(is_wanted));
+        backlog.drain(..backlog.len().saturating_sub(args.tail));
+    }
+    let name = &args.node;
+    ensure!(
+        is_known || registry.status().await?.nodes.contains_key(name),
+        "{name} has no log on this machine, and is not a node; `axolotl nodes` lists them"
+    );
+    output::note(&format!(
+        "The log of {name} is not available here; these are the registry's events."
+    ));
+    let print = |event: &Event| args.print(&format!("{} {}", event.time, event.message));
+    backlog.iter().try_for_each(print)?;
+    if !args.follow {
+        return Ok(());
+    }
+    while let Some(event) = stream.next(STREAM_TIMEOUT).await? {
+        if is_wanted(&event) {
+            print(&event)?;
+        }
+    }
+    bail!("the registry stopped responding")
+}
+
+/// The server-sent events of a registry.
+struct EventStream {
+    response: reqwest::Response,
+    buffer: VecDeque<u8>,
+}
+
+impl EventStream {
+    /// Returns the next event; `None` after this much silence.
+    async fn next(&mut self, silence: Duration) -> anyhow::Result<Option<Event>> {
+        loop {
+            while let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.buffer.drain(..=end).collect();
+                if let Some(data) = line.strip_prefix(b"data:") {
+                    return Ok(Some(
+                        serde_json::from_slice(data).context("an event of the registry")?,
+                    ));
+                }
+            }
+            ensure!(
+                self.buffer.len() <= MAX_LINE_BYTES,
+                "the server sends no events; check --registry"
+            );
+            let Ok(chunk) = timeout(silence, self.response.chunk()).await else {
+                return Ok(None);
+            };
+            self.buffer
+                .extend(chunk?.context("the registry closed the stream of events")?);
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! An operator's daily commands. Each has the registry take a decision, and then watches the status until that is in force.
+//!
+//! Their arguments are generic over the flags that name the chain, so that the older spellings under `axolotl registry` share
+//! declarations and requests with them.
+
+pub mod nodes;
+pub mod params;
+pub mod recover;
+pub mod scale;
+pub mod upgrade;
+
+use std::{
+    io::{self, IsTerminal, Write},
+    process::ExitCode,
+    time::Duration,
+};
+
+use anyhow::{bail, ensure};
+use axolotl_client::{
+    options::{self, OutputArgs},
+    output::{self, Usage},
+    registry::{Refusal, RegistryClient},
+};
+use axolotl_common::registry_api::{Notice, StatusResponse};
+use axolotl_settings::Sources;
+use clap::Args;
+use serde::Serialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::locate::{ChainArgs, Purpose, Target};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Least time between two lines of progress, whose figures may change with each poll.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Flags of a command that shows something.
+#[derive(Args, Clone, Debug)]
+pub struct ViewArgs {
+    #[command(flatten)]
+    chain: ChainArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl ViewArgs {
+    async fn status(&self, sources: &Sources) -> anyhow::Result<StatusResponse> {
+        self.chain
+            .reader(&self.chain.find(sources, Purpose::Operate)?, sources)?
+            .status()
+            .await
+    }
+}
+
+/// Flags of a command that changes something.
+#[derive(Args, Clone, Debug)]
+pub struct VerbArgs {
+    #[command(flatten)]
+    view: ViewArgs,
+    /// Return once the registry has accepted the request.
+    #[arg(long)]
+    no_wait: bool,
+    /// Exit with 1 if the result is not in force after this long. The registry continues.
+    #[arg(long, default_value = "10m", value_parser = options::time, value_name = "TIME")]
+    timeout: Duration,
+    /// Do not ask before an irreversible step.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// How far a change is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Stage {
+    Accepted,
+    Pending,
+    Done,
+    Failed,
+}
+
+/// A stage, with what the status says about it.
+struct Progress {
+    stage: Stage,
+    detail: String,
+}
+
+impl Progress {
+    fn pending(detail: String) -> Self {
+        Self {
+            stage: Stage::Pending,
+            detail,
+        }
+    }
+
+    fn done(detail: String) -> Self {
+        Self {
+            stage: Stage::Done,
+            detail,
+        }
+    }
+
+    fn failed(detail: String) -> Self {
+        Self {
+            stage: Stage::Failed,
+            detail,
+        }
+    }
+}
+
+/// A change of a chain that was found.
+struct Operation<'a> {
+    args: &'a VerbArgs,
+    target: Target,
+    registry: RegistryClient,
+}
+
+impl<'a> Operation<'a> {
+    fn new(args: &'a VerbArgs, sources: &Sources) -> anyhow::Result<Self> {
+        let target = args.view.chain.find(sources, Purpose::Operate)?;
+        Ok(Self {
+            args,
+            registry: args.view.chain.operator(&target)?,
+            target,
+        })
+    }
+
+    /// Says what cannot be undone, and asks unless `--yes` was given.
+    fn confirm(&self, consequence: &str) -> anyhow::Result<()> {
+        output::note(&format!("{consequence}\nChain: {}", self.target));
+        if self.args.yes {
+            return Ok(());
+        }
+        ensure!(
+            io::stdin().is_terminal(),
+            Usage("nothing was changed; confirm with --yes".to_owned())
+        );
+        write!(io::stderr(), "Continue? [y/N] ")?;
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer)?;
+        ensure!(
+            ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()),
+            "cancelled; nothing was changed"
+        );
+        Ok(())
+    }
+
+    /// Prints the registry's decisions, and waits until `progress` finds them in force.
+    async fn finish(
+        &self,
+        decisions: &[Notice],
+        progress: impl Fn(&StatusResponse) -> Progress,
+    ) -> anyhow::Result<ExitCode> {
+        let is_json = self.args.view.output.json;
+        if !is_json {
+            output::print(&messages(decisions))?;
+        }
+        let Progress { stage, detail } = if self.args.no_wait {
+            Progress {
+                stage: Stage::Accepted,
+                detail: String::new(),
+            }
+        } else {
+            self.watch(progress).await
+        };
+        if is_json {
+            output::print_json(
+                &json!({ "state": stage, "detail": detail, "decisions": decisions }),
+            )?;
+        }
+        match stage {
+            Stage::Failed => bail!(detail),
+            Stage::Pending => bail!(
+                "not confirmed in force: {detail}\nThe request stands and may still take effect; `axolotl status` shows its progress"
+            ),
+            Stage::Done if !is_json => {
+                output::print(&format!("Done: {detail}\n"))?;
+            }
+            Stage::Done | Stage::Accepted => {}
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Polls until the change has ended or the time is up. A restart or failover of the registry does not end the wait.
+    async fn watch(&self, progress: impl Fn(&StatusResponse) -> Progress) -> Progress {
+        let started = Instant::now();
+        let (mut shown, mut due) = (String::new(), started);
+        loop {
+            let line = match self.registry.status().await {
+                Ok(status) => match progress(&status) {
+                    Progress {
+                        stage: Stage::Pending,
+                        detail: line,
+                    } => match status.readiness.blocked.first().or(status.plan.first()) {
+                        Some(step) => format!("{line}; {}", step.message),
+                        None => line,
+                    },
+                    end => return end,
+                },
+                Err(error)
+                    if error.downcast_ref::<Refusal>().is_some_and(|refusal| {
+                        refusal.code == reqwest::StatusCode::UNAUTHORIZED
+                    }) =>
+                {
+                    return Progress::pending(error.to_string());
+                }
+                Err(error) => error.to_string().lines().take(1).collect(),
+            };
+            if started.elapsed() >= self.args.timeout {
+                return Progress::pending(line);
+            }
+            if line != shown && Instant::now() >= due {
+                output::note(&format!("  {line}"));
+                (shown, due) = (line, Instant::now() + PROGRESS_INTERVAL);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns one line for each decision.
+pub(crate) fn messages(decisions: &[Notice]) -> String {
+    decisions
+        .iter()
+        .flat_map(|decision| [&decision.message, "\n"])
+        .collect()
+}
+
+/// Posts a command once, and returns the registry's decision.
+pub(crate) async fn decide(
+    registry: &RegistryClient,
+    path: &str,
+    body: Option<serde_json::Value>,
+) -> anyhow::Result<Notice> {
+    registry
+        .command(reqwest::Method::POST, path, body)
+        .await?
+        .json()
+}

@@ -1,0 +1,136 @@
+//! `axolotl nodes drain`, and the other commands that change nodes.
+
+use std::process::ExitCode;
+
+use anyhow::bail;
+use axolotl_client::registry::RegistryClient;
+use axolotl_common::{
+    NodeId,
+    registry_api::{NodeState, Notice, Role, StatusResponse},
+};
+use axolotl_settings::Sources;
+use clap::{Args, Subcommand};
+use reqwest::Method;
+
+use super::{Operation, Progress, VerbArgs, messages};
+
+/// Commands about nodes.
+#[derive(Clone, Debug, Subcommand)]
+pub enum NodesCommand<A: Args> {
+    /// Replace nodes in the validator set, then stop them. Their data is kept.
+    Drain(Labels<A>),
+    /// Start stopped or drained nodes with their data.
+    Start(Labels<A>),
+    /// Like `drain`, but nodes that a registry created are then deleted with their data.
+    Remove(Labels<A>),
+    /// Allow externally managed nodes to become validators.
+    Approve(Labels<A>),
+    /// Prevent nodes from becoming validators. A current validator is drained first.
+    Revoke(Labels<A>),
+    /// Delete the data of removed nodes before the retention period expires.
+    Prune {
+        /// The nodes.
+        #[command(flatten)]
+        nodes: Labels<A>,
+        /// Delete the data even if a recovery, a conflict or other nodes need it.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Kill nodes to simulate a crash and watch the network recover; development chains only.
+    Kill(Labels<A>),
+}
+
+/// Some nodes of a chain.
+#[derive(Args, Clone, Debug)]
+pub struct Labels<A: Args> {
+    /// Labels of the nodes, as `axolotl nodes` shows them.
+    #[arg(required = true)]
+    labels: Vec<NodeId>,
+    #[command(flatten)]
+    pub(crate) operator: A,
+}
+
+impl<A: Args> NodesCommand<A> {
+    /// Returns the nodes, with the method and the end of the path that is called for each.
+    pub(crate) fn parts(&self) -> (&Labels<A>, Method, &'static str) {
+        match self {
+            Self::Drain(nodes) => (nodes, Method::POST, "/drain"),
+            Self::Start(nodes) => (nodes, Method::POST, "/start"),
+            Self::Remove(nodes) => (nodes, Method::DELETE, ""),
+            Self::Approve(nodes) => (nodes, Method::POST, "/approve"),
+            Self::Revoke(nodes) => (nodes, Method::POST, "/revoke"),
+            Self::Prune { nodes, force: true } => (nodes, Method::POST, "/prune?force=true"),
+            Self::Prune { nodes, .. } => (nodes, Method::POST, "/prune"),
+            Self::Kill(nodes) => (nodes, Method::POST, "/kill"),
+        }
+    }
+
+    pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Vec<Notice>> {
+        let (nodes, method, action) = self.parts();
+        let mut decisions = Vec::new();
+        for label in &nodes.labels {
+            match registry
+                .command(method.clone(), &format!("/nodes/{label}{action}"), None)
+                .await
+                .and_then(|answer| answer.json())
+            {
+                Ok(decision) => decisions.push(decision),
+                // What was done before the failure must not go unreported.
+                Err(error) => bail!("{}{error:#}", messages(&decisions)),
+            }
+        }
+        Ok(decisions)
+    }
+}
+
+impl NodesCommand<VerbArgs> {
+    pub(crate) async fn run(&self, sources: &Sources) -> anyhow::Result<ExitCode> {
+        let Labels { labels, operator } = self.parts().0;
+        let operation = Operation::new(operator, sources)?;
+        let names = labels
+            .iter()
+            .map(NodeId::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
+        match self {
+Self::Remove(_) => operation.confirm(&format!("This removes {names} from the chain. A node that the registry created loses its key and its data; \
+                 `axolotl nodes drain` keeps both."))?,
+Self::Prune { .. } => operation.confirm(&format!("This deletes the data of {names} permanently."))?,
+_ => {}
+}
+        let decisions = self.send(&operation.registry).await?;
+        let progress = |status: &StatusResponse| {
+            let mut result = "";
+            for label in labels {
+                let is_reached;
+                (result, is_reached) = self.goal(status, label);
+                if !is_reached {
+                    return Progress::pending(format!("{label} is not {result} yet"));
+                }
+            }
+            Progress::done(format!("{result} {names}"))
+        };
+        operation.finish(&decisions, progress).await
+    }
+
+    /// Returns what a node is to become, and whether it has.
+    fn goal(&self, status: &StatusResponse, label: &NodeId) -> (&'static str, bool) {
+        let node = status.nodes.get(label);
+        let has_seat = node.is_some_and(|node| node.role == Role::Validator);
+        let is_down =
+            node.is_none_or(|node| matches!(node.state, NodeState::Stopped | NodeState::Failed));
+        match self {
+            Self::Drain(_) => ("drained", !has_seat && is_down),
+            Self::Start(_) => ("started", node.is_some_and(|node| node.is_healthy)),
+            Self::Remove(_) => ("removed", node.is_none()),
+            Self::Approve(_) => ("approved", node.is_some_and(|node| node.approved)),
+            Self::Revoke(_) => ("revoked", !has_seat || status.chain_id.is_none()),
+            Self::Prune { .. } => (
+                "pruned",
+                status.kept_data.iter().all(|data| data.node != *label),
+            ),
+            // The registry answers after the kill.
+            Self::Kill(_) => ("killed", true),
+        }
+    }
+}

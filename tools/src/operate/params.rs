@@ -1,0 +1,215 @@
+//! `axolotl params`.
+
+mod values;
+
+use std::{fmt::Write as _, process::ExitCode};
+
+use anyhow::Context;
+use axolotl_client::{output, registry::RegistryClient};
+use axolotl_common::{
+    Epoch, Height, ParamsChange,
+    params::ParamsRequest,
+    registry_api::{Notice, ParamsStatus, StatusResponse},
+};
+use axolotl_service::user_file::value;
+use axolotl_settings::Sources;
+use clap::{Args, Subcommand};
+use reqwest::Method;
+use serde_json::json;
+
+use super::{Operation, Progress, VerbArgs, ViewArgs};
+
+/// Arguments of `axolotl params`.
+#[derive(Args, Clone, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct ParamsArgs {
+    #[command(subcommand)]
+    command: Option<ParamsCommand<VerbArgs, ViewArgs>>,
+    #[command(flatten)]
+    view: ViewArgs,
+}
+
+/// Commands about the parameters of the chain.
+#[derive(Clone, Debug, Subcommand)]
+pub enum ParamsCommand<A: Args, V: Args> {
+    /// Show the parameters, and changes that are under way.
+    Show(V),
+    /// Change parameters, by default from the earliest safe height.
+    #[command(after_help = "Parameters:
+  gas-limit=30000000           gas of a block
+  max-block-bytes=4m           64k to 8m
+  max-transaction-bytes=256k   32k to 480k
+  max-code-bytes=48k           contract size, 24k to 64k
+  base-fee-floor=1gwei         0 makes gas free
+  max-base-fee-multiple=1      highest base fee, in floors: 1 is a fixed fee; or none
+  min-block-interval=1s        0 for none
+  empty-block-interval=30s     up to 1m
+  fee-recipient=ADDRESS        or none
+  block-reward=2ether
+  permissions=ADDRESS          switches permissions on for good, with this administrator
+
+Examples:
+  axolotl params set gas-limit=30000000
+  axolotl params set base-fee-floor=0 max-code-bytes=48k --at 120000")]
+    Set {
+        /// New values.
+        #[arg(required = true, value_name = "NAME=VALUE")]
+        values: Vec<String>,
+        /// Height of the first block under the new values [default: the block after the one that carries the change]
+        #[arg(long = "at", value_name = "HEIGHT", value_parser = value::number)]
+        height: Option<u64>,
+        /// The registry, and the form of the output.
+        #[command(flatten)]
+        args: A,
+    },
+    /// Cancel a change that waits for an approval, the change delay or its height.
+    Cancel(A),
+}
+
+/// Reads the arguments of `set`.
+pub(crate) fn request(
+    assignments: &[String],
+    height: Option<u64>,
+) -> anyhow::Result<ParamsRequest> {
+    Ok(ParamsRequest {
+        values: values::read_update(assignments)?,
+        height: height.map(Height),
+    })
+}
+
+/// Has the registry sign a change, or without one a cancellation. Returns its decision and the record's number.
+pub(crate) async fn send(
+    registry: &RegistryClient,
+    request: Option<&ParamsRequest>,
+) -> anyhow::Result<(Notice, Epoch)> {
+    let method = request.map_or(Method::DELETE, |_| Method::POST);
+    let signed: Notice = registry
+        .command(method, "/params", request.map(|request| json!(request)))
+        .await?
+        .json()?;
+    let epoch = signed.field("epoch").and_then(serde_json::Value::as_u64);
+    Ok((signed, Epoch(epoch.context("the registry named no epoch")?)))
+}
+
+/// Shows or changes the parameters.
+///
+/// # Errors
+/// When a value is invalid, the registry refuses, or the change is not in force in time.
+pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let (flags, request) = match args.command.unwrap_or(ParamsCommand::Show(args.view)) {
+        ParamsCommand::Show(view) => {
+            output::print(&show(&view.status(sources).await?, view.output.json)?)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        ParamsCommand::Set {
+            values,
+            height,
+            args,
+        } => (args, Some(request(&values, height)?)),
+        ParamsCommand::Cancel(args) => (args, None),
+    };
+    let operation = Operation::new(&flags, sources)?;
+    if let Some(administrator) = request
+        .as_ref()
+        .and_then(|request| request.values.permissions_administrator)
+    {
+        operation.confirm(&format!("This switches permissions on permanently. Only {administrator}, and accounts to which it gives a role, can then send \
+             transactions."))?;
+    }
+    let (decision, epoch) = send(&operation.registry, request.as_ref()).await?;
+    if let Ok(status) = operation.registry.status().await {
+        for warning in status.params.iter().flat_map(|params| &params.warnings) {
+            output::note(&format!("warning: {}", warning.message));
+        }
+    }
+    operation
+        .finish(&[decision], |status| {
+            progress(status, epoch, request.as_ref())
+        })
+        .await
+}
+
+fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsRequest>) -> Progress {
+    // The registry signs the record again, with a higher number, if another one is carried in its place.
+    let Some(params) = status
+        .params
+        .as_ref()
+        .filter(|params| params.last_epoch >= Some(epoch))
+    else {
+        let pending = status
+            .params
+            .as_ref()
+            .and_then(|params| params.pending.as_ref());
+        return Progress::pending(
+            pending.map_or("waiting for a block".to_owned(), ToString::to_string),
+        );
+    };
+    let Some(request) = request else {
+        return Progress::done("a block has carried the cancellation".to_owned());
+    };
+    match &params.next {
+        Some(next) if next.params.updated(&request.values) == next.params => {
+            let line = format!(
+                "scheduled for height {}; the head is {}",
+                next.height, status.height
+            );
+            if request.height.is_some() {
+                Progress::done(line)
+            } else {
+                Progress::pending(line)
+            }
+        }
+        _ if params.in_force.updated(&request.values) == params.in_force => {
+            Progress::done(format!("in force: {}", request.values))
+        }
+        _ => Progress::failed(
+            "the change was cancelled or replaced; see `axolotl params`".to_owned(),
+        ),
+    }
+}
+
+/// Returns the parameters in a status.
+pub(crate) fn of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
+    status.params.as_deref().context(
+        "the genesis is not formed yet, or the registry runs a release without parameter changes",
+    )
+}
+
+/// Describes the parameters.
+pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
+    let params = of(status)?;
+    if is_json {
+        return Ok(serde_json::to_string_pretty(params)? + "\n");
+    }
+    let mut text = String::new();
+    for (param, value) in params.in_force.entries() {
+        writeln!(text, "{:23}{value}", param.to_string())?;
+    }
+    Ok(text + &outlook(params, status.height)?)
+}
+
+/// Describes the changes that are under way, and the warnings.
+pub(crate) fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<String> {
+    let mut text = String::new();
+    if let Some(next) = &params.next {
+        let values = next.params.changes_from(&params.in_force);
+        writeln!(
+            text,
+            "from height {}: {values}; the head is {head}",
+            next.height
+        )?;
+    }
+    if let Some(pending) = &params.pending {
+        writeln!(text, "{pending}")?;
+        if pending.change == ParamsChange::Withdraw {
+            writeln!(
+                text,
+                "validators drop the previous record when they receive this one; should a block carry it first, `axolotl params show` has its values"
+            )?;
+        }
+    }
+    for warning in &params.warnings {
+        writeln!(text, "warning: {}", warning.message)?;
+    }
+    Ok(text)
+}

@@ -1,0 +1,80 @@
+//! Chain parameters as people type them.
+
+#[cfg(test)]
+mod tests;
+
+use anyhow::{Context, anyhow, ensure};
+use axolotl_common::params::{AccountAddress, FeeMultiple, Param, ParamsUpdate, Wei};
+use axolotl_ledger::{amount::Amount, params::typed_address};
+use axolotl_service::user_file::value;
+
+use strum::VariantNames;
+
+/// Reads assignments such as `gas-limit=30000000`.
+pub(crate) fn read_update(assignments: &[String]) -> anyhow::Result<ParamsUpdate> {
+    let (mut update, mut named) = (ParamsUpdate::default(), Vec::new());
+    for assignment in assignments {
+        let (name, text) = assignment.split_once('=').with_context(|| {
+            format!("{assignment:?}: expected NAME=VALUE, such as gas-limit=30000000")
+        })?;
+        let param: Param =
+            (name.trim().to_lowercase().replace('_', "-").parse()).map_err(|_| {
+                anyhow!(
+                    "unknown parameter {name:?}; there are {}",
+                    Param::VARIANTS.join(", ")
+                )
+            })?;
+        ensure!(!named.contains(&param), "{param} is named twice");
+        named.push(param);
+        assign(&mut update, param, text.trim()).with_context(|| format!("{param}={text:?}"))?;
+    }
+    Ok(update)
+}
+
+fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result<()> {
+    let size = || {
+        let size = value::size(text).or_else(|| value::number(text).ok());
+        size.context("expected a size, such as 49152, 48k or 4m")
+    };
+    let milliseconds = || {
+        let time = value::duration(text).context("expected a duration, such as 500ms or 2s")?;
+        ensure!(
+            time.subsec_nanos() % 1_000_000 == 0,
+            "finer than a millisecond"
+        );
+        u64::try_from(time.as_millis()).context("too long")
+    };
+    let wei = || text.parse::<Amount>().map(|amount| amount.0);
+    match param {
+        Param::GasLimit => {
+            update.gas_limit = Some(value::number(text).map_err(anyhow::Error::msg)?);
+        }
+        Param::MaxBlockBytes => update.max_block_bytes = Some(size()?),
+        Param::MaxTransactionBytes => update.max_transaction_bytes = Some(size()?),
+        Param::MaxCodeBytes => update.max_code_bytes = Some(size()?),
+        Param::BaseFeeFloor => {
+            let floor = u64::try_from(wei()?).ok();
+            update.base_fee_floor = Some(floor.context("expected less than 2^64 wei (18 ether)")?);
+        }
+        Param::MaxBaseFeeMultiple => {
+            update.max_base_fee_multiple =
+                Some(text.parse::<FeeMultiple>()?.0.map_or(0, u64::from));
+        }
+        Param::MinBlockInterval => update.min_block_interval_ms = Some(milliseconds()?),
+        Param::EmptyBlockInterval => update.empty_block_interval_ms = Some(milliseconds()?),
+        Param::FeeRecipient if text.eq_ignore_ascii_case("none") => {
+            update.fee_recipient = Some(AccountAddress::ZERO);
+        }
+        Param::FeeRecipient => update.fee_recipient = Some(typed_address(text)?),
+        Param::BlockReward => {
+            let reward = u128::try_from(wei()?).ok();
+            update.block_reward = Some(Wei(reward.context("expected less than 2^128 wei")?));
+        }
+        Param::Permissions => {
+            let advice = "name the first administrator. Permissions cannot be switched off, but an administrator can give \
+                          every account a role";
+            update.permissions_administrator = Some(typed_address(text).context(advice)?);
+        }
+    }
+    Ok(())
+}

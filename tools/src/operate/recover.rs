@@ -1,0 +1,64 @@
+//! `axolotl recover`: the last resort after a lost quorum.
+
+use std::{path::PathBuf, process::ExitCode};
+
+use anyhow::{Context, bail};
+use axolotl_common::registry_api::{RecoverRequest, StatusResponse};
+use axolotl_settings::Sources;
+use clap::Args;
+use serde_json::json;
+
+use super::{Operation, Progress, VerbArgs, decide};
+use crate::approvals::read_decision;
+
+/// Arguments of `axolotl recover`.
+#[derive(Args, Clone, Debug)]
+pub struct RecoverArgs {
+    /// Continue from the surviving validators, although finalised blocks may be lost.
+    #[arg(long, required = true)]
+    accept_data_loss: bool,
+    /// File from `axolotl authority accept-loss` or `axolotl owner accept-loss`, if the chain has offline keys or owners.
+    #[arg(long, value_name = "FILE")]
+    approvals: Option<PathBuf>,
+    #[command(flatten)]
+    operator: VerbArgs,
+}
+
+/// Accepts data loss, and waits until the chain has a quorum again.
+///
+/// # Errors
+/// When no recovery waits for this decision, it is not confirmed, or the registry refuses it.
+pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let approvals = match &args.approvals {
+        Some(file) => {
+            read_decision(file)?.with_context(|| format!("{} does not exist", file.display()))?
+        }
+        None => Vec::new(),
+    };
+    let operation = Operation::new(&args.operator, sources)?;
+    let status = operation.registry.status().await?;
+    let Some(recovery) = status.recovery else {
+        bail!("the registry reports no lost quorum, so nothing was changed; see `axolotl status`");
+    };
+    // The registry refuses the request if this epoch ends while the operator reads the question.
+    let epoch = recovery.epoch;
+    operation.confirm(&format!("Epoch {epoch}: {}\nThe chain will continue from {} of its {} validators; the highest block reported is {}. Finalised blocks \
+         that the survivors lack are lost with their transactions, and the chain records this permanently. To avoid that, get {} validators \
+         running with their disks.", recovery.summary.message, recovery.survivors, recovery.validators, status.height, recovery.quorum))?;
+    let request = RecoverRequest {
+        epoch,
+        accept_data_loss: args.accept_data_loss,
+        take_over: false,
+        approvals,
+    };
+    let decision = decide(&operation.registry, "/recover", Some(json!(request))).await?;
+    let progress = |status: &StatusResponse| match &status.recovery {
+        Some(recovery) => Progress::pending(recovery.summary.message.clone()),
+        None if status.consensus_possible => Progress::done(format!(
+            "the chain has a quorum in epoch {}, at block {}",
+            status.epoch, status.height
+        )),
+        None => Progress::pending("waiting for a quorum".to_owned()),
+    };
+    operation.finish(&[decision], progress).await
+}

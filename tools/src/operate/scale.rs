@@ -1,0 +1,97 @@
+//! `axolotl scale`.
+
+use std::process::ExitCode;
+
+use axolotl_client::registry::RegistryClient;
+use axolotl_common::registry_api::{Notice, Role, ScaleRequest, StatusResponse};
+use axolotl_settings::Sources;
+use clap::Args;
+use serde_json::json;
+
+use super::{Operation, Progress, VerbArgs, decide};
+
+/// Arguments of `scale`.
+#[derive(Clone, Debug, Args)]
+pub struct ScaleArgs<A: Args> {
+    /// Number of validators, from MIN_NODES to MAX_NODES.
+    #[arg(required_unless_present = "observers", conflicts_with = "observers")]
+    pub validators: Option<usize>,
+    /// Set the minimum number of observers instead, regardless of load, from MIN_OBSERVERS to MAX_OBSERVERS.
+    #[arg(long)]
+    pub observers: Option<usize>,
+    /// The registry.
+    #[command(flatten)]
+    pub operator: A,
+}
+
+impl<A: Args> ScaleArgs<A> {
+    pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Notice> {
+        let request = ScaleRequest {
+            target_nodes: self.validators,
+            target_observers: self.observers,
+        };
+        decide(registry, "/scale", Some(json!(request))).await
+    }
+}
+
+/// Sets the number of validators or observers, and waits until the chain has it.
+///
+/// # Errors
+/// When the registry refuses, or the result is not in force in time.
+pub async fn run(args: ScaleArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let operation = Operation::new(&args.operator, sources)?;
+    let decision = args.send(&operation.registry).await?;
+    let progress = |status: &StatusResponse| match args.validators {
+        Some(wanted) => validators(status, wanted),
+        None => observers(status, args.observers.unwrap_or_default()),
+    };
+    operation.finish(&[decision], progress).await
+}
+
+fn validators(status: &StatusResponse, wanted: usize) -> Progress {
+    if status.target_nodes != wanted {
+        return Progress::failed(format!(
+            "the target was changed to {} meanwhile",
+            status.target_nodes
+        ));
+    }
+    let seated = status
+        .nodes
+        .values()
+        .filter(|node| node.role == Role::Validator);
+    let (seats, voting) = (
+        seated.clone().count(),
+        seated.filter(|node| node.voting).count(),
+    );
+    if seats == wanted && voting == wanted && status.consensus_possible {
+        return Progress::done(format!(
+            "the validator set has size {wanted}, and its quorum is {}",
+            status.quorum
+        ));
+    }
+    Progress::pending(format!(
+        "validators: {seats}, voting: {voting}, target: {wanted}"
+    ))
+}
+
+fn observers(status: &StatusResponse, wanted: usize) -> Progress {
+    let observers = &status.observers;
+    let line = format!(
+        "healthy observers: {}, target: {}",
+        observers.healthy, observers.target
+    );
+    let managed = status
+        .nodes
+        .values()
+        .filter(|node| node.role == Role::Observer && node.managed && node.is_healthy);
+    if observers.requested != wanted {
+        Progress::failed(format!(
+            "the number was changed to {} meanwhile",
+            observers.requested
+        ))
+    } else if observers.healthy >= wanted && managed.count() <= observers.target {
+        Progress::done(line)
+    } else {
+        Progress::pending(line)
+    }
+}

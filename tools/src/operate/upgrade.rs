@@ -1,0 +1,138 @@
+//! `axolotl upgrade`.
+
+use std::{path::Path, process::ExitCode, time::Duration};
+
+use anyhow::Context;
+use axolotl_client::{options, output, registry::RegistryClient};
+use axolotl_common::registry_api::{
+    Notice, RuntimeInfo, StatusResponse, UpgradePhase, UpgradeRequest,
+};
+use axolotl_settings::Sources;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::{Operation, Progress, VerbArgs, ViewArgs, decide};
+use crate::locate::Target;
+
+/// Arguments of `axolotl upgrade`.
+#[derive(Args, Clone, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct UpgradeArgs {
+    #[command(subcommand)]
+    command: Option<UpgradeCommand<VerbArgs, ViewArgs>>,
+    #[command(flatten)]
+    start: StartArgs<VerbArgs>,
+}
+
+/// Commands about upgrades.
+#[derive(Clone, Debug, Subcommand)]
+pub enum UpgradeCommand<A: Args, V: Args> {
+    /// Start a rolling upgrade; each node keeps its data.
+    Start(StartArgs<A>),
+    /// Show the progress of the upgrade.
+    Status(V),
+    /// Pause the upgrade before the next node.
+    Pause(A),
+    /// Resume a paused upgrade.
+    Resume(A),
+    /// Roll back all upgraded nodes to the previous release.
+    Abort(A),
+}
+
+/// The release that an upgrade rolls out.
+#[derive(Args, Clone, Debug)]
+pub struct StartArgs<A: Args> {
+    /// Path of a binary on the registry's machine, or name of an image.
+    #[arg(required = true)]
+    release: Option<String>,
+    /// Allow the chain to pause while a validator restarts; required with three validators or fewer.
+    #[arg(long)]
+    allow_stop: bool,
+    /// Time within which an upgraded node must vote; increase it if the release migrates a lot of data.
+    #[arg(long, default_value = "60s", value_parser = options::time, value_name = "TIME")]
+    node_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) operator: A,
+}
+
+impl<A: Args> StartArgs<A> {
+    pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Notice> {
+        let request = UpgradeRequest {
+            release: self.release.clone().context("name a release")?,
+            max_unavailable: 1,
+            allow_stop: self.allow_stop,
+            node_timeout_s: self.node_timeout.as_secs(),
+        };
+        decide(registry, "/upgrade", Some(json!(request))).await
+    }
+}
+
+/// Describes the last upgrade.
+pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
+    Ok(match &status.upgrade {
+        upgrade if is_json => serde_json::to_string_pretty(upgrade)? + "\n",
+        Some(upgrade) => format!("{upgrade}\n"),
+        None => "no upgrade so far\n".to_owned(),
+    })
+}
+
+/// Starts, shows or changes an upgrade.
+///
+/// # Errors
+/// When the registry refuses, or the upgrade is rolled back, halts or does not end in time.
+pub async fn run(args: UpgradeArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let (flags, path, goal) = match args.command.unwrap_or(UpgradeCommand::Start(args.start)) {
+        UpgradeCommand::Start(args) => return start(&args, sources).await,
+        UpgradeCommand::Status(view) => {
+            output::print(&show(&view.status(sources).await?, view.output.json)?)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        UpgradeCommand::Pause(flags) => (flags, "/upgrade/pause", UpgradePhase::Paused),
+        UpgradeCommand::Resume(flags) => (flags, "/upgrade/resume", UpgradePhase::Completed),
+        UpgradeCommand::Abort(flags) => (flags, "/upgrade/abort", UpgradePhase::RolledBack),
+    };
+    let operation = Operation::new(&flags, sources)?;
+    let decision = decide(&operation.registry, path, None).await?;
+    operation
+        .finish(&[decision], |status| progress(status, goal))
+        .await
+}
+
+async fn start(args: &StartArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let operation = Operation::new(&args.operator, sources)?;
+    let mut args = args.clone();
+    let status = operation.registry.status().await?;
+    let runs_processes = status
+        .nodes
+        .values()
+        .any(|node| matches!(node.runtime, Some(RuntimeInfo::Process { .. })));
+    if let (Target::Local(_), Some(release)) = (&operation.target, &mut args.release)
+        && runs_processes
+    {
+        // The registry has another working directory.
+        *release = std::path::absolute(Path::new(&sources.expand(release).0))?
+            .to_string_lossy()
+            .into_owned();
+    }
+    let decision = args.send(&operation.registry).await?;
+    operation
+        .finish(&[decision], |status| {
+            progress(status, UpgradePhase::Completed)
+        })
+        .await
+}
+
+fn progress(status: &StatusResponse, goal: UpgradePhase) -> Progress {
+    let Some(upgrade) = &status.upgrade else {
+        return Progress::failed("the registry knows no upgrade".to_owned());
+    };
+    match upgrade.phase {
+        phase if phase == goal => Progress::done(upgrade.to_string()),
+        UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::RollingBack => {
+            Progress::pending(upgrade.to_string())
+        }
+        UpgradePhase::Completed | UpgradePhase::RolledBack | UpgradePhase::Halted => {
+            Progress::failed(upgrade.to_string())
+        }
+    }
+}

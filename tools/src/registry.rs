@@ -1,0 +1,253 @@
+//! `axolotl registry …`: the rarer commands about a registry, its store and its tokens.
+
+mod adopt;
+mod aliases;
+pub mod backup;
+pub mod flags;
+mod forks;
+mod owners;
+mod store;
+mod tokens;
+
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
+
+use anyhow::{Context, ensure};
+use axolotl_client::{
+    http::http_client,
+    output::{self, Usage},
+};
+use axolotl_common::{
+    error_chain,
+    registry_api::{MembershipResponse, RecoverRequest},
+};
+use axolotl_registry::{alerts, authority::read_bearer_token, openapi};
+use axolotl_registry_server::{
+    config::{AlertArgs, DockerFilterArgs, KubernetesArgs},
+    process,
+};
+use axolotl_settings::Sources;
+use clap::Subcommand;
+use serde_json::json;
+
+use self::{
+    adopt::AdoptArgs,
+    aliases::Alias,
+    backup::BackUpArgs,
+    flags::{HealthArgs, OperatorArgs, TokenArgs},
+    forks::ForksArgs,
+    owners::OwnersCommand,
+    store::StoreCommand,
+    tokens::TokensCommand,
+};
+use crate::{
+    locate::{ChainArgs, Purpose},
+    operate::{decide, messages},
+};
+
+/// Timeout of `health`.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Run or administer the registry of a network.
+#[derive(Debug, Subcommand)]
+pub enum RegistryCommand {
+    /// Liveness check of the registry on this machine; exits 0 if it is alive.
+    Health {
+        /// The registry.
+        #[command(flatten)]
+        at: HealthArgs,
+        /// Check readiness instead: whether it can start nodes and change the validator set.
+        #[arg(long)]
+        ready: bool,
+    },
+    /// Print the admin token, which commands from other machines need.
+    AdminToken(TokenArgs),
+    /// The older spellings of top-level commands.
+    #[command(flatten)]
+    Alias(Alias),
+    /// Show the active Ethereum fork, or schedule the next one at a block height.
+    #[command(after_help = "Examples:
+  axolotl registry forks                             # active and scheduled forks
+  axolotl registry forks --fork osaka --at 120000    # every validator must run a release that supports the fork
+  axolotl registry forks --cancel                    # only before that height is reached")]
+    Forks(ForksArgs),
+
+    /// Gracefully stop all nodes that the registry manages.
+    Shutdown(OperatorArgs),
+    /// Propose a change of the owners of the seats, which the owners then approve.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  axolotl registry owners add acme 0xKEY      # acme's `axolotl owner new-key` printed the key
+  axolotl registry owners move acme globex
+  axolotl registry owners remove acme
+Each owner then runs `axolotl owner changes` and `axolotl owner approve`. `axolotl status` lists the owners."
+    )]
+    Owners(OwnersCommand),
+    /// List, create, rotate and revoke join tokens.
+    #[command(subcommand)]
+    Tokens(TokensCommand),
+    /// Create a new store for an existing chain from its genesis and a backup of its authority key.
+    Adopt(AdoptArgs),
+    /// Back up the registry, running or stopped, to one encrypted file.
+    #[command(after_help = "Example:
+  axolotl registry backup registry.backup --password-file backup.pass
+Store the file and the password off this machine: together they reveal the authority key.")]
+    Backup(BackUpArgs),
+    /// Restore the registry's data directory from a backup.
+    #[command(after_help = "Example:
+  axolotl registry restore registry.backup --password-file backup.pass --data-dir NEW_DIRECTORY
+Nodes reject the restored registry until an operator runs `take-over`: see docs/disasters.md.")]
+    #[command(mut_arg("home", |flag| flag.hide(true)), mut_arg("docker", |flag| flag.hide(true)))]
+    Restore(BackUpArgs),
+    /// Take over from a permanently lost registry that the nodes still follow.
+    #[command(after_help = "Example, after a registry was restored:
+  axolotl registry take-over
+Never run this while the old registry may be alive. `axolotl status` shows which registry the nodes follow.")]
+    TakeOver(OperatorArgs),
+    /// Create, move or recover the store in etcd that replicas of the registry share.
+    #[command(subcommand)]
+    Store(StoreCommand),
+    /// Run a proxy that allows only the Docker API calls a registry needs, protecting the host if the registry is
+    /// compromised.
+    #[command(hide = true, after_help = "See docker-compose.filter.yml.")]
+    DockerFilter(DockerFilterArgs),
+    /// Run this registry, and the nodes, on a Kubernetes cluster.
+    #[command(subcommand)]
+    Kubernetes(KubernetesCommand),
+    /// Test the delivery of alerts.
+    #[command(subcommand)]
+    Alerts(AlertsCommand),
+    /// Print the OpenAPI document.
+    #[command(hide = true)]
+    Openapi,
+}
+
+/// What to do on a Kubernetes cluster.
+#[derive(Debug, Subcommand)]
+pub enum KubernetesCommand {
+    /// Check the cluster's permissions, storage class and API versions without creating anything.
+    #[command(after_help = "Example, in the registry's pod:
+  kubectl exec deploy/registry -- axolotl registry kubernetes check")]
+    Check(Box<KubernetesArgs>),
+    /// Destroy the key in a removed node's volume; the registry runs this in a pod.
+    #[command(hide = true)]
+    DestroyKey {
+        /// Directory of the node's data.
+        data_dir: PathBuf,
+    },
+}
+
+/// What to do about alerts.
+#[derive(Debug, Subcommand)]
+pub enum AlertsCommand {
+    /// Send a test alert to ALERT_WEBHOOK_URL, and report whether the receiver accepted it.
+    #[command(after_help = "Examples:
+  axolotl registry alerts test --config chain.toml
+  docker exec registry axolotl registry alerts test    # with the container's settings")]
+    Test(Box<AlertArgs>),
+}
+
+/// Runs a command.
+///
+/// # Errors
+/// When the command line is wrong. Other failures are printed under the name `axolotl registry`.
+pub async fn run(command: RegistryCommand, sources: &Sources) -> anyhow::Result<ExitCode> {
+    match Box::pin(answer(command, sources)).await {
+        Ok(text) => output::print(&text).map(|()| ExitCode::SUCCESS),
+        Err(error) if error.is::<Usage>() => Err(error),
+        Err(error) => {
+            output::note(&format!(
+                "axolotl registry: {}",
+                error_chain(error.as_ref())
+            ));
+            Ok(ExitCode::FAILURE)
+        }
+    }
+}
+
+/// Returns what a command prints.
+async fn answer(command: RegistryCommand, sources: &Sources) -> anyhow::Result<String> {
+    use RegistryCommand as Command;
+    match command {
+        Command::Alias(alias) => aliases::run(alias, sources).await,
+        Command::Health { at, ready } => health(&at, ready).await.map(|()| String::new()),
+        Command::Alerts(AlertsCommand::Test(args)) => alerts::test(args.read_required()?).await,
+        Command::AdminToken(args) => admin_token(args, sources),
+        Command::Forks(args) => forks::run(&args, sources).await,
+        Command::Shutdown(args) => Ok(messages(&[decide(
+            &args.connect(sources)?,
+            "/shutdown",
+            None,
+        )
+        .await?])),
+        Command::Owners(command) => owners::run(command, sources).await,
+        Command::Tokens(command) => tokens::run(command, sources).await,
+        Command::Adopt(args) => adopt::run(&args),
+        Command::Backup(args) => backup::back_up(&args, sources).await,
+        Command::Restore(args) => {
+            ensure!(
+                !args.operator.names_local_chain(sources),
+                Usage("name the directory to restore into with --data-dir".to_owned())
+            );
+            backup::restore(&args).await
+        }
+        Command::TakeOver(args) => take_over(&args, sources).await,
+        Command::Store(command) => store::run(&command).await,
+        Command::DockerFilter(args) => process::filter_docker(&args).await.map(|()| String::new()),
+        Command::Kubernetes(KubernetesCommand::Check(args)) => args.check_cluster().await,
+        Command::Kubernetes(KubernetesCommand::DestroyKey { data_dir }) => {
+            axolotl_registry_server::destroy_key(&data_dir)
+                .with_context(|| data_dir.display().to_string())?;
+            Ok(String::new())
+        }
+        Command::Openapi => Ok(openapi::text()),
+    }
+}
+
+async fn take_over(args: &OperatorArgs, sources: &Sources) -> anyhow::Result<String> {
+    let registry = args.connect(sources)?;
+    let chain: MembershipResponse = registry.read("/membership").await?;
+    let request = RecoverRequest {
+        epoch: chain.epoch.context("there is no chain yet")?,
+        take_over: true,
+        ..RecoverRequest::default()
+    };
+    Ok(messages(&[decide(
+        &registry,
+        "/recover",
+        Some(json!(request)),
+    )
+    .await?]))
+}
+
+/// Probes one process, as a container's health check does: no search, and no failover.
+async fn health(args: &HealthArgs, ready: bool) -> anyhow::Result<()> {
+    let probe = if ready { "readyz" } else { "livez" };
+    let url = format!("http://{}/{probe}", SocketAddr::new(args.addr, args.port));
+    let answer = http_client(HEALTH_TIMEOUT)?.get(&url).send().await;
+    let answer = answer.with_context(|| {
+        format!("no registry is reachable at {url}; is it running, and is PORT its port?")
+    })?;
+    let status = answer.status();
+    ensure!(
+        status.is_success(),
+        "{url} returned {status}: {}",
+        answer.text().await?
+    );
+    Ok(())
+}
+
+fn admin_token(mut args: TokenArgs, sources: &Sources) -> anyhow::Result<String> {
+    if !args.is_given(sources) {
+        args.follow(&ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?);
+    }
+    let path = args.path();
+    let token = read_bearer_token(&path)?.with_context(|| {
+        format!(
+            "{}: there is no token yet; the registry creates it on first start (--data-dir \
+             names its directory)",
+            path.display()
+        )
+    })?;
+    Ok(format!("{}\n", token.reveal()))
+}

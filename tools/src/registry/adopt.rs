@@ -1,0 +1,84 @@
+//! `axolotl registry adopt`.
+
+use std::path::PathBuf;
+
+use anyhow::bail;
+use axolotl_registry_server::{
+    adopt::{adopt, adopt_outside, adopt_records, adopt_restart},
+    config::SigningArgs,
+};
+use axolotl_service::password;
+use clap::Args;
+
+/// Arguments of `adopt`.
+#[derive(Debug, Args)]
+pub struct AdoptArgs {
+    /// Genesis document of the chain; every node keeps it as genesis.json.
+    #[arg(long)]
+    pub genesis: PathBuf,
+    /// Backup of the authority key, or a new key appointed by the offline keys.
+    #[arg(long, required_unless_present = "authority_command")]
+    pub authority_key: Option<PathBuf>,
+    /// Appointment of a new authority key, from `axolotl authority appoint`.
+    #[arg(long)]
+    pub appointment: Option<PathBuf>,
+    /// Restart record from `axolotl snapshot restart`, if the chain was restarted from a snapshot.
+    #[arg(long)]
+    pub restart: Option<PathBuf>,
+    /// Epoch records from `axolotl snapshot verify --records`. Without them, the registry learns each epoch from those
+    /// of its validators that are still running.
+    #[arg(long, conflicts_with = "restart")]
+    pub records: Option<PathBuf>,
+    /// Registry data directory: empty, or created with this authority key and not used for another chain.
+    #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
+    pub data_dir: PathBuf,
+    /// Where `serve` will look for the authority key [default: <DATA_DIR>/authority_key].
+    #[arg(long, env = "AUTHORITY_KEY_FILE")]
+    pub authority_key_file: Option<PathBuf>,
+    /// File whose first line is the password of the authority key, if it is encrypted.
+    #[arg(long, env = "KEY_PASSWORD_FILE")]
+    pub key_password_file: Option<PathBuf>,
+    /// The authority key behind a program.
+    #[command(flatten)]
+    pub signing: SigningArgs,
+}
+
+impl AdoptArgs {
+    /// Returns the file of the authority key.
+    pub fn key_path(&self) -> PathBuf {
+        let file = self.authority_key_file.clone();
+        file.unwrap_or_else(|| self.data_dir.join("authority_key"))
+    }
+}
+
+/// Creates the store; returns what the command prints.
+pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
+    let password = password::of_keys(args.key_password_file.as_deref())?;
+    let (data_dir, appointment) = (&args.data_dir, args.appointment.as_deref());
+    let document = match (args.signing.command(), &args.authority_key) {
+        (Some(command), _) => {
+            adopt_outside(data_dir, &args.genesis, command.public(), appointment)?
+        }
+        (None, Some(key)) => adopt(
+            data_dir,
+            &args.key_path(),
+            &args.genesis,
+            key,
+            appointment,
+            password.as_ref().map(|password| password.as_str()),
+        )?,
+        (None, None) => bail!("specify the authority key with --authority-key"),
+    };
+    if let Some(restart) = &args.restart {
+        adopt_restart(&args.data_dir, &document, restart)?;
+    }
+    if let Some(records) = &args.records {
+        adopt_records(&args.data_dir, &document, records)?;
+    }
+    Ok(format!(
+        "{} now holds a store for chain {} (genesis {}); start it with `axolotl registry serve`\n",
+        args.data_dir.display(),
+        document.chain().id,
+        document.hash()
+    ))
+}

@@ -1,0 +1,53 @@
+//! `axolotl registry forks`.
+
+use std::fmt::Write as _;
+
+use anyhow::Context;
+use axolotl_common::{Fork, ForkActivation, Height};
+use axolotl_service::user_file;
+use axolotl_settings::Sources;
+use clap::Args;
+use reqwest::Method;
+use serde_json::json;
+
+use super::flags::OperatorArgs;
+use crate::operate::messages;
+
+/// Arguments of `forks`.
+#[derive(Debug, Args)]
+pub struct ForksArgs {
+    /// Fork of Ethereum to activate.
+    #[arg(long, requires = "height")]
+    pub fork: Option<Fork>,
+    /// Activation height: the first block under the fork's rules.
+    #[arg(long = "at", value_name = "HEIGHT", requires = "fork", value_parser = user_file::value::number)]
+    pub height: Option<u64>,
+    /// Cancel the scheduled activation.
+    #[arg(long, conflicts_with = "fork")]
+    pub cancel: bool,
+    /// The registry.
+    #[command(flatten)]
+    pub operator: OperatorArgs,
+}
+
+/// Runs the command; returns what it prints.
+pub(super) async fn run(args: &ForksArgs, sources: &Sources) -> anyhow::Result<String> {
+    let registry = args.operator.connect(sources)?;
+    let (method, body) = match (args.fork, args.height.map(Height)) {
+        (Some(fork), Some(height)) => (Method::POST, Some(json!(ForkActivation { fork, height }))),
+        _ if args.cancel => (Method::DELETE, None),
+        _ => {
+            let status = registry.status().await?;
+            let forks = status.forks.context("the genesis is not formed yet")?;
+            let mut text = format!("the chain follows {}\n", forks.in_force);
+            if let Some(next) = forks.next {
+                writeln!(text, "next: {next}; the head is {}", status.height)?;
+            }
+            return Ok(text);
+        }
+    };
+    Ok(messages(&[registry
+        .command(method, "/forks", body)
+        .await?
+        .json()?]))
+}

@@ -1,0 +1,126 @@
+//! The operator's commands about the owners of the seats.
+
+use axolotl_common::{
+    PublicKey,
+    owners::{Founder, OwnerName},
+    registry_api::OwnerChange,
+};
+use axolotl_settings::Sources;
+use clap::Subcommand;
+use serde_json::json;
+
+use super::flags::OperatorArgs;
+use crate::operate::{decide, messages};
+
+/// Changes of the owners.
+#[derive(Debug, Subcommand)]
+pub enum OwnersCommand {
+    /// Give the seats of a running chain their first owners. This cannot be undone.
+    Init {
+        /// An owner: its name, its owner key, and the key of each of its validators. Repeat for each.
+        #[arg(long = "owner", required = true, value_name = "NAME,KEY,VALIDATOR")]
+        owners: Vec<Founder>,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Add an owner. Its seats are vacant until it has endorsed nodes for them.
+    Add {
+        /// Name of the owner.
+        name: OwnerName,
+        /// Its public owner key.
+        key: PublicKey,
+        /// Number of its seats.
+        #[arg(long, default_value_t = 1, value_name = "COUNT")]
+        seats: u8,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Remove an owner and its seats.
+    Remove {
+        /// Name of the owner.
+        name: OwnerName,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Replace an owner's key. Its validators stay; it must endorse its nodes again.
+    SetKey {
+        /// Name of the owner.
+        name: OwnerName,
+        /// The new public owner key.
+        key: PublicKey,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Change the number of an owner's seats.
+    SetSeats {
+        /// Name of the owner.
+        name: OwnerName,
+        /// Number of its seats afterwards.
+        seats: u8,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Move one seat from one owner to another.
+    Move {
+        /// The owner who loses the seat.
+        from: OwnerName,
+        /// The owner who gains it.
+        to: OwnerName,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Withdraw every proposal that is waiting for the owners' approval.
+    Withdraw(OperatorArgs),
+}
+
+impl OwnersCommand {
+    /// Returns the change, and the registry that is to propose it.
+    pub fn into_parts(self) -> (OwnerChange, OperatorArgs) {
+        match self {
+            Self::Init { owners, operator } => (OwnerChange::Init { owners }, operator),
+            Self::Add {
+                name,
+                key,
+                seats,
+                operator,
+            } => (OwnerChange::Add { name, key, seats }, operator),
+            Self::Remove { name, operator } => (OwnerChange::Remove { name }, operator),
+            Self::SetKey {
+                name,
+                key,
+                operator,
+            } => (OwnerChange::SetKey { name, key }, operator),
+            Self::SetSeats {
+                name,
+                seats,
+                operator,
+            } => (OwnerChange::SetSeats { name, seats }, operator),
+            Self::Move { from, to, operator } => (OwnerChange::Move { from, to }, operator),
+            Self::Withdraw(operator) => (OwnerChange::Withdraw, operator),
+        }
+    }
+}
+
+/// Runs a command; returns what it prints.
+pub(super) async fn run(command: OwnersCommand, sources: &Sources) -> anyhow::Result<String> {
+    let (change, operator) = command.into_parts();
+    let mut text =
+        messages(&[decide(&operator.connect(sources)?, "/owners", Some(json!(change))).await?]);
+    if change != OwnerChange::Withdraw {
+        text.push_str(
+            "This takes effect once the owners of more than two thirds of the seats approve it: `axolotl owner changes`\n",
+        );
+    }
+    if matches!(change, OwnerChange::Init { .. }) {
+        text.push_str(
+            "If the chain has offline keys, their holders must approve it too: `axolotl authority changes`\n",
+        );
+    }
+    Ok(text)
+}

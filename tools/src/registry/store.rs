@@ -1,0 +1,262 @@
+//! `axolotl registry store …`: creates, moves and recovers a store in etcd.
+
+use std::{fs, io::ErrorKind, time::Duration};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_common::PublicKey;
+use axolotl_registry::{
+    authority::{load_or_make_key, read_or_make_bearer_token},
+    etcd::Etcd,
+    replica::{
+        election::{Announcement, Candidacy, LEASE_TTL, POLL_INTERVAL, Roster},
+        witness::{self, WitnessFile},
+    },
+    store::{
+        self, Store, StoreError,
+        shared::{SharedTables, Writer},
+        transfer::transfer,
+    },
+};
+use axolotl_registry_core::{failover::Witness, stored::Write};
+use axolotl_registry_server::{
+    adopt::{appointment_path, read_appointment},
+    app::create_data_dir,
+    config::StoreArgs,
+};
+use axolotl_service::password;
+use clap::{Args, Subcommand, ValueEnum};
+use tokio::{
+    runtime::Handle,
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::flags::SecretArgs;
+
+/// How long a command waits for the leases of killed replicas to expire.
+const VACATE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(3);
+
+/// Commands about a store in etcd.
+#[derive(Debug, Subcommand)]
+pub enum StoreCommand {
+    /// Create the store for a new chain in etcd, and the authority key and admin token if they are missing.
+    #[command(after_help = "Example:
+  axolotl registry store init --store-url etcd://10.0.0.1,10.0.0.2,10.0.0.3/axolotl
+Then copy authority_key and admin_token to every replica: see docs/replicas.md.")]
+    Init(StoreCommandArgs),
+    /// Move the store of a stopped registry from DATA_DIR to etcd, or back. The source is disabled.
+    #[command(after_help = "Examples:
+  axolotl registry store move --to etcd --store-url etcd://10.0.0.1,10.0.0.2,10.0.0.3/axolotl
+  axolotl registry store move --to local --config registry.env    # then unset STORE_URL
+If it is interrupted, run it again.")]
+    Move {
+        /// Where the store goes.
+        #[arg(long, value_enum)]
+        to: StoreHome,
+        /// The store.
+        #[command(flatten)]
+        args: StoreCommandArgs,
+    },
+    /// Accept a store after etcd was restored from a snapshot. Nodes then reject the registry until `take-over`.
+    Recover(StoreCommandArgs),
+}
+
+/// Where a store is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum StoreHome {
+    /// At STORE_URL.
+    Etcd,
+    /// In DATA_DIR.
+    Local,
+}
+
+/// Arguments of the commands about a store.
+#[derive(Debug, Args)]
+pub struct StoreCommandArgs {
+    /// Where the store is.
+    #[command(flatten)]
+    pub store: StoreArgs,
+    /// The data directory and the secrets.
+    #[command(flatten)]
+    pub secrets: SecretArgs,
+}
+
+/// Runs a command; returns what it prints.
+pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
+    let (StoreCommand::Init(args) | StoreCommand::Move { args, .. } | StoreCommand::Recover(args)) =
+        command;
+    let etcd = Etcd::new(&args.store.read_required()?)?;
+    match command {
+        StoreCommand::Init(_) => init(&etcd, &args.secrets).await,
+        StoreCommand::Move { to, .. } => move_store(&etcd, &args.secrets, *to).await,
+        StoreCommand::Recover(_) => recover(&etcd).await,
+    }
+}
+
+async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
+    let data_dir = &args.token.data_dir;
+    let found = Store::shared(SharedTables::load(etcd).await?);
+    match found.check_usable() {
+        Err(StoreError::Missing { .. }) => {}
+        usable => usable?,
+    }
+    if let Some(authority) = found.authority()? {
+        let own = args.authority().ok().map(|key| key.public());
+        ensure!(
+            own == Some(authority),
+            "{etcd} already holds the store of authority {authority}, whose key is not here; choose another prefix"
+        );
+        return Ok(format!("{etcd} already holds this registry's store.\n"));
+    }
+    let local = store::directory(data_dir);
+    ensure!(
+        !witness::path(data_dir).exists()
+            && (!local.is_dir() || Store::open_any(&local)?.is_vacant()?),
+        "{} belongs to an existing chain, for which `init` would start a second one; check STORE_URL, or use `axolotl registry \
+         store move --to etcd`",
+        data_dir.display()
+    );
+    let authority = provide_secrets(args)?;
+    exclusively(etcd, move |store| {
+        let mut store = store.prepare()?;
+        Ok(store.write(&Write::Authority(authority))?)
+    })
+    .await?;
+    Ok(format!(
+        "Created the store {etcd} for authority {authority}.\nGive every replica a copy of {} and {}, and start each with \
+         `axolotl registry serve`.\n",
+        args.key_path().display(),
+        args.token.path().display()
+    ))
+}
+
+/// Creates the authority key and the admin token where they are missing.
+fn provide_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
+    if !args.token.path().exists() {
+        create_data_dir(&args.token.data_dir)?;
+    }
+    read_or_make_bearer_token(&args.token.path())?;
+    if let Some(command) = args.signing.command() {
+        return Ok(command.public());
+    }
+    let password = password::of_keys(args.key_password_file.as_deref())?;
+    let password = password.as_ref().map(|password| password.as_str());
+    Ok(load_or_make_key(&args.key_path(), password, None)?.public())
+}
+
+async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Result<String> {
+    let data_dir = &args.token.data_dir;
+    let directory = store::directory(data_dir);
+    match to {
+        StoreHome::Etcd => {
+            ensure!(
+                directory.is_dir(),
+                "{}: no registry found; specify its directory with --data-dir",
+                data_dir.display()
+            );
+            // A restored or adopted registry has none yet, and replicas create none.
+            read_or_make_bearer_token(&args.token.path())?;
+        }
+        // Without the key, no registry could start here.
+        StoreHome::Local => {
+            let found = Store::shared(SharedTables::load(etcd).await?).authority()?;
+            let own = args.authority()?.public();
+            ensure!(
+                found.is_none_or(|found| found == own),
+                "the store {etcd} belongs to another authority key than {}",
+                args.key_path().display()
+            );
+            create_data_dir(data_dir)?;
+        }
+    }
+    let _lock = WitnessFile::open(data_dir)?;
+    let mut local = Store::open_any(&directory)?;
+    if to == StoreHome::Etcd && local.check_usable().is_ok() {
+        local.share_appointment(read_appointment(&appointment_path(data_dir))?)?;
+    }
+    exclusively(etcd, move |mut shared| match to {
+        StoreHome::Etcd => Ok(transfer(&mut local, &mut shared)?),
+        StoreHome::Local => Ok(transfer(&mut shared, &mut local)?),
+    })
+    .await?;
+    let data_dir_name = data_dir.display();
+    if to == StoreHome::Etcd {
+        return Ok(format!(
+            "Moved the store from {data_dir_name} to {etcd}. Start the registry with STORE_URL set.\n"
+        ));
+    }
+    let witness = witness::path(data_dir);
+    match fs::remove_file(&witness) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(error).with_context(|| witness.display().to_string())
+        }
+        _ => Ok(format!(
+            "Moved the store from {etcd} to {data_dir_name}. Start one registry there, with STORE_URL unset.\n"
+        )),
+    }
+}
+
+async fn recover(etcd: &Etcd) -> anyhow::Result<String> {
+    exclusively(etcd, |mut store| {
+        store.check_usable()?;
+        // One transaction, so that the store is harmless if the larger batch is interrupted.
+        store.drop_unwitnessed(&Witness::default())?;
+        Ok(store.fill(&store.copy()?)?)
+    })
+    .await?;
+    Ok(format!(
+        "{etcd} now counts as restored from a backup. Start the replicas. Nodes refuse them until you run `axolotl registry \
+         take-over`; do that only if no replica still runs on the original etcd.\n"
+    ))
+}
+
+/// Changes the store while no replica runs, under the leader key. Whatever is written supersedes the store that replicas have seen.
+async fn exclusively(
+    etcd: &Etcd,
+    change: impl FnOnce(Store) -> anyhow::Result<()> + Send + 'static,
+) -> anyhow::Result<()> {
+    let deadline = Instant::now() + VACATE_TIMEOUT;
+    loop {
+        let replicas = Roster::read(etcd).await?.replicas;
+        let urls: Vec<_> = replicas.into_iter().map(|r| r.announcement.url).collect();
+        if urls.is_empty() {
+            break;
+        }
+        ensure!(
+            Instant::now() < deadline,
+            "{etcd} is in use; stop all replicas first: {}",
+            urls.join(", ")
+        );
+        sleep(POLL_INTERVAL).await;
+    }
+    let candidacy = Candidacy::announce(etcd, &Announcement::default()).await?;
+    let ended = CancellationToken::new();
+    let work = async {
+        let Some(since) = candidacy.campaign().await? else {
+            bail!("{etcd} is in use; stop all replicas first");
+        };
+        let tables = SharedTables::load(etcd).await?.superseding();
+        let store = Store::shared(tables.written_by(Writer {
+            since,
+            lease: candidacy.lease(),
+            ended: ended.clone(),
+            witness: None,
+            runtime: Handle::current(),
+        }));
+        spawn_blocking(move || change(store)).await?
+    };
+    let renewing = async {
+        while candidacy.renew().await? {
+            sleep(POLL_INTERVAL).await;
+        }
+        bail!("the lease in etcd expired; run the command again")
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        lost = renewing => lost,
+    };
+    ended.cancel();
+    candidacy.resign().await;
+    outcome
+}

@@ -1,0 +1,125 @@
+//! Validates the settings of a whole chain, for `up`, `config check` and the Compose file alike.
+
+use std::path::Path;
+
+use axolotl_genesis::read_template;
+use axolotl_service::rpc_access::AllowedMethods;
+use axolotl_settings::{Faults, Plan, Role, Source, Value, marks::Input};
+
+use super::{SiteArgs, docker, services, start::DEFAULT_NODES};
+use crate::config::Settings;
+
+/// The setting that names the genesis template.
+pub(super) const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";
+
+/// Returns the faults with which a chain would not start, besides those of its template. `nodes` is the value of `--nodes`.
+pub(crate) fn faults(
+    settings: &Settings,
+    site: &SiteArgs,
+    plan: &Plan,
+    nodes: Option<u8>,
+) -> anyhow::Result<Vec<String>> {
+    let mut faults = Faults::default();
+    let port = |name, saved: Option<u16>, default| {
+        plan.text(Role::Launcher, name)
+            .map_or(Some(saved.unwrap_or(default)), |text| {
+                text.trim().parse().ok()
+            })
+    };
+    let (gateway, registry) = site.ports().map(<(u16, u16)>::from).unzip();
+    let (gateway, registry) = (
+        port("GATEWAY_PORT", gateway, 8545),
+        port("REGISTRY_PORT", registry, 9090),
+    );
+    let tls = plan
+        .text(Role::Registry, "TLS_PORT")
+        .and_then(|text| text.trim().parse().ok());
+    for (name, other) in [("REGISTRY_PORT", registry), ("TLS_PORT", tls)] {
+        faults.distinct_ports(&[
+            ("GATEWAY_PORT", gateway.unwrap_or(0)),
+            (name, other.unwrap_or(0)),
+        ]);
+    }
+    check_methods(plan, &mut faults);
+    for role in [Role::Launcher].into_iter().chain(Role::SERVICES) {
+        let mut values = plan.of(role).clone();
+        values.remove(TEMPLATE);
+        let implied = |text: String| Value::new(text, Source::Implied("the launcher"));
+        match (role, nodes.map(usize::from)) {
+            (Role::Registry, nodes) if !site.docker => {
+                let home = site.home()?;
+                let nodes = home.validators().or(nodes).unwrap_or(DEFAULT_NODES);
+                for (name, text) in
+                    services::of_registry(&home, plan, nodes, registry.unwrap_or(0))?
+                {
+                    values.insert(
+                        name.to_owned(),
+                        implied(text.to_string_lossy().into_owned()),
+                    );
+                }
+            }
+            (Role::Registry, Some(nodes)) => {
+                values.insert("GENESIS_NODES".to_owned(), implied(nodes.to_string()));
+                values.extend(
+                    (nodes == 1).then(|| ("MIN_NODES".to_owned(), implied("1".to_owned()))),
+                );
+            }
+            _ => {}
+        }
+        faults.lines.extend(settings.launched_faults(role, &values));
+    }
+    for (name, value) in plan.of(Role::Registry) {
+        let path = site.home()?.join(&value.text);
+        // Compose mounts these files, so the registry cannot create them.
+        if site.docker
+            && settings.sources.catalogue.mark(name) == Some(Input::OrCreated)
+            && !path.exists()
+        {
+            faults.invalid(
+                name,
+                &value.text,
+                "no such file; `openssl rand -hex 32` prints a secret for it",
+            );
+        }
+    }
+    Ok(faults.lines)
+}
+
+/// Checks that nodes answer the call by which the gateway finds them.
+pub(crate) fn check_methods(plan: &Plan, faults: &mut Faults) {
+    if let Some(text) = plan.text(Role::Node, "RPC_METHODS")
+        && text
+            .parse::<AllowedMethods>()
+            .is_ok_and(|methods| !methods.allow("axolotl_status"))
+    {
+        faults.invalid(
+            "RPC_METHODS",
+            text,
+            "the gateway needs axolotl_status; add it, and limit clients with GATEWAY_METHODS",
+        );
+    }
+}
+
+/// Checks the genesis template without starting anything.
+pub(crate) fn template(settings: &Settings, site: &SiteArgs, plan: &Plan) -> anyhow::Result<()> {
+    let Some(file) = plan.text(Role::Registry, TEMPLATE).map(Path::new) else {
+        return Ok(());
+    };
+    let chain = site.home()?.genesis().filter(|_| !site.docker);
+    let has_chain = || {
+        chain.is_some()
+            || (site.docker && docker::start::has_chain(&settings.sources).unwrap_or(false))
+    };
+    if !file.exists() && has_chain() {
+        return Ok(());
+    }
+    let template = read_template(file)?;
+    anyhow::ensure!(
+        template.template.validator_keys().is_empty(),
+        "the template names owners, who start their own validators; see docs/consortium.md"
+    );
+    match &chain {
+        None if has_chain() => Ok(()),
+        chain => super::template::compare(file, &template, chain.as_ref()),
+    }
+}

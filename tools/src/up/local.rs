@@ -1,0 +1,354 @@
+//! The chains on this machine, and how to call each: homes, registries that were started by hand or by systemd, and containers.
+
+use std::{
+    fmt, fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, anyhow};
+use axolotl_client::{options::read_token, registry::RegistryClient};
+use axolotl_service::{control_socket, http_client::Trust};
+use axolotl_settings::Sources;
+
+use super::{
+    SiteArgs,
+    docker::{self, project::DEFAULT_NETWORK, running::Containers},
+    home::{Home, quoted},
+    members::{self, DEFAULT_HOST, HOME_VARIABLE, Member, Role},
+    site,
+};
+
+/// The state directory of the systemd units.
+pub(crate) const SERVICE_DIRECTORY: &str = "/var/lib/axolotl";
+
+/// A chain on this machine.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalChain {
+    kind: Kind,
+    /// Where the registry listens, or did last.
+    pub(crate) registry: Option<SocketAddr>,
+    /// Where the gateway listens, or did last.
+    pub(crate) gateway: Option<SocketAddr>,
+}
+
+#[derive(Clone, Debug)]
+enum Kind {
+    Processes {
+        data_dir: PathBuf,
+        home: Option<Home>,
+        members: Vec<Member>,
+    },
+    Docker(Containers),
+}
+
+/// Where the log of a service or node is.
+#[derive(Debug)]
+pub(crate) enum Log {
+    File(PathBuf),
+    Container { name: String },
+    Unit { name: String },
+}
+
+impl LocalChain {
+    /// Lists the chains of which a service runs as a process. Those in containers, which root sees too, have other networks.
+    pub(crate) fn processes() -> Vec<Self> {
+        let network = |pid: &dyn fmt::Display| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
+        let mut services = members::all();
+        services
+            .retain(|member| member.role != Role::Node && network(&member.pid) == network(&"self"));
+        let mut chains = Vec::<Self>::new();
+        for service in &services {
+            let home = service
+                .launch
+                .option("--home", HOME_VARIABLE)
+                .and_then(|path| Home::new(Some(path.as_ref())).ok());
+            let chain = match home
+                .filter(|home| home.is_marked() && service.directory.starts_with(home.path()))
+            {
+                Some(home) => {
+                    let own = services
+                        .iter()
+                        .filter(|member| member.directory.starts_with(home.path()))
+                        .cloned()
+                        .collect();
+                    Self::new(home.join("registry"), Some(home), own)
+                }
+                None if service.role == Role::Registry && service.directory.is_dir() => {
+                    Self::new(service.directory.clone(), None, vec![service.clone()])
+                }
+                None => continue,
+            };
+            if chains
+                .iter()
+                .all(|known| known.data_dir() != chain.data_dir())
+            {
+                chains.push(chain);
+            }
+        }
+        chains
+    }
+
+    /// Lists the chains of containers, running or not; with `network`, only that one.
+    pub(crate) fn containers(network: Option<&str>) -> anyhow::Result<Vec<Self>> {
+        let all = Containers::all()?
+            .into_iter()
+            .filter(|chain| network.is_none_or(|name| name == chain.network));
+        Ok(all
+            .map(|chain| Self {
+                registry: chain.registry,
+                gateway: chain.gateway,
+                kind: Kind::Docker(chain),
+            })
+            .collect())
+    }
+
+    /// Returns the chain of a home: its processes, or else the containers that were started from it.
+    pub(crate) fn in_home(path: Option<&Path>, sources: &Sources) -> anyhow::Result<Self> {
+        let home = Home::new(path)?;
+        let members = members::of(&home);
+        if members.is_empty() && home.join("docker").is_dir() {
+            let network = Self::network_of(path, sources)?;
+            if let Some(chain) =
+                Self::containers(Some(network.as_deref().unwrap_or(DEFAULT_NETWORK)))
+                    .unwrap_or_default()
+                    .pop()
+            {
+                return Ok(chain);
+            }
+        }
+        Ok(Self::new(home.join("registry"), Some(home), members))
+    }
+
+    /// Returns the Docker network that the settings name, or that a home remembers.
+    pub(crate) fn network_of(
+        home: Option<&Path>,
+        sources: &Sources,
+    ) -> anyhow::Result<Option<String>> {
+        let mut sources = sources.clone();
+        SiteArgs {
+            home: home.map(Into::into),
+            docker: true,
+            compose_file: None,
+        }
+        .recall(&mut sources)?;
+        Ok(sources
+            .get(axolotl_settings::Role::Registry, "DOCKER_NETWORK")
+            .map(|network| network.text))
+    }
+
+    /// Returns the chain whose registry has this data directory.
+    pub(crate) fn in_data_dir(data_dir: &Path) -> Self {
+        let real = |path: &Path| fs::canonicalize(path).ok();
+        let is_it = |chain: &Self| {
+            real(data_dir).is_some() && chain.data_dir().and_then(real) == real(data_dir)
+        };
+        Self::processes()
+            .into_iter()
+            .find(is_it)
+            .unwrap_or_else(|| Self::new(data_dir.to_owned(), None, Vec::new()))
+    }
+
+    fn new(data_dir: PathBuf, home: Option<Home>, members: Vec<Member>) -> Self {
+        let [registry, gateway] =
+            Role::SERVICES.map(|role| members.iter().find(|member| member.role == role));
+        let (registry_port, gateway_port) = home
+            .as_ref()
+            .and_then(Home::description)
+            .map(|saved| (saved.registry_port, saved.port))
+            .unzip();
+        let announced = || {
+            registry?
+                .launch
+                .option("--gateway-port", "GATEWAY_PORT")?
+                .to_str()?
+                .parse()
+                .ok()
+        };
+        let address = |member: Option<&Member>, port: Option<u16>| {
+            member
+                .map(|member| member.address)
+                .or(port.map(|port| (DEFAULT_HOST, port).into()))
+        };
+        Self {
+            registry: address(registry, registry_port),
+            gateway: address(gateway, gateway_port.or_else(announced)),
+            kind: Kind::Processes {
+                data_dir,
+                home,
+                members,
+            },
+        }
+    }
+
+    fn member(&self, role: Role) -> Option<&Member> {
+        match &self.kind {
+            Kind::Processes { members, .. } => members.iter().find(|member| member.role == role),
+            Kind::Docker(_) => None,
+        }
+    }
+
+    /// Whether a part of it runs.
+    pub(crate) fn is_running(&self) -> bool {
+        match &self.kind {
+            Kind::Processes { members, .. } => !members.is_empty(),
+            Kind::Docker(chain) => chain.registry.or(chain.gateway).is_some(),
+        }
+    }
+
+    /// Whether it is the chain of containers that has no settings.
+    pub(crate) fn is_default_network(&self) -> bool {
+        matches!(&self.kind, Kind::Docker(chain) if chain.network == DEFAULT_NETWORK)
+    }
+
+    /// Whether `axolotl up` started it with this settings file.
+    pub(crate) fn remembers(&self, file: &Path) -> bool {
+        matches!(&self.kind, Kind::Processes { home: Some(home), .. } if site::remembers(home, file))
+    }
+
+    /// Returns the registry's data directory, unless that is in a container.
+    pub(crate) fn data_dir(&self) -> Option<&Path> {
+        match &self.kind {
+            Kind::Processes { data_dir, .. } => Some(data_dir),
+            Kind::Docker(_) => None,
+        }
+    }
+
+    /// Returns the error for a service that does not run.
+    pub(crate) fn stopped(&self, service: &str) -> anyhow::Error {
+        anyhow!(
+            "no {service} that this user may call is running for {self}; start the chain (`axolotl up`), run this as its user, or \
+             name another chain with --home, --docker or its URL"
+        )
+    }
+
+    /// Returns a client with an operator's rights.
+    pub(crate) fn operator(&self) -> anyhow::Result<RegistryClient> {
+        let stopped = || self.stopped("registry");
+        match &self.kind {
+            Kind::Docker(chain) => docker::running::operator(
+                &format!("{}registry", chain.prefix),
+                chain.registry.ok_or_else(stopped)?,
+            ),
+            Kind::Processes { data_dir, .. } => match control_socket::find(data_dir) {
+                Ok(socket) => RegistryClient::on_socket(socket),
+                // Some file systems have no sockets.
+                Err(_) => client(self.member(Role::Registry).ok_or_else(stopped)?),
+            },
+        }
+    }
+
+    /// Returns a client for reading. It prefers the port that nodes use, so that a status shows when that is dead.
+    pub(crate) fn reader(&self) -> anyhow::Result<RegistryClient> {
+        self.member(Role::Registry)
+            .filter(|registry| registry.address.port() != 0)
+            .map_or_else(|| self.operator(), client)
+    }
+
+    /// Returns the gateway's URL, and the file with its token.
+    pub(crate) fn endpoint(&self) -> anyhow::Result<(String, Option<PathBuf>)> {
+        let address = self
+            .gateway
+            .filter(|_| self.is_running())
+            .ok_or_else(|| self.stopped("gateway"))?;
+        let (certificate, token) = match &self.kind {
+            Kind::Docker(chain) => {
+                let variables = docker::client::variables(&format!("{}gateway", chain.prefix))?;
+                let file = |name| {
+                    variables
+                        .get(name)
+                        .filter(|path| !path.is_empty())
+                        .map(PathBuf::from)
+                };
+                (
+                    file("TLS_CERT_FILE"),
+                    file("GATEWAY_TOKEN_FILE").or_else(|| file("RPC_TOKEN_FILE")),
+                )
+            }
+            Kind::Processes { .. } => {
+                let file = |flag, name| self.member(Role::Gateway)?.launch.path(flag, name);
+                (
+                    file("--tls-cert-file", "TLS_CERT_FILE"),
+                    file("--token-file", "GATEWAY_TOKEN_FILE"),
+                )
+            }
+        };
+        let scheme = certificate.map_or("http", |_| "https");
+        Ok((
+            format!("{scheme}://{address}"),
+            token.filter(|file| file.is_file()),
+        ))
+    }
+
+    /// Returns the log of `registry`, `gateway`, `supervisor` or a node, if it is on this machine.
+    pub(crate) fn log(&self, name: &str) -> Option<Log> {
+        let (data_dir, home) = match &self.kind {
+            Kind::Docker(chain) => {
+                return Some(Log::Container {
+                    name: format!("{}{name}", chain.prefix),
+                });
+            }
+            Kind::Processes { data_dir, home, .. } => (data_dir, home.as_ref()),
+        };
+        if data_dir.starts_with(SERVICE_DIRECTORY)
+            && Role::SERVICES.iter().any(|role| role.to_string() == name)
+        {
+            return Some(Log::Unit {
+                name: format!("axolotl-{name}"),
+            });
+        }
+        let nodes = self
+            .member(Role::Registry)
+            .and_then(|registry| registry.launch.path("--nodes-dir", "NODES_DIR"));
+        let nodes =
+            nodes.unwrap_or_else(|| home.map_or(data_dir.as_path(), Home::path).join("nodes"));
+        let of_service = home.map(|home| home.join(&format!("{name}.log")));
+        of_service
+            .into_iter()
+            .chain([nodes.join(name).join("log/node.log")])
+            .find(|file| file.is_file())
+            .map(Log::File)
+    }
+}
+
+/// Shows what selects the chain on a command line.
+impl fmt::Display for LocalChain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.kind {
+            Kind::Processes {
+                home: Some(home), ..
+            } => write!(f, "--home {}", home.quoted()),
+            Kind::Processes { data_dir, .. } => {
+                write!(f, "--data-dir {}", quoted(&data_dir.to_string_lossy()))
+            }
+            Kind::Docker(chain) => write!(f, "--docker, with DOCKER_NETWORK={}", chain.network),
+        }
+    }
+}
+
+/// Returns a client of a registry's port, with its admin token once there is one.
+pub(super) fn client(registry: &Member) -> anyhow::Result<RegistryClient> {
+    let file = registry
+        .launch
+        .path("--admin-token-file", "ADMIN_TOKEN_FILE")
+        .unwrap_or_else(|| registry.directory.join("admin_token"));
+    let token = file
+        .is_file()
+        .then(|| read_token("the admin token", &file))
+        .transpose()?;
+    RegistryClient::new(
+        format!("http://{}", registry.address)
+            .parse()
+            .context("the registry's address")?,
+        Trust::System,
+        token,
+    )
+}
+
+/// Sends a registry a command without parameters.
+pub(super) async fn command(registry: &Member, path: &str) -> anyhow::Result<()> {
+    client(registry)?
+        .command(reqwest::Method::POST, path, Some(serde_json::json!({})))
+        .await
+        .map(drop)
+}
