@@ -23,7 +23,7 @@ use crate::{
     up::local::Log,
 };
 
-/// The stream of events has no end. After this much silence, the stored ones count as read.
+/// The stream of events has no end. After the newest decision and this much silence, the stored ones count as read.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 /// A registry sends keep-alives far more often.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
@@ -120,25 +120,27 @@ fn local(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
 
 async fn events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()> {
     let node = Some(&args.node).filter(|name| name.as_str() != "registry");
+    let status = registry.status().await?;
+    let known = status.decisions.first().map_or(0, |newest| newest.id);
     let mut stream = EventStream {
         response: registry.get("/events").await?,
         buffer: VecDeque::new(),
     };
-    let mut backlog = VecDeque::from([stream
-        .next(STREAM_TIMEOUT)
-        .await?
-        .context("the registry sent no event")?]);
+
     let is_wanted = |event: &Event| node.is_none() || event.node.as_ref() == node;
-    backlog.retain(is_wanted);
-    let mut is_known = !backlog.is_empty();
-    while let Some(event) = stream.next(BACKLOG_TIMEOUT).await? {
+    let mut is_known = node.is_none_or(|label| status.nodes.contains_key(label));
+    let (mut backlog, mut silence) = (VecDeque::new(), STREAM_TIMEOUT);
+    while let Some(event) = stream.next(silence).await? {
+        if event.id >= known {
+            silence = BACKLOG_TIMEOUT;
+        }
         is_known |= is_wanted(&event);
         backlog.extend(Some(event).filter(is_wanted));
         backlog.drain(..backlog.len().saturating_sub(args.tail));
     }
     let name = &args.node;
     ensure!(
-        is_known || registry.status().await?.nodes.contains_key(name),
+        is_known,
         "{name} has no log on this machine, and is not a node; `axolotl nodes` lists them"
     );
     output::note(&format!(

@@ -81,7 +81,7 @@ pub struct SettingsFile {
 }
 
 impl SettingsFile {
-    /// Reads a file: TOML if its name ends in `.toml` or its text looks like TOML, else an env file.
+    /// Reads a file: TOML or an env file, by the ending `.toml` or `.env`, and else by its text.
     ///
     /// # Errors
     /// When it cannot be read or parsed.
@@ -111,7 +111,8 @@ impl SettingsFile {
         let is_toml = path
             .extension()
             .is_some_and(|end| end.eq_ignore_ascii_case("toml"));
-        let entries = if is_toml || looks_like_toml(&text) {
+        let is_env = path.as_os_str().as_encoded_bytes().ends_with(b".env");
+        let entries = if is_toml || (!is_env && looks_like_toml(&text)) {
             toml_entries(&text)?
         } else {
             env_entries(&text)?

@@ -63,6 +63,11 @@ fn holds_data(path: &Path) -> bool {
 }
 
 fn expand(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<String, PathProblem> {
+    if !text.starts_with('~') && !text.contains('$') {
+        return Ok(text.to_owned());
+    }
+    // As in `"$HOME"/node`.
+    let text = &*text.replace('"', "");
     let value = |name: &str| {
         variable(name).ok_or_else(|| PathProblem::Unset {
             name: name.to_owned(),

@@ -349,7 +349,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
     facts.extend(funds.map(|funds| {
         (
             "Funded accounts",
-            format!("{}, with {}", funds.accounts, ether(funds.wei)),
+            format!("{}, with {} ether", funds.accounts, ether(funds.wei)),
         )
     }));
     facts.extend(

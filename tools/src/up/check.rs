@@ -26,7 +26,10 @@ pub(crate) fn faults(
                 text.trim().parse().ok()
             })
     };
-    let (gateway, registry) = site.ports().map(<(u16, u16)>::from).unzip();
+    let (gateway, registry) = site
+        .ports(&settings.sources)
+        .map(<(u16, u16)>::from)
+        .unzip();
     let (gateway, registry) = (
         port("GATEWAY_PORT", gateway, 8545),
         port("REGISTRY_PORT", registry, 9090),

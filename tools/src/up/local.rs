@@ -240,9 +240,14 @@ impl LocalChain {
 
     /// Returns a client for reading. It prefers the port that nodes use, so that a status shows when that is dead.
     pub(crate) fn reader(&self) -> anyhow::Result<RegistryClient> {
-        self.member(Role::Registry)
-            .filter(|registry| registry.address.port() != 0)
-            .map_or_else(|| self.operator(), client)
+        match (self.member(Role::Registry), self.registry) {
+            (Some(registry), _) if registry.address.port() != 0 => client(registry),
+            // It has crashed, which is for the command to find and report.
+            (None, Some(address)) if self.data_dir().is_some() && self.is_running() => {
+                RegistryClient::new(format!("http://{address}").parse()?, Trust::System, None)
+            }
+            _ => self.operator(),
+        }
     }
 
     /// Returns the gateway's URL, and the file with its token.

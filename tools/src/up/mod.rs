@@ -171,7 +171,7 @@ impl UpArgs {
         ];
         for ((name, port), saved) in ports
             .into_iter()
-            .zip(self.site.ports().into_iter().flatten())
+            .zip(self.site.ports(&settings.sources).into_iter().flatten())
         {
             if settings
                 .sources

@@ -16,12 +16,12 @@ use axolotl_settings::{Launcher, Plan, SettingsFile, Sources};
 use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
-use super::home::Home;
+use super::{docker::project::network, home::Home};
 use crate::config::Settings;
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
 pub(super) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
-/// File with the ports of a chain of containers.
+/// File with the network and ports of a chain of containers.
 pub(super) const PORTS: &str = "ports";
 
 /// Where a chain runs.
@@ -104,7 +104,7 @@ impl SiteArgs {
     }
 
     /// Returns the ports of gateway and registry at the last start.
-    pub(super) fn ports(&self) -> Option<[u16; 2]> {
+    pub(super) fn ports(&self, sources: &Sources) -> Option<[u16; 2]> {
         if !self.docker {
             return self
                 .home()
@@ -113,15 +113,22 @@ impl SiteArgs {
                 .map(|saved| [saved.port, saved.registry_port]);
         }
         let text = fs::read_to_string(self.directory().ok()?.join(PORTS)).ok()?;
-        let (gateway, registry) = text.trim().split_once(' ')?;
+        // Chains on several networks may share a home.
+        let ports = text.strip_prefix(&format!("{} ", network(sources)))?;
+        let (gateway, registry) = ports.trim().split_once(' ')?;
         Some([gateway.parse().ok()?, registry.parse().ok()?])
     }
 
     /// Remembers the ports of a chain of containers. Those of processes are in the home's description.
-    pub(super) fn remember_ports(&self, gateway: u16, registry: u16) -> anyhow::Result<()> {
+    pub(super) fn remember_ports(
+        &self,
+        network: &str,
+        gateway: u16,
+        registry: u16,
+    ) -> anyhow::Result<()> {
         Ok(write_atomic(
             &self.directory()?.join(PORTS),
-            format!("{gateway} {registry}\n").as_bytes(),
+            format!("{network} {gateway} {registry}\n").as_bytes(),
         )?)
     }
 

@@ -11,6 +11,7 @@ fn paths_expand_as_in_a_shell_or_are_refused() {
         ("~", Ok("/u")),
         ("~/a b", Ok("/u/a b")),
         ("$HOME/a", Ok("/u/a")),
+        ("\"$HOME\"/a", Ok("/u/a")),
         ("/mnt${HOME}2/é", Ok("/mnt/u2/é")),
         ("/c$/a~", Ok("/c$/a~")),
         (

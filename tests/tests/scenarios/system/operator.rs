@@ -161,15 +161,15 @@ async fn daily_work(
 
     shell.run("axolotl nodes drain node2").await?;
     ensure!(shell.state("node2").await? == Some(NodeState::Stopped));
-    shell
-        .run("axolotl nodes start node2; axolotl nodes approve node2")
-        .await?;
-    shell.says(2, "axolotl nodes remove node2", "--yes").await?;
+    shell.run("axolotl nodes start node2").await?;
     ensure!(shell.state("node2").await? == Some(NodeState::Healthy));
-    shell.run("axolotl nodes remove node2 --yes").await?;
-    ensure!(shell.state("node2").await?.is_none());
+    shell.run("axolotl nodes approve node3").await?;
+    shell.says(2, "axolotl nodes remove node3", "--yes").await?;
+    ensure!(shell.state("node3").await? == Some(NodeState::Healthy));
+    shell.run("axolotl nodes remove node3 --yes").await?;
+    ensure!(shell.state("node3").await?.is_none());
 
-    shell.run("axolotl registry scale 4; axolotl registry forks; axolotl registry tokens list; axolotl nodes").await?;
+    shell.run("axolotl scale 4; axolotl registry scale 4; axolotl registry forks; axolotl registry tokens list; axolotl nodes").await?;
     shell
         .run("axolotl backup backups --password-file password --cpu-percent 100")
         .await?;

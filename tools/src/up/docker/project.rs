@@ -25,6 +25,13 @@ pub(in crate::up) const DEFAULT_NETWORK: &str = "axolotl_blockchain";
 /// Nodes that the Compose file has.
 pub(super) const SERVICES: usize = 4;
 
+/// Returns the network that the settings name.
+pub(in crate::up) fn network(sources: &Sources) -> String {
+    sources
+        .get(Role::Registry, "DOCKER_NETWORK")
+        .map_or(DEFAULT_NETWORK.to_owned(), |name| name.text)
+}
+
 /// The names of a chain in the engine. Starts and stops of it follow each other while this lives.
 pub(super) struct Project {
     pub(super) network: String,
@@ -37,7 +44,7 @@ impl Project {
     pub(super) fn lock(sources: &Sources) -> anyhow::Result<Self> {
         client::check_engine()?;
         let given = |role, name| sources.get(role, name).map(|value| value.text);
-        let network = given(Role::Registry, "DOCKER_NETWORK").unwrap_or(DEFAULT_NETWORK.to_owned());
+        let network = network(sources);
         ensure!(
             !network.contains('/'),
             Usage(format!("DOCKER_NETWORK={network}: expected a name"))

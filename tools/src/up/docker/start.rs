@@ -76,7 +76,8 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     if is_news {
         args.site.remember(&settings.sources)?;
         args.site.track_protection(&plan)?;
-        args.site.remember_ports(args.port, args.registry_port)?;
+        args.site
+            .remember_ports(&project.network, args.port, args.registry_port)?;
         let services = prepare(args, &project, &compose, is_kept, &mut variables)?;
         args.note(&format!(
             "Starting a registry, a gateway and {} nodes …",
