@@ -17,7 +17,7 @@ use anyhow::Context;
 use axolotl_allocator as _;
 use axolotl_client::output::{self, Closed, Usage};
 use axolotl_common::error_chain;
-use axolotl_settings::{Faults, Line, Role, Sources};
+use axolotl_settings::{Faults, Line, Role, Sources, marks::Input};
 use axolotl_tools::config::report;
 use clap::FromArgMatches;
 
@@ -87,7 +87,13 @@ fn run() -> anyhow::Result<ExitCode> {
             .map_err(|error| Usage(format!("{error:#}")))?;
         command = parse(&settings.sources)?;
     }
-    report(&line.findings(&settings.sources, role), Vec::new())?;
+    let mut findings = line.findings(&settings.sources, role);
+    for finding in &mut findings {
+        // A client may not need a file that its chain's settings name. If it does, it fails to read it.
+        finding.is_fatal &=
+            role != Role::Client || !settings.sources.catalogue.is::<Input>(&finding.name);
+    }
+    report(&findings, Vec::new())?;
     if role == Role::Client {
         // A misspelt port or URL would select another chain. Earlier releases ignored such keys, so they stop nothing.
         for unknown in settings.sources.unknown_keys() {

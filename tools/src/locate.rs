@@ -20,6 +20,10 @@ use clap::Args;
 use self::search::Search;
 use crate::up::local::LocalChain;
 
+/// The refusal of flags that may name different chains.
+pub(crate) const NAMED_TWICE: &str =
+    "name the chain once: by its URL, or with --home, --docker or --data-dir";
+
 /// Which chain an operator's command is about.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ChainArgs {
@@ -113,6 +117,13 @@ impl ChainArgs {
 
     pub(crate) fn find(&self, sources: &Sources, purpose: Purpose) -> anyhow::Result<Target> {
         match &self.data_dir {
+            Some(_)
+                if purpose != Purpose::Backup
+                    && (is_flag(sources, "AXOLOTL_HOME")
+                        || is_flag(sources, "AXOLOTL_REGISTRY")) =>
+            {
+                bail!(Usage(NAMED_TWICE.to_owned()))
+            }
             Some(directory) => Ok(LocalChain::in_data_dir(directory).into()),
             None => Search {
                 sources,
@@ -144,15 +155,22 @@ impl ChainArgs {
         sources: &Sources,
     ) -> anyhow::Result<RegistryClient> {
         let url = match target {
-            Target::Local(chain) => return chain.reader(),
+            Target::Local(chain) => match chain.registry.filter(|_| chain.is_running()) {
+                Some(address)
+                    if self
+                        .registry
+                        .read_token_file
+                        .as_ref()
+                        .is_some_and(|file| file.exists()) =>
+                {
+                    &format!("http://{address}")
+                }
+                _ => return chain.reader(),
+            },
             Target::Url { url } => url,
         };
         // The admin token of one chain, in a variable or a file, is not for a URL that is typed beside it.
-        let is_flag = |name| {
-            sources
-                .get(Role::Client, name)
-                .is_some_and(|value| value.source == Source::Flag)
-        };
+        let is_flag = |name| is_flag(sources, name);
         let is_meant = self.registry.read_token_file.is_none()
             && !is_flag("AXOLOTL_REGISTRY")
             && !is_flag("REGISTRY_URL");
@@ -212,6 +230,13 @@ pub(crate) fn rpc_at(
         _ => args.token.read()?,
     };
     JsonRpc::at(&Endpoint { url, token }, CALL_TIMEOUT)
+}
+
+/// Whether a setting was given as a flag.
+pub(crate) fn is_flag(sources: &Sources, name: &str) -> bool {
+    sources
+        .get(Role::Client, name)
+        .is_some_and(|value| value.source == Source::Flag)
 }
 
 fn is_in_file(value: &Value) -> bool {

@@ -151,6 +151,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "a file or an answer that the user of a command names",
     ),
     (
+        "tools/src/registry/backup.rs",
+        "a file or an answer that the user of a command names",
+    ),
+    (
         "tools/src/approvals.rs",
         "a file or an answer that the user of a command names",
     ),

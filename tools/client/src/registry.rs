@@ -26,6 +26,8 @@ use crate::http::cause;
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
+/// Stands for the control socket in requests.
+const SOCKET_URL: &str = "http://localhost";
 /// Default time for the head of a response, and again for a body that is read whole.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that each replica of a list has to show that it works.
@@ -87,7 +89,7 @@ impl RegistryClient {
                 .no_proxy()
                 .unix_socket(socket.path())
                 .build()?,
-            urls: "http://localhost".parse()?,
+            urls: SOCKET_URL.parse()?,
             token: None,
             socket: Some(socket.into()),
             timeout: TIMEOUT,
@@ -293,7 +295,7 @@ impl fmt::Display for Refusal {
         let Self {
             url, code, detail, ..
         } = self;
-        if !self.is_of_command || self.reason.is_none() {
+        if !(self.is_of_command || url == SOCKET_URL) || self.reason.is_none() {
             write!(f, "the registry at {url} returned {code}: ")?;
         }
         f.write_str(detail)?;

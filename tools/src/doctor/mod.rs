@@ -11,6 +11,7 @@ use std::{net::IpAddr, path::PathBuf, process::ExitCode, time::Duration};
 use axolotl_client::{
     options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
     output::{self, Colour, ColourArgs},
+    registry::{DEFAULT_REGISTRY_URL, RegistryClient, url_of},
 };
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::http_client::Trust;
@@ -67,6 +68,32 @@ pub struct DoctorArgs {
     colour: ColourArgs,
 }
 
+impl DoctorArgs {
+    /// Examines a node of the local chain that was found, unless one is named: the default ports may be another chain's.
+    async fn follow(&mut self, registry: &RegistryClient, sources: &Sources) {
+        let is_named = |name| sources.get(axolotl_settings::Role::Node, name).is_some();
+        if self.registry.named().is_some()
+            || registry.urls().current() == DEFAULT_REGISTRY_URL
+            || ["PORT", "HTTP_PORT", "RPC_PORT"].into_iter().any(is_named)
+        {
+            return;
+        }
+        let nodes = registry
+            .status()
+            .await
+            .map(|status| status.nodes)
+            .unwrap_or_default();
+        let port = |url: &str| reqwest::Url::parse(url).ok()?.port();
+        let ports = nodes
+            .values()
+            .filter(|node| node.runtime.is_some())
+            .find_map(|node| Some((node.port, port(&node.http_url)?, port(url_of(node))?)));
+        if let Some(ports) = ports {
+            (self.port, self.http_port, self.rpc_port) = ports;
+        }
+    }
+}
+
 /// Prints the findings. The exit code is 1 when one of them is a failure.
 ///
 /// # Errors
@@ -84,6 +111,9 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         _ if args.without_registry => None,
         found => Some(found?.with_timeout(args.timeout)),
     };
+    if let Some(registry) = &registry {
+        args.follow(registry, sources).await;
+    }
     let turning = output::spinner("looking");
     let facts = observe::observe(&args, registry.as_ref()).await?;
     turning.finish_and_clear();

@@ -17,14 +17,15 @@ use std::{
 
 use anyhow::{bail, ensure};
 use axolotl_client::{
-    options::{LocalArgs, asked_at},
+    options::{DEFAULT_RPC_URL, LocalArgs, asked_at},
     output::{self, Usage},
+    registry::DEFAULT_REGISTRY_URL,
 };
 use axolotl_registry::{replica::witness, store};
 use axolotl_service::control_socket;
 use axolotl_settings::{Role, Source, Sources, Value};
 
-use super::{Purpose, Target, is_in_file};
+use super::{NAMED_TWICE, Purpose, Target, is_in_file};
 use crate::up::local::{LocalChain, SERVICE_DIRECTORY};
 
 /// Time for a connection to a default port of this machine.
@@ -57,6 +58,15 @@ impl Search<'_> {
         chains.retain(|chain| self.purpose != Purpose::Rpc || chain.gateway.is_some());
         match only(chains)? {
             Some(chain) => {
+                if let Some(file) = self
+                    .chain_file()
+                    .filter(|file| chain.is_of_other_file(file))
+                {
+                    bail!(Usage(format!(
+                        "no running chain was started with {}; for the one that runs, add {chain}",
+                        file.display()
+                    )));
+                }
                 if self.purpose != Purpose::Operate {
                     output::note(&format!("Using the only chain on this machine: {chain}"));
                 }
@@ -115,7 +125,7 @@ impl Search<'_> {
         );
         ensure!(
             url.is_none() || !(has_home || self.local.docker) || self.purpose == Purpose::Backup,
-            Usage("name the chain once: by its URL, or with --home or --docker".to_owned())
+            Usage(NAMED_TWICE.to_owned())
         );
         Ok(match url {
             _ if self.local.docker => Some(self.containers()?),
@@ -154,6 +164,16 @@ impl Search<'_> {
         }
         match self.urls() {
             [Some(url), _] => Ok(Some(Target::Url { url: url.text })),
+            [None, Some(other)]
+                if [DEFAULT_REGISTRY_URL, DEFAULT_RPC_URL].contains(
+                    &other
+                        .text
+                        .replace("localhost", "127.0.0.1")
+                        .trim_end_matches('/'),
+                ) =>
+            {
+                self.by_ports([None, None])
+            }
             // A node's or gateway's own file names a registry too, and its JSON-RPC is on this machine.
             [None, Some(other)] if is_in_file(&other) && self.has_only_client_settings() => {
                 let [missing, _] = self.purpose.order("axolotl_registry", "axolotl_rpc");
@@ -170,6 +190,18 @@ impl Search<'_> {
     fn roles_in_file(&self) -> impl Iterator<Item = Vec<Role>> {
         let entries = self.sources.config.iter().flat_map(|file| &file.entries);
         entries.map(|entry| self.sources.catalogue.roles(&entry.name))
+    }
+
+    /// Returns the settings file that was named, if it configures a chain and not just a client.
+    fn chain_file(&self) -> Option<&Path> {
+        let file = self
+            .sources
+            .config
+            .as_ref()
+            .filter(|_| !self.sources.is_remembered)?;
+        self.roles_in_file()
+            .any(|roles| !roles.contains(&Role::Client))
+            .then_some(&file.path)
     }
 
     fn has_only_client_settings(&self) -> bool {
@@ -255,7 +287,13 @@ impl Search<'_> {
             .purpose
             .order(port("REGISTRY_PORT"), port("GATEWAY_PORT"))
         {
-            [Some(port), _] if self.purpose != Purpose::Backup => self.by_ports([Some(port), None]),
+            [Some(port), _] if self.purpose == Purpose::Operate => {
+                self.by_ports([Some(port), None])
+            }
+            // Other programs have variables of these names too.
+            [Some(port), _] if port != self.purpose.default_port() => {
+                Ok(self.holder(port, true).map(Into::into))
+            }
             _ => Ok(None),
         }
     }
@@ -266,8 +304,16 @@ impl Search<'_> {
             return Ok(Some(self.at_port(port)));
         };
         if let (Some(wanted), Some(found)) = (other, self.purpose.ports(&chain)[1]) {
+            // A chain may have further gateways, which belong to no home.
+            let is_further_gateway = || {
+                self.purpose != Purpose::Rpc
+                    && self.is_open(wanted)
+                    && running(true)
+                        .iter()
+                        .all(|chain| self.purpose.ports(chain)[1] != Some(wanted))
+            };
             ensure!(
-                wanted == found,
+                wanted == found || is_further_gateway(),
                 "the settings name a chain with port {wanted}, which is not running; port {port} belongs to another ({chain})"
             );
         }
@@ -293,6 +339,10 @@ impl Search<'_> {
         named.map_or(Ipv4Addr::LOCALHOST.into(), asked_at)
     }
 
+    fn is_open(&self, port: u16) -> bool {
+        TcpStream::connect_timeout(&(self.host(), port).into(), CONNECT_TIMEOUT).is_ok()
+    }
+
     fn at_port(&self, port: u16) -> Target {
         Target::Url {
             url: format!("http://{}", SocketAddr::new(self.host(), port)),
@@ -316,8 +366,7 @@ impl Search<'_> {
                         !chain.is_running() && self.purpose.ports(&chain)[0] == Some(port)
                     };
                     let is_taken = self.urls()[1].is_some()
-                        || TcpStream::connect_timeout(&(self.host(), port).into(), CONNECT_TIMEOUT)
-                            .is_ok()
+                        || self.is_open(port)
                         || Path::new(SERVICE_DIRECTORY).exists()
                         || self.local.home.is_some()
                         || self.home().is_ok_and(is_down);

@@ -8,6 +8,7 @@ use std::{
 use anyhow::Context;
 use axolotl_client::{
     options::{LocalArgs, RegistryArgs},
+    output::Usage,
     registry::RegistryClient,
 };
 use axolotl_registry::{authority::read_key, signing::AuthorityKey};
@@ -17,7 +18,7 @@ use axolotl_settings::{Role, Source, Sources};
 use clap::Args;
 
 use crate::{
-    locate::{ChainArgs, Purpose, Target},
+    locate::{ChainArgs, NAMED_TWICE, Purpose, Target, is_flag},
     up::local::LocalChain,
 };
 
@@ -67,6 +68,7 @@ impl TokenArgs {
             && let Some(found) = chain.data_dir()
         {
             found.clone_into(&mut self.data_dir);
+            self.admin_token_file = chain.admin_token_file();
         }
     }
 }
@@ -140,15 +142,20 @@ impl OperatorArgs {
 
     /// Whether `--home` or `--docker` was given.
     pub(super) fn names_local_chain(&self, sources: &Sources) -> bool {
-        self.local.docker
-            || sources
-                .get(Role::Client, "AXOLOTL_HOME")
-                .is_some_and(|home| home.source == Source::Flag)
+        self.local.docker || is_flag(sources, "AXOLOTL_HOME")
     }
 
     /// Finds the chain. Where these flags name a registry, they keep the order that they have always had.
     pub(super) fn find(&self, sources: &Sources) -> anyhow::Result<Target> {
         let (remote, token) = (&self.remote, &self.secrets.token);
+        let is_named = remote.registry.is_some()
+            || ["DATA_DIR", "PORT", "HEALTH_ADDR"]
+                .iter()
+                .any(|name| is_flag(sources, name));
+        anyhow::ensure!(
+            !(is_named && self.names_local_chain(sources)),
+            Usage(NAMED_TWICE.to_owned())
+        );
         if let Some(urls) = &remote.registry {
             return Ok(Target::Url {
                 url: urls.to_string(),
@@ -161,7 +168,7 @@ impl OperatorArgs {
             .is_some_and(|port| port.source != Source::Variable)
             && !token.data_dir.exists();
         if self.names_local_chain(sources)
-            || (address == DEFAULT_ADDRESS && (has_port || !token.is_given(sources)))
+            || (!is_named && address == DEFAULT_ADDRESS && (has_port || !token.is_given(sources)))
         {
             return self.chain().find(sources, Purpose::Operate);
         }

@@ -206,6 +206,18 @@ impl LocalChain {
         matches!(&self.kind, Kind::Processes { home: Some(home), .. } if site::remembers(home, file))
     }
 
+    /// Whether `axolotl up` started it, and without this settings file.
+    pub(crate) fn is_of_other_file(&self, file: &Path) -> bool {
+        matches!(&self.kind, Kind::Processes { home: Some(_), .. }) && !self.remembers(file)
+    }
+
+    /// Returns the file with the admin token, if the registry names one.
+    pub(crate) fn admin_token_file(&self) -> Option<PathBuf> {
+        self.member(Role::Registry)?
+            .launch
+            .path("--admin-token-file", "ADMIN_TOKEN_FILE")
+    }
+
     /// Returns the registry's data directory, unless that is in a container.
     pub(crate) fn data_dir(&self) -> Option<&Path> {
         match &self.kind {

@@ -430,7 +430,13 @@ pub(crate) fn unsupervised_home(
 pub async fn down(args: DownArgs, settings: Settings) -> anyhow::Result<ExitCode> {
     match args.site.docker {
         true => docker::stop::run(&args.site, &settings.sources, args.wipe).await?,
-        false => stop::down(&args.site.home()?, args.wipe).await?,
+        false => {
+            let home = args.site.home()?;
+            if args.site.home.is_none() {
+                stop::check_meant(&home, &settings.sources, args.wipe)?;
+            }
+            stop::down(&home, args.wipe).await?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_client::output;
+use axolotl_settings::Sources;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
@@ -16,6 +17,7 @@ use super::{
     home::{Home, Lock},
     local,
     members::{self, Member, Role},
+    site,
 };
 
 /// A node takes 8 s at most to stop.
@@ -202,5 +204,41 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
             ),
         })?;
     }
+    Ok(())
+}
+
+/// Refuses to stop the default home in place of the chain that a settings file belongs to.
+pub(super) fn check_meant(home: &Home, sources: &Sources, wipe: bool) -> anyhow::Result<()> {
+    let Some(file) = sources
+        .config
+        .as_ref()
+        .filter(|file| !site::remembers(home, &file.path))
+    else {
+        return Ok(());
+    };
+    let path = file.path.display();
+    if let Some(chain) = local::LocalChain::processes()
+        .iter()
+        .find(|chain| chain.remembers(&file.path))
+    {
+        anyhow::bail!(output::Usage(format!(
+            "{path} started a chain in another home; to stop that, add {chain}"
+        )));
+    }
+    let differs = |name, port: u16| {
+        file.entries
+            .iter()
+            .any(|entry| entry.name == name && entry.value != port.to_string())
+    };
+    let has_other_ports = home.description().is_some_and(|saved| {
+        differs("GATEWAY_PORT", saved.port) || differs("REGISTRY_PORT", saved.registry_port)
+    });
+    ensure!(
+        !(wipe && has_other_ports),
+        output::Usage(format!(
+            "{path} has other ports than the chain in {}; name the chain to delete with --home",
+            home.quoted()
+        ))
+    );
     Ok(())
 }

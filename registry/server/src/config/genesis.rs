@@ -52,7 +52,6 @@ pub struct GenesisArgs {
         default_value = "false",
         value_name = "WHICH"
     )]
-    #[arg(value_parser = value::choice(&Selection::NAMES))]
     pub standard_contracts: Selection,
 }
 

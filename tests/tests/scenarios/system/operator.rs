@@ -310,11 +310,16 @@ let choices = shell.exits(2, &format!("axolotl {change}")).await?;
 ensure!(choices.matches("--home /").count() == 2, "{choices}");
 }
 
+shell.says(2, "axolotl down --wipe --config second.toml", "another home").await?;
+shell.says(2, "axolotl scale 2 --home second --data-dir x", "name the chain once").await?;
+shell.run("axolotl doctor --home second; REGISTRY_PORT=5000 axolotl status").await?;
+
 // The second chain does not stand in for the first while that is down.
 shell.run("axolotl down").await?;
 shell.says(1, "axolotl status --check", "9090").await?;
 shell.says(1, &format!("{send} 1ether"), "8545").await?;
 shell.says(0, "axolotl logs node1 --home ~/.axolotl/chain", "stopped").await?;
+shell.says(2, "axolotl scale 2 --config <(echo min_nodes = 1)", "no running chain was started with").await?;
 shell.run("axolotl down --wipe").await?;
 shell.says(0, &balance, " 5").await
 }).await
