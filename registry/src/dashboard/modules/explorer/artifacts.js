@@ -72,7 +72,7 @@ function printed(text, name) {
 function declarations(text) {
   const found = [""];
   let depth = 0;
-  for (const [part] of text.matchAll(/\/\/.*|\/\*[^]*?(?:\*\/|$)|[^/();\r\n]+|[^]/g)) {
+  for (const [part] of text.matchAll(/\/\/.*|\/\*[\s\S]*?(?:\*\/|$)|[^/();\r\n]+|[\s\S]/g)) {
     if (/^\/[/*]/.test(part)) continue;
     if (found.length > MAX_ENTRIES + 1) break;
     if (part === "(" || part === ")") depth += part === "(" ? 1 : -1;
