@@ -305,13 +305,7 @@ impl Search<'_> {
         };
         if let (Some(wanted), Some(found)) = (other, self.purpose.ports(&chain)[1]) {
             // A chain may have further gateways, which belong to no home.
-            let is_further_gateway = || {
-                self.purpose != Purpose::Rpc
-                    && self.is_open(wanted)
-                    && running(true)
-                        .iter()
-                        .all(|chain| self.purpose.ports(chain)[1] != Some(wanted))
-            };
+            let is_further_gateway = || self.purpose != Purpose::Rpc && self.is_stray(wanted);
             ensure!(
                 wanted == found || is_further_gateway(),
                 "the settings name a chain with port {wanted}, which is not running; port {port} belongs to another ({chain})"
@@ -349,6 +343,14 @@ impl Search<'_> {
         }
     }
 
+    /// Whether a port of the other service is open, and no chain's.
+    fn is_stray(&self, port: u16) -> bool {
+        self.is_open(port)
+            && running(true)
+                .iter()
+                .all(|chain| self.purpose.ports(chain)[1] != Some(port))
+    }
+
     /// A default stays in force while its chain is down: another chain's health, or its funds, are no substitute.
     fn by_default(&self) -> Found {
         let port = self.purpose.default_port();
@@ -365,8 +367,12 @@ impl Search<'_> {
                     let is_down = |chain: LocalChain| {
                         !chain.is_running() && self.purpose.ports(&chain)[0] == Some(port)
                     };
+                    let has_standalone_node = || {
+                        self.purpose == Purpose::Read && self.is_stray(Purpose::Rpc.default_port())
+                    };
                     let is_taken = self.urls()[1].is_some()
                         || self.is_open(port)
+                        || has_standalone_node()
                         || Path::new(SERVICE_DIRECTORY).exists()
                         || self.local.home.is_some()
                         || self.home().is_ok_and(is_down);
@@ -381,11 +387,19 @@ impl Search<'_> {
 fn running(with_containers: bool) -> Vec<LocalChain> {
     let mut chains = LocalChain::processes();
     if with_containers {
+        // An engine on another machine publishes its ports there.
+        let is_here = |chain: &LocalChain| {
+            chain
+                .registry
+                .iter()
+                .chain(&chain.gateway)
+                .any(|address| TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok())
+        };
         chains.extend(
             LocalChain::containers(None)
                 .into_iter()
                 .flatten()
-                .filter(LocalChain::is_running),
+                .filter(is_here),
         );
     }
     chains
