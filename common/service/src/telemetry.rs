@@ -93,7 +93,9 @@ fn normalised(directive: &str) -> Result<String, FilterError> {
         "none" => "off",
         known @ ("off" | "error" | "warn" | "info" | "debug" | "trace") => known,
         // The library would take a misspelt level for a crate, and log nothing else.
-        _ if directive.chars().all(|c| c.is_alphabetic() || c == ' ')
+        _ if directive
+            .chars()
+            .all(|c| c.is_alphabetic() || " .;!'\"".contains(c))
             && !PLAIN_TARGETS.contains(&directive) =>
         {
             return Err(FilterError::Unknown(directive.to_owned()));

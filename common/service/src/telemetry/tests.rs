@@ -31,7 +31,7 @@ fn other_names_of_log_levels_are_understood_and_misspelt_ones_refused() {
     ] {
         assert_eq!(parse_filter(typed).unwrap(), read);
     }
-    for typed in ["inof", "info debug", "axolotl=loud"] {
+    for typed in ["inof", "warning.", "info debug", "axolotl=loud"] {
         assert!(parse_filter(typed).is_err(), "{typed}");
     }
 }
