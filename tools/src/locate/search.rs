@@ -164,18 +164,12 @@ impl Search<'_> {
         }
         match self.urls() {
             [Some(url), _] => Ok(Some(Target::Url { url: url.text })),
-            [None, Some(other)]
-                if [DEFAULT_REGISTRY_URL, DEFAULT_RPC_URL].contains(
-                    &other
-                        .text
-                        .replace("localhost", "127.0.0.1")
-                        .trim_end_matches('/'),
-                ) =>
-            {
-                self.by_ports([None, None])
-            }
             // A node's or gateway's own file names a registry too, and its JSON-RPC is on this machine.
             [None, Some(other)] if is_in_file(&other) && self.has_only_client_settings() => {
+                let url = other.text.replace("localhost", "127.0.0.1");
+                if [DEFAULT_REGISTRY_URL, DEFAULT_RPC_URL].contains(&url.trim_end_matches('/')) {
+                    return self.by_ports([None, None]);
+                }
                 let [missing, _] = self.purpose.order("axolotl_registry", "axolotl_rpc");
                 bail!(Usage(format!(
                     "{} names a chain by URL, but lacks {missing}; add it, or name the chain with a flag",

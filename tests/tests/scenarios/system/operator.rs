@@ -297,6 +297,8 @@ fs::write(shell.home.path().join("second.toml"), "gateway_port = 8645\nregistry_
 let (send, balance) = (format!("axolotl send --dev 0 {BOB}"), format!("axolotl balance {BOB}"));
 shell.run(&format!("{UP} --nodes 1; axolotl registry params show; axolotl log-level info; axolotl registry admin-token")).await?;
 shell.says(1, &format!("{send} 1ether --config second.toml"), "8645").await?;
+let beside_url = format!("REGISTRY_URL=http://127.0.0.1:9090 {send} 1 --config second.toml");
+shell.says(1, &beside_url, "8645").await?;
 shell.says(2, "axolotl scale 2 --config second.toml", "9190").await?;
 shell.says(1, &format!("{send} 1ether --config <(echo registry_port = 9190)"), "belongs to another").await?;
 
