@@ -14,6 +14,7 @@ pub mod error;
 mod feed;
 pub mod filters;
 pub mod log_query;
+pub mod merged;
 pub mod methods;
 pub mod notification;
 pub mod params;

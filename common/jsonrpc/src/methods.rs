@@ -119,6 +119,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "eth_signTypedData_v4" => Routing::Signer,
         "axolotl_approveChange"
         | "axolotl_getCommitCertificate"
+        | "axolotl_getEpochRecords"
         | "axolotl_getMembership"
         | "axolotl_status"
         | "debug_getBadBlocks"

@@ -7,6 +7,7 @@
 //!
 //! One writer sends answers and notifications in turn, so a subscription starts after the answer with its id. Calls end
 //! when the client is gone. A client that falls too far behind the head or ignores a ping is disconnected with a reason.
+//! So is one whose token is revoked, or no longer allows the subscriptions that it has.
 //! An idle connection holds one buffer of 4 KiB, so that thousands fit into a small process.
 
 mod message;
@@ -20,19 +21,22 @@ use std::{
     time::Duration,
 };
 
-use axolotl_service::http_server::{
-    BodyBudget, Connection,
-    websocket::{
-        CloseCode, ControlFrame, End, MessageReader, Received, Stop, Stream, control_frame,
-        is_there,
+use axolotl_service::{
+    http_server::{
+        BodyBudget, Connection,
+        websocket::{
+            CloseCode, ControlFrame, End, MessageReader, Received, Stop, Stream, control_frame,
+            is_there,
+        },
     },
+    rpc_access::Grant,
 };
 use bytes::Bytes;
 use tokio::{
     io::{AsyncWriteExt, BufWriter, ReadHalf, WriteHalf},
     sync::{Semaphore, mpsc},
     task::JoinSet,
-    time::{Instant, MissedTickBehavior, interval_at},
+    time::{Instant, MissedTickBehavior, interval_at, sleep},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
@@ -47,9 +51,14 @@ pub const PING_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_CALLS: usize = 4;
 /// Buffer that joins small frames into one packet. It exists only during a write.
 const WRITE_BUFFER_BYTES: usize = 4 << 10;
+/// Time to finish a write after the token is withdrawn. A client that reads slowly could otherwise prolong it for ever.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The server behind one connection.
 pub trait Backend: EventSource + Clone + Send + 'static {
+    /// Returns the rights of the token that opened the connection.
+    fn grant(&self) -> &Grant;
+
     /// Answers a message; `None` when it held only notifications.
     fn answer(
         &self,
@@ -203,8 +212,13 @@ impl<B: Backend> Session<'_, B> {
         let mut ping = interval_at(Instant::now() + config.ping_interval, config.ping_interval);
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut busy = None;
+        let grant = self.backend.grant();
         loop {
+            let needed = publisher.is_active().then_some("eth_subscribe");
             let next = tokio::select! {
+                () = grant.withdrawn(needed) => {
+                    return End::new(CloseCode::Policy, "the token was revoked, or may no longer subscribe").into();
+                }
                 () = config.closing.cancelled() => {
                     return End::new(CloseCode::Away, format!("the {} is shutting down", config.name)).into();
                 }
@@ -216,7 +230,13 @@ impl<B: Backend> Session<'_, B> {
                 },
             };
             // Boxed, so that idle connections do not carry this large future.
-            if let Err(stop) = Box::pin(send(next, &mut publisher, stream)).await {
+            let sending = Box::pin(send(next, &mut publisher, stream));
+            let sent = tokio::select! {
+                biased;
+                sent = sending => sent,
+                () = cut_off(grant, needed) => Err(Stop::Broken),
+            };
+            if let Err(stop) = sent {
                 return stop;
             }
             // A connection with subscriptions is not evicted as idle.
@@ -225,6 +245,12 @@ impl<B: Backend> Session<'_, B> {
                 .then(|| busy.unwrap_or_else(|| self.connection.busy()));
         }
     }
+}
+
+/// Waits until a write in progress must be abandoned.
+async fn cut_off(grant: &Grant, needed: Option<&str>) {
+    grant.withdrawn(needed).await;
+    sleep(WITHDRAWAL_TIMEOUT).await;
 }
 
 async fn send<S: EventSource>(

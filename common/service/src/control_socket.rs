@@ -29,6 +29,8 @@ const BACKLOG: u32 = 128;
 /// Path of the call that changes what is logged.
 pub const LOG_LEVEL: &str = "/log-level";
 
+/// Path at which a node says which blocks it holds.
+pub const HOLDINGS: &str = "/holdings";
 /// Longest path in the address of a Unix socket.
 const MAX_ADDRESS_BYTES: usize = 107;
 

@@ -83,6 +83,17 @@ fn system() -> Arc<RootCertStore> {
 }
 
 impl Trust {
+    /// Returns trust in the system's CAs, and in any that this one has certificates of.
+    #[must_use]
+    pub fn with_system(self) -> Self {
+        let Self::Authorities(own) = self else {
+            return Self::System;
+        };
+        let mut roots = RootCertStore::clone(&system());
+        roots.extend(own.roots.iter().cloned());
+        Self::Authorities(Arc::new(roots))
+    }
+
     /// Returns trust in what a file names: CA certificates (PEM), or, where there are none, the CA whose hash `hash_in` finds in
     /// the text.
     ///

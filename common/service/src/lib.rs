@@ -16,6 +16,7 @@
 //! | [`password`] | passwords in files |
 //! | [`origins`] | which web pages may call a server |
 //! | [`tls`] | certificates and handshakes of servers |
+//! | [`prefer`] | short answers for clients that poll |
 //! | [`proc_fs`] | what Linux reports about processes |
 //! | [`registry_urls`] | failover of a client between registry replicas |
 //! | [`request_id`] | ids of requests, in log lines and answers |
@@ -25,6 +26,7 @@
 //!
 //! Nothing here knows what the process does: routes, limits and names are arguments.
 
+pub mod backup_url;
 pub mod bearer;
 pub mod control_socket;
 pub mod dns;
@@ -36,6 +38,7 @@ pub mod log_files;
 pub mod origins;
 pub mod panics;
 pub mod password;
+pub mod prefer;
 pub mod proc_fs;
 pub mod registry_urls;
 pub mod request_id;

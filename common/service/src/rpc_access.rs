@@ -2,8 +2,15 @@
 //! call everything.
 //!
 //! A caller shows a secret in the header `Authorization: Bearer …`, with each request over HTTP and with the one that opens
-//! a WebSocket. Two kinds are accepted, beside each other where both are set: the token itself, and a JSON Web Token (RFC
+//! a WebSocket. Two kinds are accepted, beside each other where both are set: a token of a file, and a JSON Web Token (RFC
 //! 7519) signed with HMAC-SHA256 within the last minute, as clients of geth's and Besu's Engine API make them.
+//!
+//! A call must be allowed by the server's list of methods, and by that of its token.
+
+mod grant;
+mod metrics;
+mod token_file;
+mod token_list;
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +26,13 @@ use serde::{Deserialize, de::DeserializeOwned};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use crate::bearer::{self, BearerToken};
+pub use self::{
+    grant::Grant,
+    metrics::TokenMetrics,
+    token_file::{TokenFile, read_client_token},
+    token_list::{TokenFileFault, TokenLineFault},
+};
+use crate::bearer;
 
 /// Length of the secret that signs JSON Web Tokens, bytes, as the Engine API has it.
 const JWT_SECRET_BYTES: usize = 32;
@@ -32,7 +45,7 @@ pub enum Unauthorized {
     /// The request shows no secret.
     #[error("unauthorized: no token; send the header `Authorization: Bearer TOKEN`")]
     Missing,
-    /// The secret is neither the token nor a JSON Web Token with a right signature.
+    /// The secret is neither a current token nor a JSON Web Token with a right signature.
     #[error("unauthorized: wrong token, or signed with another secret or not by HS256")]
     Wrong,
     /// The claims of the JSON Web Token lack the time at which it was made.
@@ -61,8 +74,8 @@ impl Unauthorized {
 /// What callers must show, and what they may call.
 #[derive(Clone, Debug, Default)]
 pub struct RpcAccess {
-    /// A token that is shown as it is.
-    pub token: Option<BearerToken>,
+    /// Tokens that are shown as they are.
+    pub token: Option<TokenFile>,
     /// The secret of JSON Web Tokens.
     pub jwt: Option<JwtSecret>,
     /// Methods that may be called.
@@ -70,24 +83,25 @@ pub struct RpcAccess {
 }
 
 impl RpcAccess {
-    /// Checks what a request shows.
+    /// Checks what a request shows, and returns its rights.
     ///
     /// # Errors
     /// When the request must not be answered.
-    pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<(), Unauthorized> {
+    pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Unauthorized> {
         if self.token.is_none() && self.jwt.is_none() {
-            return Ok(());
+            return Ok(Grant::default());
         }
         let shown = bearer::shown(headers).ok_or(Unauthorized::Missing)?;
-        if self
-            .token
-            .as_ref()
-            .is_some_and(|token| token.matches(shown))
-        {
-            return Ok(());
+        if let Some(grant) = self.token.as_ref().and_then(|file| file.grant(shown)) {
+            return Ok(grant);
         }
         let jwt = self.jwt.as_ref().ok_or(Unauthorized::Wrong)?;
-        jwt.check(shown, now)
+        jwt.check(shown, now).map(|()| Grant::default())
+    }
+
+    /// Returns whether an admitted caller may call a method now.
+    pub fn allows(&self, grant: &Grant, method: &str) -> bool {
+        self.methods.allow(method) && grant.allows(method)
     }
 }
 

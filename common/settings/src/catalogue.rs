@@ -3,11 +3,15 @@
 use std::{any::TypeId, collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
 use clap::{Arg, Args, Command, builder::ArgExt};
+use serde::{Deserialize, Serialize};
 
 use crate::marks::{Secret, Unused};
 
 /// What a process does for a chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
 pub enum Role {
     /// `axolotl registry serve`.
     Registry,

@@ -14,6 +14,7 @@
 //! | [`mod@line`], [`mod@file`], [`node_env`] | the syntax of flags, of files and of `NODE_ENV` |
 //! | [`sources`], [`path`] | precedence; `~` and `$NAME` in paths |
 //! | [`plan`] | what each role of a chain gets |
+//! | [`saved`] | what a backup keeps of them |
 //! | [`service`], [`faults`] | validation, for a start and for `config check` |
 //! | [`finding`] | settings that are unknown or cannot take effect |
 
@@ -26,6 +27,7 @@ pub mod marks;
 pub mod node_env;
 pub mod path;
 pub mod plan;
+pub mod saved;
 pub mod service;
 pub mod sources;
 pub mod value;

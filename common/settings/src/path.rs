@@ -29,6 +29,11 @@ pub fn is_pipe(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|file| file.file_type().is_fifo())
 }
 
+/// Whether a setting takes a URL or a directory, and this value is a directory.
+pub fn is_directory_for_url(name: &str, value: &str) -> bool {
+    name == "BACKUP_URL" && !value.trim().is_empty() && !value.contains("://")
+}
+
 /// Returns the path that `text` means. `base` is the directory of the file that holds it; without one, a shell has seen the
 /// text, and a `$` after its start is part of a name.
 pub(crate) fn resolve(

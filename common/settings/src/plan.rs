@@ -2,14 +2,17 @@
 //!
 //! Every setting that was given either arrives or yields a [`Finding`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use crate::{
     catalogue::{Catalogue, Role},
     finding::{Finding, Problem},
     marks::{Foreign, Input, Managed, Security, Unused},
     node_env,
-    path::is_pipe,
+    path::{is_directory_for_url, is_pipe},
     sources::{Source, Sources, Value, Values, unknown},
 };
 
@@ -131,6 +134,20 @@ pub fn of_gateway(sources: &Sources) -> Values {
     values
 }
 
+/// Returns what a whole chain's sources give a role, whether or not a launcher can apply it.
+pub fn given(sources: &Sources, role: Role) -> Values {
+    match role {
+        Role::Gateway => of_gateway(sources),
+        Role::Node => {
+            let mut values = sources.of(Role::Registry);
+            values.retain(|name, _| nodes_inherit(&sources.catalogue, name));
+            values.extend(of_nodes(sources));
+            values
+        }
+        role => sources.of(role),
+    }
+}
+
 /// Returns the settings of a service that is started by itself. Its variables are its own, and its settings file the chain's.
 pub fn of_service(sources: &Sources, role: Role) -> Values {
     let mut values = match role {
@@ -189,6 +206,11 @@ impl Plan {
         plan
     }
 
+    /// Returns the declarations of the settings.
+    pub fn catalogue(&self) -> &Catalogue {
+        &self.catalogue
+    }
+
     /// Returns the settings of a role.
     pub fn of(&self, role: Role) -> &Values {
         static NONE: Values = Values::new();
@@ -215,6 +237,19 @@ impl Plan {
         let all = self.values.values_mut().flatten();
         for (_, value) in all.filter(|(name, _)| self.catalogue.is::<Input>(name)) {
             value.text = change(&value.text);
+        }
+    }
+
+    /// Makes each relative directory that stands for a URL start at `base`.
+    pub fn anchor_directories(&mut self, base: &Path) {
+        for (name, value) in self.values.values_mut().flatten() {
+            if is_directory_for_url(name, &value.text) {
+                let path = base.join(value.text.trim());
+                value.text = std::path::absolute(&path)
+                    .unwrap_or(path)
+                    .to_string_lossy()
+                    .into_owned();
+            }
         }
     }
 

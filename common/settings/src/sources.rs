@@ -184,6 +184,16 @@ impl Sources {
         self.flags.insert(name.to_owned(), value.into());
     }
 
+    /// Removes a setting from the flags, the variables and the env file, so that the settings file decides it.
+    pub fn unset(&mut self, name: &str) {
+        self.flags.remove(name);
+        self.variables.remove(name);
+        self.raw.remove(std::ffi::OsStr::new(name));
+        if let Some(file) = &mut self.env_file {
+            file.entries.retain(|entry| entry.name != name);
+        }
+    }
+
     /// Points each variable that names a file at its copy in a directory, where there is one.
     pub fn relocate(&mut self, directory: &Path) {
         for (name, value) in self
@@ -210,9 +220,30 @@ impl Sources {
             .or_else(|| self.in_file(self.config.as_ref()?, None, name))
     }
 
+    /// Whether this value of a setting is a path.
+    pub fn is_path(&self, name: &str, text: &str) -> bool {
+        self.catalogue.is_path(name) || path::is_directory_for_url(name, text)
+    }
+
+    /// Returns the entries of the settings file by table and name, as a file in another directory would have to state them.
+    pub fn portable_entries(&self) -> BTreeMap<(Option<Role>, String), String> {
+        let Some(file) = &self.config else {
+            return BTreeMap::new();
+        };
+        let entries = file.entries.iter().filter_map(|entry| {
+            let value = self.in_file(file, entry.table, &entry.name)?;
+            let text = match value.problem {
+                None | Some(PathProblem::Literal { .. }) => value.text,
+                Some(_) => entry.value.clone(),
+            };
+            Some(((entry.table, entry.name.clone()), text))
+        });
+        entries.collect()
+    }
+
     /// Returns a value that stands in no file.
     pub(crate) fn value(&self, name: &str, text: &str, source: Source) -> Value {
-        if !self.catalogue.is_path(name) {
+        if !self.is_path(name, text) {
             return Value::new(text, source);
         }
         let (text, problem) = self.expand(text);
@@ -227,7 +258,7 @@ impl Sources {
     fn in_file(&self, file: &SettingsFile, table: Option<Role>, name: &str) -> Option<Value> {
         let (text, path) = (file.get(table, name)?, file.path.clone());
         let source = Source::File { path, table };
-        if !self.catalogue.is_path(name) {
+        if !self.is_path(name, text) {
             return Some(Value::new(text, source));
         }
         let variable = |name: &str| {

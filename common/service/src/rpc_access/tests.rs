@@ -33,7 +33,7 @@ fn jwt(secret: &str, header: &str, claims: &str) -> String {
 #[test]
 fn without_settings_everybody_may_call_everything() {
     let open = RpcAccess::default();
-    assert_eq!(open.admit(&HeaderMap::new(), now()), Ok(()));
+    assert_eq!(open.admit(&HeaderMap::new(), now()).map(drop), Ok(()));
     assert!(open.methods.allow("debug_traceCall") && open.methods.is_all());
 }
 
@@ -44,9 +44,13 @@ fn a_token_or_a_new_jwt_opens() {
         jwt: Some(SECRET.parse().unwrap()),
         ..RpcAccess::default()
     };
-    let admit = |token: &str| access.admit(&with(&format!("Bearer {token}")), now());
+    let admit = |token: &str| {
+        access
+            .admit(&with(&format!("Bearer {token}")), now())
+            .map(drop)
+    };
     assert_eq!(
-        access.admit(&HeaderMap::new(), now()),
+        access.admit(&HeaderMap::new(), now()).map(drop),
         Err(Unauthorized::Missing)
     );
     assert_eq!(admit("a-token-of-clients"), Ok(()));
@@ -80,6 +84,23 @@ fn a_token_or_a_new_jwt_opens() {
     ] {
         assert_eq!(admit(&token), expected, "{token}");
     }
+}
+
+#[test]
+fn a_call_needs_the_servers_list_and_its_tokens() {
+    let access = RpcAccess {
+        token: Some("shop secret-of-the-shop eth_,debug_".parse().unwrap()),
+        methods: "eth_,net_".parse().unwrap(),
+        ..RpcAccess::default()
+    };
+    let grant = access
+        .admit(&with("Bearer secret-of-the-shop"), now())
+        .unwrap();
+    let methods = ["eth_call", "debug_traceCall", "net_version"];
+    assert_eq!(
+        methods.map(|method| access.allows(&grant, method)),
+        [true, false, false]
+    );
 }
 
 #[test]

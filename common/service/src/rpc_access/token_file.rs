@@ -1,0 +1,218 @@
+//! The tokens of a running server, which follow their file.
+//!
+//! Only what the file says now counts: an invalid line grants nothing, nor does a file that cannot be read. Keeping the
+//! previous tokens, as is done for certificates, would keep one that the same edit was meant to revoke.
+
+use std::{
+    fmt, fs, io,
+    path::{Path, PathBuf},
+    str::FromStr,
+    sync::{Arc, PoisonError, RwLock},
+    time::Duration,
+};
+
+use tokio::{task::spawn_blocking, time::sleep};
+
+use super::{
+    Grant, TokenMetrics,
+    token_list::{TokenFileFault, TokenList},
+};
+use crate::{bearer::BearerToken, user_file};
+
+/// Largest file, bytes: 4 KiB for each token of a full one.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+/// Interval at which the file is read. Contents are compared, because times and sizes miss some edits.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for an editor to finish saving, so that the empty file in between disconnects nobody.
+const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns the token that a client with this file sends.
+///
+/// # Errors
+/// When the file cannot be read or has no valid line.
+pub fn read_client_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
+    let list = TokenList::parse_at_start(&user_file::read_up_to(path, MAX_FILE_BYTES)?);
+    let secret = list.outgoing().map(|token| token.secret.clone());
+    secret.ok_or(list.fault.unwrap_or(TokenFileFault::Empty))
+}
+
+struct Entry {
+    name: String,
+    secret: BearerToken,
+    grant: Grant,
+}
+
+#[derive(Default)]
+struct Current {
+    entries: Vec<Entry>,
+    outgoing: Option<BearerToken>,
+}
+
+struct Inner {
+    /// `None` for what can be read only once, such as a pipe.
+    path: Option<PathBuf>,
+    /// The content at the start.
+    first: String,
+    current: RwLock<Current>,
+    metrics: TokenMetrics,
+}
+
+/// The tokens of a file; clones share them. Never printed.
+#[derive(Clone)]
+pub struct TokenFile(Arc<Inner>);
+
+impl fmt::Debug for TokenFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenFile(…)")
+    }
+}
+
+impl FromStr for TokenFile {
+    type Err = TokenFileFault;
+
+    /// Returns tokens that never change.
+    fn from_str(content: &str) -> Result<Self, TokenFileFault> {
+        Self::new(None, content.to_owned())
+    }
+}
+
+impl TokenFile {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// When it cannot be read, has no token, or has an invalid line.
+    pub fn open(path: &Path) -> Result<Self, TokenFileFault> {
+        let regular = fs::metadata(path)?.is_file().then(|| path.to_owned());
+        Self::new(regular, user_file::read_up_to(path, MAX_FILE_BYTES)?)
+    }
+
+    fn new(path: Option<PathBuf>, first: String) -> Result<Self, TokenFileFault> {
+        let file = Self(Arc::new(Inner {
+            path,
+            first: first.clone(),
+            current: RwLock::default(),
+            metrics: TokenMetrics::default(),
+        }));
+        file.apply(Ok(first))?;
+        Ok(file)
+    }
+
+    /// Returns the rights of a secret. Compares it with every token, each in constant time.
+    pub fn grant(&self, shown: &str) -> Option<Grant> {
+        let current = self
+            .0
+            .current
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        let mut found = None;
+        for entry in &current.entries {
+            if entry.secret.matches(shown) {
+                found = Some(entry.grant.clone());
+            }
+        }
+        found
+    }
+
+    /// Returns the token to send to a server that has this file.
+    pub fn outgoing(&self) -> Option<BearerToken> {
+        let current = self
+            .0
+            .current
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        current.outgoing.clone()
+    }
+
+    /// Returns the metrics, which the caller registers.
+    pub fn metrics(&self) -> &TokenMetrics {
+        &self.0.metrics
+    }
+
+    /// Applies each change of the file; never ends.
+    pub async fn keep_current(self) {
+        let Some(path) = &self.0.path else {
+            return std::future::pending().await;
+        };
+        let mut applied = Some(self.0.first.clone());
+        loop {
+            sleep(RELOAD_INTERVAL).await;
+            if read_again(path.clone()).await.ok() == applied {
+                continue;
+            }
+            sleep(SETTLE_INTERVAL).await;
+            let content = read_again(path.clone()).await;
+            applied = content.as_ref().ok().cloned();
+            let file = path.display();
+            match self.apply(content) {
+                Ok(()) => tracing::info!(%file, "reloaded the JSON-RPC tokens"),
+                Err(fault) => {
+                    tracing::warn!(%file, "token file: {fault}; every token without a valid line is revoked, and a restart would fail");
+                }
+            }
+        }
+    }
+
+    /// Replaces the tokens by the valid lines of `content`, even if it has a fault, which is returned.
+    fn apply(&self, content: io::Result<String>) -> Result<(), TokenFileFault> {
+        let list = match content {
+            Ok(content) if content.trim() == self.0.first.trim() => {
+                TokenList::parse_at_start(&content)
+            }
+            // A `#` that an edit put before the only secret revokes it.
+            Ok(content) => TokenList::parse(&content),
+            Err(error) => TokenList {
+                tokens: Vec::new(),
+                fault: Some(error.into()),
+            },
+        };
+        let metrics = &self.0.metrics;
+        let mut current = self
+            .0
+            .current
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        current.outgoing = list.outgoing().map(|token| token.secret.clone());
+        let mut previous = std::mem::take(&mut current.entries);
+        for token in list.tokens {
+            let (name, secret) = (token.name, token.secret);
+            let is_same = |old: &Entry| old.name == name && old.secret.matches(secret.reveal());
+            let kept = previous.iter().position(is_same);
+            let grant = match kept {
+                Some(at) => previous.swap_remove(at).grant,
+                None => Grant::new(metrics.counters(&name)),
+            };
+            grant.set(Some(token.methods));
+            current.entries.push(Entry {
+                name,
+                secret,
+                grant,
+            });
+        }
+        for revoked in previous {
+            revoked.grant.set(None);
+            if current
+                .entries
+                .iter()
+                .all(|entry| entry.name != revoked.name)
+            {
+                metrics.remove(&revoked.name);
+            }
+        }
+        metrics.valid.set(i64::from(list.fault.is_none()));
+        list.fault.map_or(Ok(()), Err)
+    }
+}
+
+async fn read_again(path: PathBuf) -> io::Result<String> {
+    let read = move || -> io::Result<String> {
+        // Opening a pipe would block for ever, with the previous tokens in force.
+        if !fs::metadata(&path)?.is_file() {
+            return Err(io::Error::other("not a regular file"));
+        }
+        user_file::read_up_to(&path, MAX_FILE_BYTES)
+    };
+    spawn_blocking(read).await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests;

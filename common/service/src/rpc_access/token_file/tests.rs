@@ -1,0 +1,67 @@
+use axolotl_metrics::Catalog;
+use prometheus_client::{encoding::text::encode, registry::Registry};
+use tokio::time::timeout;
+
+use super::*;
+
+const ADMIN: &str = "secret-of-the-admin";
+const SHOP: &str = "secret-of-the-shop";
+
+fn both(methods: &str) -> String {
+    format!("admin {ADMIN} *\nshop {SHOP} {methods}\n")
+}
+
+async fn is_withdrawn(grant: &Grant, needed: Option<&str>) -> bool {
+    timeout(Duration::ZERO, grant.withdrawn(needed))
+        .await
+        .is_ok()
+}
+
+#[tokio::test]
+async fn a_grant_follows_its_line() {
+    let file: TokenFile = both("eth_").parse().unwrap();
+    let (admin, shop) = (file.grant(ADMIN).unwrap(), file.grant(SHOP).unwrap());
+    assert!(shop.allows("eth_call") && !shop.allows("net_version") && !shop.allows_all());
+
+    file.apply(Ok(both("net_"))).unwrap();
+    assert!(!shop.allows("eth_call") && shop.allows("net_version"));
+    assert!(is_withdrawn(&shop, Some("eth_subscribe")).await);
+    assert!(!is_withdrawn(&shop, None).await);
+
+    file.apply(Ok(both("typo"))).unwrap_err();
+    assert!(file.grant(SHOP).is_none() && !shop.allows("net_version"));
+    assert!(is_withdrawn(&shop, None).await);
+    assert!(admin.allows_all());
+}
+
+#[test]
+fn a_file_without_tokens_admits_nobody_until_it_is_repaired() {
+    let file: TokenFile = ADMIN.parse().unwrap();
+    let commented = format!("#{ADMIN}");
+    let missing = io::Error::from(io::ErrorKind::NotFound);
+    for content in [Ok(String::new()), Ok(commented.clone()), Err(missing)] {
+        file.apply(content).unwrap_err();
+        for shown in [ADMIN, commented.as_str(), ""] {
+            assert!(file.grant(shown).is_none());
+        }
+        assert!(file.outgoing().is_none());
+        assert_eq!(file.metrics().valid.get(), 0);
+        file.apply(Ok(both("*"))).unwrap();
+        assert!(file.grant(ADMIN).is_some());
+    }
+}
+
+#[test]
+fn a_name_has_its_counters_while_it_is_in_the_file() {
+    let file: TokenFile = both("eth_").parse().unwrap();
+    let mut registry = Registry::default();
+    file.metrics().declare(&mut Catalog::new(&mut registry));
+    file.grant(SHOP).unwrap().count(false);
+    file.apply(Ok("shop the-shops-next-secret *".to_owned()))
+        .unwrap();
+    file.grant("the-shops-next-secret").unwrap().count(false);
+    let mut text = String::new();
+    encode(&mut text, &registry).unwrap();
+    let series = r#"axolotl_rpc_token_calls_total{token="shop",outcome="denied"} 2"#;
+    assert!(text.contains(series) && !text.contains("admin"), "{text}");
+}

@@ -1,0 +1,156 @@
+//! The format of a token file: a line `NAME SECRET METHODS` for each token, and comments from a `#` that starts a word.
+//!
+//! The first token may be a secret alone, which may call everything. No other part is optional, and a name is shorter than
+//! any secret, so that a line which lost a part neither gains methods nor makes its public name a secret.
+
+use std::io;
+
+use super::{AllowedMethods, NoMethods};
+use crate::bearer::{BearerToken, MIN_TOKEN_LEN, NoToken};
+
+/// Most tokens of a file: each request is compared with all of them, and each name has two time series.
+const MAX_TOKENS: usize = 256;
+/// Most characters of a name.
+const MAX_NAME_LEN: usize = MIN_TOKEN_LEN - 1;
+/// The name of a secret that stands alone.
+const DEFAULT_NAME: &str = "default";
+
+/// What is wrong with a token file. Never quotes the file.
+#[derive(Debug, thiserror::Error)]
+pub enum TokenFileFault {
+    /// It cannot be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// It has only comments and blank lines.
+    #[error("no token in it; expected a secret, or lines of NAME SECRET METHODS")]
+    Empty,
+    /// A line is no token.
+    #[error("line {line}: {fault}")]
+    Line {
+        /// Its number, from 1.
+        line: usize,
+        /// Cause.
+        fault: TokenLineFault,
+    },
+}
+
+/// Why a line is no token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TokenLineFault {
+    /// A part is missing.
+    #[error("expected NAME SECRET METHODS, with `*` for all methods")]
+    Form,
+    /// The name is malformed.
+    #[error("name: expected up to {MAX_NAME_LEN} ASCII letters, digits, `-`, `_` or `.`")]
+    Name,
+    /// The secret is malformed.
+    #[error("secret: {0}")]
+    Secret(NoToken),
+    /// The methods are malformed.
+    #[error("{0}")]
+    Methods(NoMethods),
+    /// Deleting one of two such lines would revoke nothing.
+    #[error("an earlier line has the same secret")]
+    Repeated,
+    /// The file is full.
+    #[error("more than {MAX_TOKENS} tokens")]
+    TooMany,
+}
+
+/// One line.
+#[derive(Debug)]
+pub(super) struct NamedToken {
+    pub(super) name: String,
+    pub(super) secret: BearerToken,
+    pub(super) methods: AllowedMethods,
+}
+
+/// The valid lines of a file, and its first fault.
+#[derive(Debug, Default)]
+pub(super) struct TokenList {
+    pub(super) tokens: Vec<NamedToken>,
+    pub(super) fault: Option<TokenFileFault>,
+}
+
+impl TokenList {
+    /// As [`Self::parse`], but a file of one word is a secret even if it starts with `#`, as a generated password may.
+    pub(super) fn parse_at_start(content: &str) -> Self {
+        let Ok(secret) = content.parse::<BearerToken>() else {
+            return Self::parse(content);
+        };
+        let token = NamedToken {
+            name: DEFAULT_NAME.to_owned(),
+            secret,
+            methods: AllowedMethods::default(),
+        };
+        Self {
+            tokens: vec![token],
+            fault: None,
+        }
+    }
+
+    pub(super) fn parse(content: &str) -> Self {
+        let mut list = Self::default();
+        for (line, text) in (1_usize..).zip(content.lines()) {
+            // Concatenated files keep their byte order marks.
+            let words = text.trim_start_matches('\u{feff}').split_whitespace();
+            let words: Vec<&str> = words.take_while(|word| !word.starts_with('#')).collect();
+            if let Err(fault) = list.add(&words) {
+                list.fault
+                    .get_or_insert(TokenFileFault::Line { line, fault });
+            }
+        }
+        if list.tokens.is_empty() {
+            list.fault.get_or_insert(TokenFileFault::Empty);
+        }
+        list
+    }
+
+    fn add(&mut self, words: &[&str]) -> Result<(), TokenLineFault> {
+        let is_first = self.tokens.is_empty() && self.fault.is_none();
+        let (name, secret, methods) = match words {
+            [] => return Ok(()),
+            [secret] if is_first => (DEFAULT_NAME, *secret, "*".to_owned()),
+            [_] | [_, _] => return Err(TokenLineFault::Form),
+            [name, secret, methods @ ..] => (*name, *secret, methods.join(" ")),
+        };
+        // The text format of metrics needs no escapes for these.
+        let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if name.len() > MAX_NAME_LEN || !name.bytes().all(is_part) {
+            return Err(TokenLineFault::Name);
+        }
+        // The secret is missing, and anybody could guess what stands in its place.
+        if secret
+            .trim_end_matches(',')
+            .parse::<AllowedMethods>()
+            .is_ok()
+        {
+            return Err(TokenLineFault::Form);
+        }
+        if self.tokens.len() == MAX_TOKENS {
+            return Err(TokenLineFault::TooMany);
+        }
+        if self.tokens.iter().any(|token| token.secret.matches(secret)) {
+            return Err(TokenLineFault::Repeated);
+        }
+        self.tokens.push(NamedToken {
+            name: name.to_owned(),
+            secret: secret
+                .parse::<BearerToken>()
+                .map_err(TokenLineFault::Secret)?,
+            methods: methods
+                .parse::<AllowedMethods>()
+                .map_err(TokenLineFault::Methods)?,
+        });
+        Ok(())
+    }
+
+    /// Returns the token that a client with this file sends: the first that may call everything, or else the first.
+    pub(super) fn outgoing(&self) -> Option<&NamedToken> {
+        let unlimited = self.tokens.iter().find(|token| token.methods.is_all());
+        unlimited.or(self.tokens.first())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,74 @@
+use super::*;
+
+fn names(list: &TokenList) -> Vec<&str> {
+    list.tokens
+        .iter()
+        .map(|token| token.name.as_str())
+        .collect()
+}
+
+#[test]
+fn a_file_of_one_word_is_a_token_for_everything() {
+    for secret in [
+        "a-token-of-clients",
+        "#a-token-of-clients",
+        "eth_token_of_clients",
+    ] {
+        let list = TokenList::parse_at_start(&format!(" {secret}\n\n"));
+        assert_eq!(names(&list), ["default"]);
+        let token = list.outgoing().unwrap();
+        assert!(token.secret.matches(secret) && token.methods.is_all());
+    }
+    let extended = TokenList::parse("a-token-of-clients\nshop secret-of-the-shop eth_\n");
+    assert_eq!(names(&extended), ["default", "shop"]);
+}
+
+#[test]
+fn comments_and_white_space_do_not_count() {
+    let list = TokenList::parse(
+        "# Partners\r\n\r\n shop\tsecret#of-the-shop  eth_, net_version # until May\r\n\u{feff}007 secret-of-the-admin *",
+    );
+    assert!(list.fault.is_none(), "{list:?}");
+    assert_eq!(names(&list), ["shop", "007"]);
+    assert!(list.tokens[0].secret.matches("secret#of-the-shop"));
+    assert!(list.tokens[0].methods.allow("net_version"));
+    assert_eq!(list.outgoing().unwrap().name, "007");
+}
+
+#[test]
+fn a_faulty_line_grants_nothing_and_is_named_without_its_secret() {
+    for (text, expected) in [
+        ("secret-of-the-shop", TokenLineFault::Form),
+        ("shop secret-of-the-shop", TokenLineFault::Form),
+        ("shop #secret-of-the-shop *", TokenLineFault::Form),
+        ("shop eth_getBlockByNumber, eth_call", TokenLineFault::Form),
+        ("secret-of-the-shop shop *", TokenLineFault::Name),
+        ("sh\"op secret-of-the-shop *", TokenLineFault::Name),
+        ("shop secret-of *", TokenLineFault::Secret(NoToken)),
+        (
+            "shop secret-of-the-shop eth",
+            TokenLineFault::Methods(NoMethods),
+        ),
+        ("shop secret-of-the-admin *", TokenLineFault::Repeated),
+    ] {
+        let list = TokenList::parse(&format!("admin secret-of-the-admin *\n\n{text}\n"));
+        assert_eq!(names(&list), ["admin"], "{text}");
+        assert!(!format!("{list:?}").contains("secret-of"));
+        assert_eq!(
+            list.fault.unwrap().to_string(),
+            format!("line 3: {expected}")
+        );
+    }
+}
+
+#[test]
+fn the_number_of_tokens_is_bounded() {
+    let lines: Vec<String> = (0..=MAX_TOKENS)
+        .map(|n| format!("n{n} {n:016} *"))
+        .collect();
+    let list = TokenList::parse(&lines.join("\n"));
+    assert_eq!(
+        (list.tokens.len(), list.fault.is_some()),
+        (MAX_TOKENS, true)
+    );
+}

@@ -1,0 +1,212 @@
+//! The settings of a whole chain with the files that they name, as the registry's encrypted backup holds them.
+//!
+//! A registry does not see the gateway's settings, so its launcher leaves those of every role in a [`PLAN_FILE`]. That has no
+//! file contents: [`SettingsOrigin::read`] adds them for each backup, so a rotated token is saved too.
+
+mod origin;
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    fs::File,
+    io::Read,
+    path::{Path, absolute},
+};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::origin::SettingsOrigin;
+use crate::{
+    catalogue::{Catalogue, Role},
+    marks::{Input, Security},
+    node_env,
+    path::is_directory_for_url,
+    sources::{Source, Value, Values},
+};
+
+/// The launcher's file in the registry's data directory or settings volume. Relative paths in it start there.
+pub const PLAN_FILE: &str = "settings.json";
+/// Largest saved file, bytes: four times a bundle of all public CAs. A larger one counts as missing.
+const MAX_FILE_BYTES: u64 = 1 << 20;
+/// Files whose content a backup holds elsewhere.
+const HELD_ELSEWHERE: [&str; 3] = [
+    "AUTHORITY_KEY_FILE",
+    "GENESIS_FILE",
+    "GENESIS_TEMPLATE_FILE",
+];
+
+/// A setting that a role was given.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedSetting {
+    /// The role.
+    pub role: Role,
+    /// Name of its variable.
+    pub name: String,
+    /// Its value, which may be a secret.
+    pub value: String,
+    /// Whether it names a file whose content belongs in the backup.
+    pub is_file: bool,
+    /// Whether it protects something. The release that restores it may not know the setting.
+    pub is_security: bool,
+}
+
+impl fmt::Debug for SavedSetting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[{}] {}", self.role, self.name)
+    }
+}
+
+/// The given settings of every role, and the files that they name.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedSettings {
+    settings: Vec<SavedSetting>,
+    /// Content in hex, by path. A file that could not be read has no entry.
+    files: BTreeMap<String, String>,
+    is_complete: bool,
+}
+
+impl fmt::Debug for SavedSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SavedSettings")
+            .field("settings", &self.settings)
+            .field("is_complete", &self.is_complete)
+            .finish_non_exhaustive()
+    }
+}
+
+impl SavedSettings {
+    /// Takes the values that `of` returns for each role, without reading files.
+    pub fn new(catalogue: &Catalogue, of: impl Fn(Role) -> Values) -> Self {
+        // Only NODE_ENV can carry variables of libraries. Its other entries are among the nodes' settings.
+        let mut foreign = of(Role::Node);
+        foreign.retain(|name, _| !catalogue.has(Role::Node, name));
+        let foreign = node_env::join(
+            foreign
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.text.as_str())),
+        );
+        let mut settings = Vec::new();
+        for role in [Role::Launcher].into_iter().chain(Role::SERVICES) {
+            let mut values = of(role);
+            values.insert(
+                "NODE_ENV".to_owned(),
+                Value::new(foreign.as_str(), Source::NodeEnv),
+            );
+            values.retain(|name, value| catalogue.has(role, name) && !value.text.is_empty());
+            settings.extend(values.into_iter().map(|(name, value)| SavedSetting {
+                role,
+                is_file: catalogue.is::<Input>(&name) && !HELD_ELSEWHERE.contains(&name.as_str()),
+                is_security: catalogue.is::<Security>(&name),
+                name,
+                value: value.text,
+            }));
+        }
+        Self {
+            settings,
+            files: BTreeMap::new(),
+            is_complete: true,
+        }
+    }
+
+    /// Makes the relative paths of files start at a directory.
+    #[must_use]
+    pub fn located_in(mut self, directory: &Path) -> Self {
+        for setting in self.settings.iter_mut().filter(|setting| setting.is_file) {
+            setting.value = directory
+                .join(&setting.value)
+                .to_string_lossy()
+                .into_owned();
+        }
+        self
+    }
+
+    /// Makes the relative paths of files and of the backup start at the working directory.
+    fn located_here(mut self) -> Self {
+        for setting in &mut self.settings {
+            if (setting.is_file || is_directory_for_url(&setting.name, &setting.value))
+                && let Ok(path) = absolute(&setting.value)
+            {
+                setting.value = path.to_string_lossy().into_owned();
+            }
+        }
+        self
+    }
+
+    /// Adds the current content of the files.
+    #[must_use]
+    pub fn with_files(mut self) -> Self {
+        let named = self.settings.iter().filter(|setting| setting.is_file);
+        self.files = named
+            .filter_map(|setting| {
+                Some((
+                    setting.value.clone(),
+                    hex::encode(read_file(Path::new(&setting.value))?),
+                ))
+            })
+            .collect();
+        self
+    }
+
+    /// Whether the content of every file is there.
+    pub fn has_all_files(&self) -> bool {
+        self.settings
+            .iter()
+            .all(|setting| !setting.is_file || self.files.contains_key(&setting.value))
+    }
+
+    /// Removes a setting, and returns it.
+    pub fn remove(&mut self, role: Role, name: &str) -> Option<SavedSetting> {
+        self.settings
+            .extract_if(.., |setting| setting.role == role && setting.name == name)
+            .next()
+    }
+
+    /// Returns the content of a [`PLAN_FILE`].
+    pub fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("plain data of ours is always JSON")
+    }
+
+    /// Whether the gateway's settings were known. If not, the chain may have had protection that these lack.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns the settings of all roles.
+    pub fn all(&self) -> &[SavedSetting] {
+        &self.settings
+    }
+
+    /// Returns a setting of a role.
+    pub fn get(&self, role: Role, name: &str) -> Option<&SavedSetting> {
+        self.settings
+            .iter()
+            .find(|setting| setting.role == role && setting.name == name)
+    }
+
+    /// Returns the content of the file that a setting names; `None` if it could not be read.
+    pub fn content(&self, setting: &SavedSetting) -> Option<Vec<u8>> {
+        hex::decode(self.files.get(&setting.value)?).ok()
+    }
+}
+
+/// Whether any process can read a path again: it is neither a pipe nor a descriptor.
+pub fn is_lasting_file(path: &Path) -> bool {
+    let descriptors = ["/dev/fd", "/dev/stdin", "/proc/self"];
+    path.is_file() && !descriptors.iter().any(|start| path.starts_with(start))
+}
+
+fn read_file(path: &Path) -> Option<Vec<u8>> {
+    if !is_lasting_file(path) {
+        return None;
+    }
+    let mut bytes = Vec::new();
+    File::open(path)
+        .ok()?
+        .take(MAX_FILE_BYTES + 1)
+        .read_to_end(&mut bytes)
+        .ok()?;
+    (bytes.len() as u64 <= MAX_FILE_BYTES).then_some(bytes)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,195 @@
+//! Where a registry learns the settings of its chain: from its launcher, or else from its own sources.
+
+use std::{
+    fmt, fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{PLAN_FILE, SavedSettings};
+use crate::{
+    catalogue::Role,
+    file::SettingsFile,
+    marks::{Managed, Security},
+    plan,
+    sources::{Source, Sources, Value, Values},
+};
+
+/// Where the Compose file mounts a service's settings volume.
+const STAGED: &str = "/etc/axolotl";
+/// What images and the chart set for a private network. On a host, the same values would open the registry to other machines.
+const OF_CONTAINERS: [&str; 4] = ["BIND_ADDR", "INSECURE_HTTP", "TLS_BIND_ADDR", "TLS_PORT"];
+
+/// Where the settings of a chain are read from. The default knows none.
+#[derive(Clone, Default)]
+pub struct SettingsOrigin {
+    /// The launcher's file. A launcher of an earlier release writes none.
+    plan: Option<PathBuf>,
+    /// The registry's own sources.
+    sources: Arc<Sources>,
+}
+
+impl fmt::Debug for SettingsOrigin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SettingsOrigin")
+            .field("plan", &self.plan)
+            .finish_non_exhaustive()
+    }
+}
+
+impl SettingsOrigin {
+    /// Returns the origin for the registry that runs with these sources. Touches no file.
+    pub fn of_registry(sources: &Sources, data_dir: &Path) -> Self {
+        // A shell may export the home too, but `up` passes everything as variables, even an empty NODE_ENV.
+        let home = sources.raw_variable("AXOLOTL_HOME").map(Path::new);
+        let is_from_up = home.is_some_and(|home| home.join("registry") == data_dir)
+            && sources.config.is_none()
+            && ["NODE_ENV", "NODE_BINARY"]
+                .iter()
+                .all(|name| sources.raw_variable(name).is_some());
+        let directory = match sources.is_in_compose {
+            true => Some(Path::new(STAGED)),
+            false => is_from_up.then_some(data_dir),
+        };
+        Self {
+            plan: directory.map(|directory| directory.join(PLAN_FILE)),
+            sources: Arc::new(sources.clone()),
+        }
+    }
+
+    /// Returns the origin for a stopped registry, if `axolotl up` ran it.
+    pub fn left_in(registry_data_dir: &Path) -> Option<Self> {
+        let file = registry_data_dir.join(PLAN_FILE);
+        file.is_file().then(|| Self {
+            plan: Some(file),
+            sources: Arc::default(),
+        })
+    }
+
+    /// Removes what [`Self::left_in`] would find, if this registry was started without a launcher. The caller has locked the
+    /// directory.
+    pub fn remove_stale(&self, data_dir: &Path) {
+        let file = data_dir.join(PLAN_FILE);
+        // A user's own file may have that name.
+        if self.plan.is_none() && file.is_file() && read_plan(&file).is_ok() {
+            let _ = fs::remove_file(file);
+        }
+    }
+
+    /// Returns the settings with the current content of their files. Blocks.
+    ///
+    /// # Errors
+    /// When the launcher's file is damaged or unreadable.
+    pub fn read(&self) -> io::Result<SavedSettings> {
+        let saved = match self.plan.as_deref().filter(|file| file.is_file()) {
+            Some(file) => read_plan(file).map_err(|error| {
+                let remedy = "`axolotl up` or `docker compose up` writes it again";
+                io::Error::new(
+                    error.kind(),
+                    format!("{}: {error}; {remedy}", file.display()),
+                )
+            })?,
+            None => without_launcher(&self.sources).located_here(),
+        };
+        Ok(saved.with_files())
+    }
+}
+
+fn read_plan(file: &Path) -> io::Result<SavedSettings> {
+    let saved: SavedSettings = serde_json::from_str(&axolotl_userfile::read(file)?)?;
+    Ok(saved.located_in(file.parent().unwrap_or(file)))
+}
+
+/// Returns what a registry's own sources say about its chain.
+fn without_launcher(sources: &Sources) -> SavedSettings {
+    let catalogue = &sources.catalogue;
+    let runtime = sources.get(Role::Registry, "RUNTIME");
+    let runtime = runtime.map_or("none".to_owned(), |value| value.text.trim().to_lowercase());
+    let mut registry = sources.of(Role::Registry);
+    if sources.is_in_compose || runtime == "kubernetes" {
+        registry.retain(|name, _| !OF_CONTAINERS.contains(&name.as_str()));
+    }
+    let port = registry.get("PORT").filter(|port| port.text != "0");
+    let launcher = Values::from_iter(port.map(|port| ("REGISTRY_PORT".to_owned(), port.clone())));
+
+    let mut nodes = plan::given(sources, Role::Node);
+    // Beside a registry that starts the validators, that unit is some other node, which may keep less history.
+    if runtime == "none" {
+        let mut own = of_unit(sources, Role::Node).unwrap_or_default();
+        own.retain(|name, _| catalogue.mark(name) != Some(Managed::PerNode));
+        nodes.extend(own);
+    }
+
+    let of_unit = of_unit(sources, Role::Gateway);
+    let is_shared = sources.config.as_ref().is_some_and(|file| {
+        runtime == "kubernetes"
+            || file
+                .entries
+                .iter()
+                .any(|entry| entry.table == Some(Role::Gateway))
+    });
+    let is_complete = of_unit.is_some() || is_shared;
+    let mut gateway = of_unit
+        .unwrap_or_else(|| plan::of_gateway(&of_files(sources, None, sources.config.clone())));
+    if !is_complete {
+        // Assume that it was as closed as the rest of the chain.
+        let mut assumed = plan::of_gateway(sources);
+        assumed.retain(|name, _| catalogue.is::<Security>(name));
+        if let Some(token) = nodes.get("RPC_TOKEN_FILE")
+            && !assumed.contains_key("GATEWAY_JWT_SECRET_FILE")
+        {
+            let implied = Value::new(token.text.as_str(), Source::Implied("RPC_TOKEN_FILE"));
+            assumed
+                .entry("GATEWAY_TOKEN_FILE".to_owned())
+                .or_insert(implied);
+        }
+        gateway.extend(assumed);
+    }
+    let saved = SavedSettings::new(catalogue, |role| match role {
+        Role::Registry => registry.clone(),
+        Role::Gateway => gateway.clone(),
+        Role::Node => nodes.clone(),
+        Role::Launcher | Role::Client => launcher.clone(),
+    });
+    SavedSettings {
+        is_complete,
+        ..saved
+    }
+}
+
+/// Returns the settings of a role's systemd unit on the registry's machine, if all its files can be read.
+fn of_unit(registry: &Sources, role: Role) -> Option<Values> {
+    let read = |file: &Path| {
+        file.is_file()
+            .then(|| SettingsFile::read(file).ok())
+            .flatten()
+    };
+    let own = Path::new(registry.variable("AXOLOTL_ENV_FILE")?);
+    let env_file = read(&own.with_file_name(format!("{role}.env")))?;
+    let config = match env_file.get(None, "AXOLOTL_CONFIG") {
+        Some(path) => Some(read(Path::new(&registry.expand(path).0))?),
+        None => None,
+    };
+    Some(plan::of_service(
+        &of_files(registry, Some(env_file), config),
+        role,
+    ))
+}
+
+/// Returns the sources of a process that has these files, and none of the registry's flags and settings.
+fn of_files(
+    registry: &Sources,
+    env_file: Option<SettingsFile>,
+    config: Option<SettingsFile>,
+) -> Sources {
+    // The other variables stay, since paths may use them.
+    let mut sources = registry.clone();
+    for role in Role::SERVICES {
+        for (name, _) in registry.catalogue.of(role) {
+            sources.unset(name);
+        }
+    }
+    sources.env_file = env_file;
+    sources.config = config;
+    sources
+}

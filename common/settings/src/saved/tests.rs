@@ -1,0 +1,176 @@
+use std::{fs, path::PathBuf};
+
+use clap::{Arg, Command, value_parser};
+
+use super::*;
+use crate::{Launcher, Plan, SettingsFile, Sources, plan};
+
+fn command(names: &'static str) -> Command {
+    Command::new("role").args(names.split(' ').map(|name| {
+        let argument = Arg::new(name).env(name);
+        match name.ends_with("_FILE") {
+            true => argument
+                .value_parser(value_parser!(PathBuf))
+                .add(Input::File)
+                .add(Security),
+            false => argument,
+        }
+    }))
+}
+
+fn sources(variables: &[(&str, &str)]) -> Sources {
+    let catalogue = Catalogue::new(&[
+        (
+            Role::Registry,
+            &command("AUTHORITY_KEY_FILE BACKUP_URL BIND_ADDR NODE_ENV RUNTIME"),
+        ),
+        (
+            Role::Gateway,
+            &command("BIND_ADDR GATEWAY_TOKEN_FILE RPC_TOKEN_FILE"),
+        ),
+        (Role::Node, &command("HISTORY_BLOCKS RPC_TOKEN_FILE")),
+    ]);
+    Sources::new(
+        catalogue,
+        variables
+            .iter()
+            .map(|&(name, value)| (name.into(), value.into())),
+    )
+}
+
+fn with_config(mut sources: Sources, text: &str) -> Sources {
+    sources.config = Some(SettingsFile::parse("/chain/a.toml".into(), text.to_owned()).unwrap());
+    sources
+}
+
+fn read(sources: &Sources, data_dir: &Path) -> SavedSettings {
+    SettingsOrigin::of_registry(sources, data_dir)
+        .read()
+        .unwrap()
+}
+
+fn gateway_token(saved: &SavedSettings) -> Option<Vec<u8>> {
+    saved.content(saved.get(Role::Gateway, "GATEWAY_TOKEN_FILE").unwrap())
+}
+
+#[test]
+fn only_a_registry_that_up_started_uses_its_plan() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().join("registry");
+    let given = sources(&[
+        ("GATEWAY_TOKEN_FILE", "token"),
+        ("AUTHORITY_KEY_FILE", "key"),
+    ]);
+    let handed = SavedSettings::new(&given.catalogue, |role| plan::given(&given, role));
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join(PLAN_FILE), handed.to_json()).unwrap();
+    fs::write(data.join("key"), "key").unwrap();
+    let variables = [
+        ("AXOLOTL_HOME", home.path().to_str().unwrap()),
+        ("NODE_ENV", ""),
+        ("NODE_BINARY", "axolotl"),
+    ];
+    let origin = SettingsOrigin::of_registry(&sources(&variables), &data);
+    origin.remove_stale(&data);
+    for token in ["first", "rotated"] {
+        fs::write(data.join("token"), token).unwrap();
+        let saved = origin.read().unwrap();
+        assert!(saved.is_complete());
+        assert_eq!(gateway_token(&saved).unwrap(), token.as_bytes());
+        assert_eq!(saved.files.len(), 1);
+        assert!(!format!("{saved:?}").contains(&hex::encode(token)));
+        assert_eq!(
+            SettingsOrigin::left_in(&data).unwrap().read().unwrap(),
+            saved
+        );
+    }
+    let by_hand = SettingsOrigin::of_registry(&sources(&variables[..1]), &data);
+    assert_eq!(by_hand.read().unwrap(), SavedSettings::default());
+    by_hand.remove_stale(&data);
+    assert!(SettingsOrigin::left_in(&data).is_none());
+}
+
+#[test]
+fn a_pipe_and_a_large_or_absent_file_are_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let [pipe, large, absent] = ["pipe", "large", "absent"].map(|name| directory.path().join(name));
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .unwrap()
+            .success()
+    );
+    File::create(&large)
+        .unwrap()
+        .set_len(MAX_FILE_BYTES + 1)
+        .unwrap();
+    for file in [pipe, large, absent] {
+        let given = sources(&[("RPC_TOKEN_FILE", file.to_str().unwrap())]);
+        assert_eq!(gateway_token(&read(&given, directory.path())), None);
+    }
+}
+
+#[test]
+fn an_unknown_gateway_is_saved_as_closed() {
+    let given = sources(&[
+        ("BIND_ADDR", "0.0.0.0"),
+        ("NODE_ENV", "RPC_TOKEN_FILE=/chain/token,RUST_BACKTRACE=1"),
+    ]);
+    let saved = read(&given, Path::new("data"));
+    assert!(!saved.is_complete());
+    assert!(saved.get(Role::Gateway, "GATEWAY_TOKEN_FILE").is_some());
+    assert!(saved.get(Role::Gateway, "BIND_ADDR").is_none());
+    assert_eq!(
+        saved.get(Role::Registry, "NODE_ENV").unwrap().value,
+        "RUST_BACKTRACE=1"
+    );
+}
+
+#[test]
+fn the_charts_file_is_saved_without_the_pods_listeners() {
+    let given = sources(&[("RUNTIME", "kubernetes"), ("BIND_ADDR", "0.0.0.0")]);
+    let saved = read(
+        &with_config(given, "gateway_token_file = 'token'"),
+        Path::new("data"),
+    );
+    assert!(saved.is_complete());
+    assert_eq!(
+        format!("{:?}", saved.all()),
+        "[[registry] RUNTIME, [gateway] GATEWAY_TOKEN_FILE]"
+    );
+}
+
+#[test]
+fn the_other_units_of_systemd_are_saved() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name: &str| directory.path().join(name);
+    fs::write(file("gateway.env"), "GATEWAY_TOKEN_FILE=token").unwrap();
+    fs::write(file("node.env"), "HISTORY_BLOCKS=5000").unwrap();
+    fs::write(file("token"), "secret").unwrap();
+    let given = sources(&[("AXOLOTL_ENV_FILE", file("registry.env").to_str().unwrap())]);
+    let saved = read(&given, directory.path());
+    assert!(saved.is_complete());
+    assert_eq!(gateway_token(&saved).unwrap(), b"secret");
+    assert!(saved.get(Role::Node, "HISTORY_BLOCKS").is_some());
+}
+
+#[test]
+fn a_backup_directory_is_a_path_and_a_url_is_not() {
+    for (text, as_variable, in_file) in [
+        ("copies", "/caller/copies", "/chain/copies"),
+        ("~/copies", "/u/copies", "/u/copies"),
+        ("s3://b/$p", "s3://b/$p", "s3://b/$p"),
+    ] {
+        let variable = sources(&[("HOME", "/u"), ("BACKUP_URL", text)]);
+        let file = with_config(
+            sources(&[("HOME", "/u")]),
+            &format!("backup_url = '{text}'"),
+        );
+        for (given, expected) in [(variable, as_variable), (file, in_file)] {
+            let mut plan = Plan::new(&given, Launcher::Processes);
+            plan.anchor_directories(Path::new("/caller"));
+            assert_eq!(plan.text(Role::Registry, "BACKUP_URL"), Some(expected));
+        }
+    }
+}
