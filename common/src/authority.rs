@@ -5,8 +5,11 @@
 //! change that the authority's signature alone does not justify, accept a loss of data, and appoint another authority.
 //!
 //! Appointments are numbered by *generation*; the key in the genesis is of generation 0. A record of an appointed
-//! authority carries its appointment, so that its signature can be checked with nothing but the genesis. A node obeys
-//! only the highest generation that it has met, in a directive or in a record of its chain.
+//! authority carries its appointment. A node obeys only the highest generation that it has met, in a directive or in a record of
+//! its chain.
+//!
+//! Owners with a [`Charter`](crate::owners::Charter) appoint too, together with any offline keys. Their appointment holds until the
+//! owner set changes, and for good once a record anchors it.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +21,15 @@ use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
     ids::{ChainRef, Epoch, Hash},
     membership::{RecordKind, SignedRecord, ValidatorSet},
-    owners::deciders,
+    mutant,
+    owners::{Charter, MAX_OWNERS, Ownership, deciders},
+    recovery::{Sets, adopting_set, witnesses},
 };
 
 /// Most offline keys of a chain: more people do not meet to sign one decision.
 pub const MAX_OFFLINE_KEYS: usize = 16;
+/// Most by which owners may raise the generation above the anchored one, so that their successors always have a higher one.
+pub const MAX_GENERATION_STEP: u64 = 1_024;
 
 /// What an [`Approval`] is about.
 #[derive(
@@ -47,10 +54,18 @@ pub enum Decision {
         /// The epoch that lost its quorum.
         epoch: Epoch,
     },
+    /// The owners' form of [`Self::Authority`].
+    Appointment {
+        /// The authority.
+        authority: Authority,
+        /// The owner set that appoints it: see [`Charter::owners_since`].
+        owners_since: Epoch,
+    },
 }
 
 impl Decision {
-    fn sign_bytes(&self, chain: &ChainRef) -> Vec<u8> {
+    /// Returns the bytes that an approver signs.
+    pub fn sign_bytes(&self, chain: &ChainRef) -> Vec<u8> {
         sign_bytes(domain::APPROVAL, &(chain, self))
     }
 }
@@ -152,7 +167,7 @@ impl OfflineKeys {
     }
 }
 
-/// The offline keys' decision that a key is the authority's from now on.
+/// The decision of offline keys or owners that a key is the authority's from now on.
 #[derive(
     Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize, ToSchema,
 )]
@@ -161,7 +176,7 @@ pub struct Appointment {
     pub generation: u64,
     /// The key.
     pub key: PublicKey,
-    /// Approvals of [`Decision::Authority`].
+    /// Approvals by holders of offline keys, and by owners.
     pub approvals: Vec<Approval>,
 }
 
@@ -173,10 +188,26 @@ impl Appointment {
 
     /// Returns whether there are more approvals than there can be holders. Anybody can add some, and each costs a signature check.
     pub fn is_padded(&self) -> bool {
-        self.approvals.len() > MAX_OFFLINE_KEYS
+        self.approvals.len() > MAX_OFFLINE_KEYS + MAX_OWNERS
     }
 
-    /// Returns the decision that the approvals are about.
+    /// Returns the authority that this claims to appoint.
+    pub fn authority(&self) -> Authority {
+        Authority {
+            generation: self.generation,
+            key: self.key,
+        }
+    }
+
+    /// Returns the decision that the owners with this charter approve.
+    pub fn decision_of_owners(&self, charter: &Charter) -> Decision {
+        Decision::Appointment {
+            authority: self.authority(),
+            owners_since: charter.owners_since,
+        }
+    }
+
+    /// Returns the decision that holders of offline keys approve.
     pub fn decision(&self) -> Decision {
         Decision::Authority {
             generation: self.generation,
@@ -185,8 +216,30 @@ impl Appointment {
     }
 }
 
+/// An appointment as its signers pass it on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppointmentFile {
+    /// The appointment.
+    #[serde(flatten)]
+    pub appointment: Appointment,
+    /// Once an owner has signed: all records since the genesis, which show who the owners are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<Vec<SignedRecord>>,
+}
+
 /// The authority that a node obeys, or whose signature a record has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+)]
 pub struct Authority {
     /// Number of its appointment; 0 for the key in the genesis.
     pub generation: u64,
@@ -205,10 +258,11 @@ pub struct Authorities {
 
 impl Authorities {
     /// Returns the authority that an appointment names; without one, that of the genesis. `None` when the chain has
-    /// none, or the offline keys have not approved the appointment.
+    /// none, or the appointment does not hold under these `owners`.
     pub fn appointed(
         &self,
         chain: &ChainRef,
+        owners: Option<&Ownership>,
         appointment: Option<&Appointment>,
     ) -> Option<Authority> {
         let first = self.first?;
@@ -218,20 +272,72 @@ impl Authorities {
                 key: first,
             });
         };
-        let offline = self.offline.as_ref()?;
-        let decision = appointment.decision();
-        let is_valid =
-            appointment.generation > 0 && offline.approve(chain, &decision, &appointment.approvals);
-        is_valid.then_some(Authority {
-            generation: appointment.generation,
-            key: appointment.key,
-        })
+        let (authority, approvals) = (appointment.authority(), &appointment.approvals);
+        let offline = || self.approve(chain, &appointment.decision(), approvals);
+        let is_valid = match owners.and_then(|owners| Some((owners, owners.charter.as_ref()?))) {
+            None => authority.generation > 0 && offline() == Some(true),
+            Some((_, charter)) if charter.anchored == Some(authority) => true,
+            Some((owners, charter)) => {
+                let step = authority.generation.saturating_sub(charter.generation());
+                let decision = appointment.decision_of_owners(charter);
+                (1..=MAX_GENERATION_STEP).contains(&step)
+                    && offline() != Some(false)
+                    && (owners.check_approvals(chain, &decision, approvals).is_ok()
+                        || mutant!(AnybodyAppoints))
+            }
+        };
+        is_valid.then_some(authority)
     }
 
-    /// Returns the authority that signed a record; `None` when no authority of this chain did.
-    pub fn signer(&self, chain: &ChainRef, signed: &SignedRecord) -> Option<Authority> {
-        self.appointed(chain, signed.appointment.as_deref())
+    /// Returns the authority that signed a record; `None` when no authority of this chain did. `owners` are those of the epoch that
+    /// the record succeeds.
+    pub fn signer(
+        &self,
+        chain: &ChainRef,
+        owners: Option<&Ownership>,
+        signed: &SignedRecord,
+    ) -> Option<Authority> {
+        let appointment = signed.appointment.as_deref();
+        let is_draft = matches!(
+            signed.record.kind,
+            RecordKind::Recovery | RecordKind::Forced
+        );
+        let anchors_signer =
+            |charter: &Charter| charter.anchored == appointment.map(Appointment::authority);
+        self.appointed(chain, owners, appointment)
+            .filter(|_| is_draft || signed.record.charter().is_none_or(anchors_signer))
             .filter(|authority| signed.verify(chain, &authority.key))
+    }
+
+    /// As [`Self::signer`], with the owners taken from `sets`. If the record adopts a block that changes the owners, those on
+    /// either side of that block count: the survivors may know only one of the two.
+    pub fn signer_among(
+        &self,
+        chain: &ChainRef,
+        sets: &Sets,
+        signed: &SignedRecord,
+    ) -> Option<Authority> {
+        let record = &signed.record;
+        let succeeded = sets
+            .values()
+            .rfind(|set| set.record_hash() == record.succeeds);
+        let known = succeeded.or(sets.values().next_back())?;
+        self.signer(chain, known.ownership(), signed).or_else(|| {
+            let before = adopting_set(chain, sets, record)?;
+            self.signer(chain, before.ownership(), signed).or_else(|| {
+                // Anybody can name owners in a record. A validator that acknowledges it has compared them with the block's.
+                let witnesses = witnesses(chain, signed, before);
+                let is_vouched_for = match record.kind {
+                    RecordKind::Forced => witnesses > 0 && self.consent_to(chain, signed, before),
+                    _ => witnesses > before.rule().byzantine_faults(before.len()),
+                };
+                let after = record
+                    .ownership
+                    .as_deref()
+                    .filter(|owned| is_vouched_for && owned.owners.len() <= MAX_OWNERS)?;
+                self.signer(chain, Some(after), signed)
+            })
+        })
     }
 
     /// Returns whether the authority may stop a node. Under offline keys it may not stop a validator: a thief would silence it to
@@ -373,7 +479,7 @@ mod tests {
             appointment
         };
         let generation = |appointment: Option<&Appointment>| {
-            let authority = authorities.appointed(&CHAIN, appointment);
+            let authority = authorities.appointed(&CHAIN, None, appointment);
             authority.map(|authority| authority.generation)
         };
         assert_eq!(generation(None), Some(0));
@@ -392,6 +498,9 @@ mod tests {
             offline: None,
             ..authorities.clone()
         };
-        assert_eq!(without.appointed(&CHAIN, Some(&appoint(1, &[1, 2]))), None);
+        assert_eq!(
+            without.appointed(&CHAIN, None, Some(&appoint(1, &[1, 2]))),
+            None
+        );
     }
 }

@@ -30,11 +30,11 @@ impl Fork {
     /// The newest fork that this program knows.
     pub const NEWEST: Self = Self::OSAKA;
 
-    /// Returns the newest fork that a genesis document names, whatever its time.
+    /// Returns the newest fork that a genesis document names, whatever its time. Release 0.1 ignored fork fields.
     pub fn of_genesis(document: &GenesisDocument) -> Self {
         let osaka = document.value().pointer("/config/osakaTime");
         match osaka {
-            Some(time) if !time.is_null() => Self::OSAKA,
+            Some(time) if !time.is_null() && !document.is_legacy() => Self::OSAKA,
             _ => Self::PRAGUE,
         }
     }

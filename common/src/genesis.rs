@@ -14,6 +14,7 @@ use serde_json::Value;
 
 pub use template::{DEFAULT_BATCH_TIMEOUT_MS, Difference, GenesisTemplate, MAX_TEMPLATE_BYTES};
 
+use crate::fault_model::FaultModel;
 use crate::{
     authority::{Authorities, OfflineKeys, OfflineKeysFault},
     crypto::PublicKey,
@@ -23,7 +24,7 @@ use crate::{
         default_gas_limit,
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
-    owners::{Founder, OwnerFault, Ownership},
+    owners::{Charter, Founder, OwnerFault, Ownership},
     params::{AccountAddress, Wei},
     quorum::QuorumRule,
 };
@@ -253,6 +254,9 @@ pub struct AxolotlGenesis {
     /// Owners of the validators' seats. Releases that know no owners refuse a genesis with this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owners: Vec<Founder>,
+    /// The fault model that validators enforce. With it the owners have a [`Charter`], which earlier releases refuse.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault_model: Option<FaultModel>,
     /// Time for which a change of the validators must be known before they vote for it, milliseconds, unless it only
     /// replaces silent ones. Without offline keys there is none: nobody could stop the change meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -380,7 +384,9 @@ impl GenesisDocument {
     /// # Errors
     /// When the chain id or the `axolotl` object is missing or wrong.
     pub fn from_value(value: Value) -> Result<Self, GenesisError> {
-        check_numbers(&value)?;
+        if !is_legacy(&value["axolotl"]) {
+            check_numbers(&value)?;
+        }
         let hash = Hash::sha256(value.to_string().as_bytes());
         Self::without_alloc(value, hash)
     }
@@ -432,6 +438,11 @@ impl GenesisDocument {
         self.value.get("alloc").is_some()
     }
 
+    /// Returns whether release 0.1 may have started a chain from the document: see [`is_legacy`].
+    pub fn is_legacy(&self) -> bool {
+        is_legacy(&self.value["axolotl"])
+    }
+
     /// Returns the `axolotl` object.
     pub fn axolotl(&self) -> &AxolotlGenesis {
         &self.axolotl
@@ -455,6 +466,39 @@ impl GenesisDocument {
             ..EpochRecord::genesis(&self.chain, self.axolotl.validators.clone())
         }
     }
+}
+
+/// Returns whether an `axolotl` object has only the fields of release 0.1, which refused all others. Every genesis that a later
+/// release generates has more. A chain that exists with such a genesis is exempt from the checks that 0.1 lacked.
+pub fn is_legacy(axolotl: &Value) -> bool {
+    const FIELDS: [&str; 8] = [
+        "validators",
+        "quorum",
+        "authorityKey",
+        "offlineKey",
+        "timing",
+        "leaderTermBlocks",
+        "maxBlockBytes",
+        "baseFeeFloor",
+    ];
+    const TIMING: [&str; 8] = [
+        "emptyBlockIntervalMs",
+        "proposeMs",
+        "prevoteMs",
+        "precommitMs",
+        "roundDeltaMs",
+        "maxTimeoutMs",
+        "rebroadcastMs",
+        "sealVetoMs",
+    ];
+    let has_only = |object: &Value, known: &[&str]| {
+        let fields = object.as_object();
+        fields.is_some_and(|fields| fields.keys().all(|name| known.contains(&name.as_str())))
+    };
+    has_only(axolotl, &FIELDS)
+        && axolotl
+            .get("timing")
+            .is_none_or(|timing| has_only(timing, &TIMING))
 }
 
 /// Largest chain id: what a JavaScript wallet can represent.
@@ -485,7 +529,14 @@ impl AxolotlGenesis {
     fn ownership(&self) -> Result<Option<Ownership>, OwnerFault> {
         let is_owned = !self.owners.is_empty();
         let ownership = is_owned.then(|| Founder::ownership(&self.owners, &self.validators));
-        ownership.transpose()
+        let charter = self.fault_model.map(Charter::from);
+        let ownership = ownership
+            .transpose()?
+            .map(|owned| Ownership { charter, ..owned });
+        ownership
+            .iter()
+            .try_for_each(|owned| owned.check_quorum(self.quorum))?;
+        Ok(ownership)
     }
 
     /// Returns the time for which a change of the validators must be known before they vote for it.
@@ -562,6 +613,9 @@ impl AxolotlGenesis {
         }
         if let Err(why) = self.ownership() {
             return fault("axolotl.owners", FieldFault::Owners(why));
+        }
+        if self.fault_model.is_some() && self.owners.is_empty() {
+            return fault("axolotl.owners", FieldFault::Missing);
         }
         let needs_authority = self.offline_keys.is_some() || !self.owners.is_empty();
         if needs_authority && self.authority_key.is_none() {

@@ -51,8 +51,8 @@ pub fn decode_promises(bytes: &[u8]) -> io::Result<Promises> {
         let (met, promised) = BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
         Ok(Promises {
             met,
-            generation: 0,
             promised,
+            ..Promises::default()
         })
     })
 }

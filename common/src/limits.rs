@@ -8,7 +8,8 @@
 //!   gas limit is a warning: the chain still works, but slower.
 //! - **Space.** A final block is one record of the block log: block, epoch record, proof, receipts and senders. The
 //!   largest record that a chain's limits permit must fit into [`MAX_BLOCK_RECORD_BYTES`] ([`BlockLimits::check`]). A
-//!   chain that violates this is refused: a block that does not fit would end every node, and again at each start.
+//!   new chain that violates this is refused: a block that does not fit would end every node, and again at each start.
+//!   On a chain of release 0.1, validators avoid such a block instead ([`BlockLimits::receipts_room`]).
 
 use std::ops::RangeInclusive;
 
@@ -23,7 +24,7 @@ pub const MIN_TRANSACTION_GAS: u64 = 21_000;
 /// operation under the rules of Osaka: 17 Mgas/s, the rate of P-256 signature checks (EIP-7951).
 ///
 /// The machine has two shared cores of a cloud server. Everything else runs at 29 Mgas/s or more; the table is in
-/// docs/benchmarks.md. A slower row of it changes this number, and nothing else.
+/// decision 10. A slower row of it changes this number, and nothing else.
 pub const SLOWEST_GAS_PER_MS: u64 = 17_000;
 /// Part of a round that is spent on exchanging messages and not on execution, milliseconds: a proposal of 2 MiB to
 /// all others at 100 Mbit/s (170 ms each, three of them), and a network delay.
@@ -263,6 +264,16 @@ impl BlockLimits {
 
     fn fits(&self) -> bool {
         self.largest_record().total() <= MAX_BLOCK_RECORD_BYTES as u64
+    }
+
+    /// Returns the bytes that a record has left for receipts, logs and senders; `None` where no block can need more.
+    pub fn receipts_room(&self) -> Option<u64> {
+        let rest = LargestRecord {
+            logs: 0,
+            receipts: 0,
+            ..self.largest_record()
+        };
+        (!self.fits()).then(|| (MAX_BLOCK_RECORD_BYTES as u64).saturating_sub(rest.total()))
     }
 
     /// Checks that each block which these limits permit can be stored.

@@ -1,6 +1,7 @@
 //! Epochs: numbered validator sets in records signed by the authority.
 
 mod check;
+mod lineage;
 mod moved_seats;
 
 use std::io;
@@ -13,14 +14,17 @@ pub use self::{
         MAX_EPOCH_STEP, MembersFault, PlannedFault, check_members, check_planned, check_proposed,
         leaves_room,
     },
+    lineage::{BrokenLineage, changes_owners, follow_owners, follow_records},
     moved_seats::MovedSeats,
 };
 use crate::{
     authority::{Appointment, Approval, MAX_OFFLINE_KEYS},
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
+    fault_model::FaultModel,
     forks::ForkChange,
     ids::{ChainRef, Epoch, Hash, Height, NodeId, VolumeId},
-    owners::{MAX_OWNERS, OwnedSeat, Ownership, Tenure, read_owned, write_owned},
+    mutant,
+    owners::{Charter, MAX_OWNERS, OwnedSeat, Ownership, Tenure, read_owned, write_owned},
     params::ParamsChange,
     quorum::QuorumRule,
     recovery::{Acknowledgement, Handover},
@@ -58,7 +62,7 @@ pub struct Member {
 }
 
 /// How a record takes force.
-// Discriminant 7 is taken: it precedes the kind of a record with owners (`owners::encoding`).
+// Discriminants 7 and 8 are taken: they precede the kind of a record with owners (`owners::encoding`).
 #[derive(
     Clone,
     Debug,
@@ -199,6 +203,11 @@ impl EpochRecord {
         Hash::sha256(&self.sign_bytes(chain))
     }
 
+    /// Returns the owners' charter, if the record has one.
+    pub fn charter(&self) -> Option<&Charter> {
+        self.ownership.as_ref()?.charter.as_ref()
+    }
+
     /// Returns the length of the borsh encoding, bytes; see [`MAX_RECORD_BYTES`].
     pub fn size(&self) -> usize {
         borsh::object_length(self).unwrap_or(usize::MAX)
@@ -269,6 +278,14 @@ impl SignedRecord {
         authority.verify(&self.record.sign_bytes(chain), &self.signature)
     }
 
+    /// Returns whether other owners than those of `set` may have appointed the signer. A peer that relays such a record is at no
+    /// fault if its signature fails here.
+    pub fn may_have_other_owners(&self, set: &ValidatorSet) -> bool {
+        self.appointment.is_some()
+            && self.record.ownership.is_some()
+            && self.record.succeeds != set.record_hash()
+    }
+
     /// Returns whether the parts that the authority's signature does not cover hold more signatures than there can be signers.
     ///
     /// Anybody can pad a genuine record with ten thousand of them, so ask this before verifying one from a peer. It is no rule of
@@ -276,7 +293,9 @@ impl SignedRecord {
     pub fn is_padded(&self) -> bool {
         let (approving, acknowledging) = match self.record.kind.stands_alone() {
             // The new set is as large as the old one.
-            true => (0, 2 * self.record.members.len()),
+            true if self.record.charter().is_none() => (0, 2 * self.record.members.len()),
+            // The validators of an adopted block may have to acknowledge too.
+            true => (0, 2 * self.record.members.len() + MAX_MEMBERS),
             false => (2 * MAX_MEMBERS, 0),
         };
         let owners = self.record.ownership.as_ref().map_or(0, |_| MAX_OWNERS);
@@ -373,6 +392,11 @@ impl ValidatorSet {
         self.rule.quorum(self.members.len())
     }
 
+    /// Returns the fewest validators without which there is no quorum.
+    pub fn blocking(&self) -> usize {
+        self.len() - self.quorum() + 1
+    }
+
     /// Returns the position of a validator in the list.
     pub fn position(&self, key: &PublicKey) -> Option<usize> {
         self.members
@@ -393,6 +417,19 @@ impl ValidatorSet {
     /// Returns the owners of the seats; `None` on a chain without owners.
     pub fn ownership(&self) -> Option<&Ownership> {
         self.ownership.as_deref()
+    }
+
+    /// Returns the owners' charter, if they have one.
+    pub fn charter(&self) -> Option<&Charter> {
+        self.ownership()?.charter.as_ref()
+    }
+
+    /// Returns the fault model that validators enforce in a recovery of this epoch.
+    pub fn fault_model(&self) -> FaultModel {
+        let chosen = self.ownership().and_then(Ownership::fault_model);
+        chosen
+            .filter(|_| !mutant!(FaultModelIgnored))
+            .unwrap_or_default()
     }
 
     /// Returns the seat of a validator; `None` on a chain without owners.

@@ -79,4 +79,10 @@ crate::mutants! {
     RevocationIgnored,
     /// A record may leave a revocation out.
     RevocationDropped,
+    /// An appointment holds without the approval of the current owners.
+    AnybodyAppoints,
+    /// A node stays bound to the appointee of former owners.
+    AppointmentNeverLapses,
+    /// A recovery is judged by `crash`, whatever the owners chose.
+    FaultModelIgnored,
 }

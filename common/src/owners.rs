@@ -4,6 +4,7 @@
 //! knows the owners without any state. [`check_succession`] and [`check_consent`] depend on nothing but a record and its
 //! predecessor. They are rules of validity, which neither the authority's signature nor time overrides.
 
+mod charter;
 mod encoding;
 mod founders;
 mod signatures;
@@ -19,15 +20,18 @@ use utoipa::ToSchema;
 
 pub(crate) use self::encoding::{read_owned, write_owned};
 pub use self::{
+    charter::{Charter, MAX_BARRED, complete_charter},
     founders::{Founder, FounderSyntax},
     signatures::{Endorsement, Revocation},
     succession::{OwnerFault, check_consent, check_succession, deciders},
 };
+use crate::fault_model::FaultModel;
 use crate::{
     authority::{Approval, Decision},
     crypto::{PublicKey, Signature},
     ids::{ChainRef, Hash, NodeId, VolumeId},
     membership::Member,
+    quorum::QuorumRule,
 };
 
 /// Most owners of a chain. With [`MAX_REVOKED`] it keeps their part of a record at about a quarter of its limit.
@@ -162,6 +166,11 @@ pub struct Ownership {
     pub owners: Vec<Owner>,
     /// One seat for each member, in list order.
     pub seats: Vec<OwnedSeat>,
+    /// The rules that the owners have opted in to, if they have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    // `encoding` writes it, so that records without it keep their bytes.
+    #[borsh(skip)]
+    pub charter: Option<Charter>,
 }
 
 impl Ownership {
@@ -195,6 +204,35 @@ impl Ownership {
     /// Returns the number of revoked nodes.
     pub fn revocations(&self) -> usize {
         self.owners.iter().map(|owner| owner.revoked.len()).sum()
+    }
+
+    /// Returns the node keys that the charter bars.
+    pub fn barred(&self) -> impl Iterator<Item = &PublicKey> {
+        self.charter.iter().flat_map(|charter| &charter.barred)
+    }
+
+    /// Returns whether a node that last belonged to `holder` is barred. An owner can revoke any key, so only the holder's word counts.
+    pub fn bars(&self, node: &PublicKey, holder: Option<&OwnerName>) -> bool {
+        self.barred().any(|key| key == node)
+            || holder
+                .and_then(|name| self.owner(name))
+                .is_some_and(|owner| owner.has_revoked(node))
+    }
+
+    /// Checks that the quorum rule can keep the promise of the fault model.
+    ///
+    /// # Errors
+    /// When it cannot.
+    pub fn check_quorum(&self, rule: QuorumRule) -> Result<(), OwnerFault> {
+        match (self.fault_model(), rule) {
+            (Some(FaultModel::Byzantine), QuorumRule::Majority) => Err(OwnerFault::MajorityQuorum),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the fault model that the owners have chosen.
+    pub fn fault_model(&self) -> Option<FaultModel> {
+        Some(self.charter.as_ref()?.fault_model)
     }
 
     /// Returns the ownership of a next epoch with the same members.

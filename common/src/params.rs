@@ -3,6 +3,7 @@
 //! The genesis gives their first values. A planned record with a [`ParamsChange`] names new ones, and a block carries it like
 //! any other record. The [`ParamsSchedule`] follows from the blocks alone, as that of the [forks](crate::forks) does.
 
+mod administrators;
 mod check;
 mod encoding;
 mod schedule;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use self::{
+    administrators::{Administrators, MAX_ADMINISTRATORS},
     check::{FixedParams, ParamsFault, ParamsWarning},
     schedule::{ParamsChange, ParamsRequest, ParamsSchedule, ScheduledParams},
     values::{AccountAddress, FeeMultiple, NoFeeMultiple, Wei},
@@ -27,7 +29,7 @@ use crate::{
 };
 
 /// Version of the parameter records that this release follows. Releases without them announce 0.
-pub const PARAMS_VERSION: u32 = 2;
+pub const PARAMS_VERSION: u32 = 3;
 
 /// The parameters that one block follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -124,7 +126,7 @@ impl ChainParams {
                 .fee_recipient
                 .map_or(self.fee_recipient, AccountAddress::non_zero),
             block_reward: new.block_reward.unwrap_or(self.block_reward),
-            permissions: self.permissions || new.permissions_administrator.is_some(),
+            permissions: self.permissions || new.roles().is_some(),
         }
     }
 
@@ -168,7 +170,7 @@ impl ChainParams {
             empty_block_interval_ms: Some(self.empty_block_interval_ms),
             fee_recipient: Some(self.fee_recipient.unwrap_or(AccountAddress::ZERO)),
             block_reward: Some(self.block_reward),
-            permissions_administrator: None,
+            ..ParamsUpdate::default()
         };
         let permissions = if self.permissions { "on" } else { "off" };
         let mut entries = all.entries();
@@ -226,7 +228,6 @@ pub enum Param {
 /// New values for some parameters; the others keep theirs.
 #[derive(
     Clone,
-    Copy,
     Debug,
     Default,
     PartialEq,
@@ -274,18 +275,33 @@ pub struct ParamsUpdate {
     /// Switches permissions on, with this account as their administrator.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub permissions_administrator: Option<AccountAddress>,
+    /// Switches permissions on with these administrators, or replaces administrators, which needs owners or offline keys. It takes
+    /// precedence over `permissions_administrator`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[borsh(skip)]
+    pub administrators: Option<Administrators>,
 }
 
 impl ParamsUpdate {
     /// Returns whether the update decides who gets ether or who may transact. Where a chain has offline keys, only their
     /// approval justifies that.
     pub fn needs_approval(&self) -> bool {
-        self.fee_recipient.is_some()
-            || self.block_reward.is_some()
-            || self.permissions_administrator.is_some()
+        self.fee_recipient.is_some() || self.block_reward.is_some() || self.roles().is_some()
     }
 
-    fn entries(&self) -> Vec<(Param, String)> {
+    /// Returns the roles that the update changes, in either form.
+    pub fn roles(&self) -> Option<Administrators> {
+        let first = |account| Administrators {
+            grant: vec![account],
+            revoke: Vec::new(),
+        };
+        self.administrators
+            .clone()
+            .or(self.permissions_administrator.map(first))
+    }
+
+    /// Returns the name and value of each parameter that is set, as the command line writes them.
+    pub fn entries(&self) -> Vec<(Param, String)> {
         let number = |value: Option<u64>, unit| value.map(|value| format!("{value}{unit}"));
         let address = |address: AccountAddress| match address.non_zero() {
             Some(address) => address.to_string(),
@@ -318,7 +334,7 @@ impl ParamsUpdate {
             (Param::BlockReward, reward),
             (
                 Param::Permissions,
-                self.permissions_administrator.map(address),
+                self.roles().map(|roles| roles.to_string()),
             ),
         ];
         let named = all.into_iter();

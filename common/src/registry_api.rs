@@ -9,30 +9,37 @@ use utoipa::ToSchema;
 
 pub use self::{
     backups::{
-        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
+        ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH, BackupFailure,
+        BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
         DEFAULT_CPU_PERCENT, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
         SnapshotTicket,
     },
     catch_up::CatchUp,
-    changes::{ChangeReport, SeatReport},
+    changes::{ChangeReport, Review, SeatReport},
     commits::CommitReport,
     data::KeptDataStatus,
     directives::{
-        ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_LISTED_PEERS, MAX_PEER_ADDRESS_BYTES,
-        MAX_PEER_ADDRESSES, MAX_PEERS_DIRECTIVE_BYTES, PeerEntry, RecoveryAnswer, SealPreview,
-        SignedDirective, StagedDraft, StopReason, control_path,
+        ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_LISTED_PEERS, MAX_OWNER_CHANGES_BYTES,
+        MAX_PEER_ADDRESS_BYTES, MAX_PEER_ADDRESSES, MAX_PEERS_DIRECTIVE_BYTES, PeerEntry,
+        RecoveryAnswer, SealPreview, SignedDirective, StagedDraft, StopReason, control_path,
     },
     failure::ConsensusFailure,
     history::{DataBudget, HistoryReport, StateReport},
     incidents::{
         ClientImpact, Incident, IncidentStage, IncidentStep, IncidentsResponse, Resolution,
     },
+    maintenance::{
+        BeginMaintenance, EndMaintenance, MAINTENANCE_EXPIRED, MAX_MAINTENANCE_S, MaintenancePhase,
+        MaintenanceStatus,
+    },
+    node_list::{NodeList, NodeRoute},
     notice::{Coded, Notice},
     observers::ObserverStatus,
     operator::{PlanResponse, ScaleRequest},
     owners::{EndorsementRequest, OwnerChange, OwnerStatus},
     params::{ParamsStatus, PendingParams},
     problem::{Problem, RefusalProof, refusal_sign_bytes},
+    proposals::{NO_LIVE_QUORUM, PastChange, ProposalReport, ProposalState, ProposalStatus},
     readiness::{AWAITING_HEARTBEATS, NodeLoss, Readiness, STORE_DEGRADED, ZONE_AT_RISK},
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
@@ -48,6 +55,7 @@ pub use self::{
     },
     zones::{ZoneLoss, ZoneStatus, ZonesStatus},
 };
+use crate::fault_model::FaultModel;
 use crate::{
     crypto::PublicKey,
     evidence::Evidence,
@@ -69,12 +77,15 @@ mod directives;
 mod failure;
 mod history;
 mod incidents;
+mod maintenance;
+mod node_list;
 mod notice;
 mod observers;
 mod operator;
 mod owners;
 mod params;
 pub mod problem;
+mod proposals;
 mod readiness;
 mod recovery;
 mod resources;
@@ -310,6 +321,9 @@ pub struct Heartbeat {
     /// Parameters in the state of the node's head, unless they are those of the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsSchedule>>,
+    /// The proposal that waits for a block.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proposal: Option<Box<ProposalReport>>,
     /// Base fee of the head, wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_fee: Option<u64>,
@@ -475,6 +489,12 @@ pub struct StatusResponse {
     /// Parameters of the chain, and changes to them that are under way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub params: Option<Box<ParamsStatus>>,
+    /// The last proposals about owners, parameters and forks, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proposals: Vec<ProposalStatus>,
+    /// The fault model that validators enforce; absent unless the owners have a charter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault_model: Option<FaultModel>,
     /// Highest height reported.
     pub height: Height,
     /// Label of the leader.
@@ -516,18 +536,30 @@ pub struct StatusResponse {
     /// The last upgrade, under way or over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeStatus>,
+    /// The maintenance of a zone, until it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<MaintenanceStatus>,
     /// The registry's replicas that are alive; absent unless its store is in etcd.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaStatus>,
     /// The newest verified backup that `axolotl backup` reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+    /// The continuous backup; absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveStatus>,
     /// Nodes by label.
     #[schema(value_type = BTreeMap<String, NodeStatus>)]
     pub nodes: BTreeMap<NodeId, NodeStatus>,
 }
 
 impl StatusResponse {
+    /// Whether the maintenance of its zone excuses a node's absence.
+    pub fn is_under_maintenance(&self, node: &NodeId) -> bool {
+        let maintenance = self.maintenance.as_ref();
+        maintenance.is_some_and(|maintenance| maintenance.nodes.contains(node))
+    }
+
     /// Whether the registry has just started, and does not know yet whether a quorum votes.
     pub fn awaits_heartbeats(&self) -> bool {
         let recovery = self.recovery.as_ref();

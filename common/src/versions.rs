@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{forks::Fork, params::PARAMS_VERSION};
+use crate::{forks::Fork, owners::Ownership, params::PARAMS_VERSION};
 
 /// Oldest and newest version of the protocol between nodes that this program speaks.
 const PROTOCOL: (u32, u32) = (1, 1);
@@ -28,6 +28,9 @@ pub struct Versions {
     /// Whether the program can follow a chain whose seats have owners.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub owners: bool,
+    /// Whether the program can follow a chain whose owners have a charter, and refuses barred peers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub charter: bool,
     /// Version of the parameter records that the program can follow; 0 for none.
     #[serde(default)]
     pub params: u32,
@@ -42,8 +45,14 @@ impl Versions {
             data_format,
             fork: Fork::NEWEST,
             owners: true,
+            charter: true,
             params: PARAMS_VERSION,
         }
+    }
+
+    /// Whether the program can follow a chain with these owners.
+    pub fn follows(&self, ownership: &Ownership) -> bool {
+        self.owners && (self.charter || ownership.charter.is_none())
     }
 
     /// Whether two programs have a version of the protocol in common.
@@ -61,6 +70,7 @@ impl Default for Versions {
             data_format: 1,
             fork: Fork::PRAGUE,
             owners: false,
+            charter: false,
             params: 0,
         }
     }

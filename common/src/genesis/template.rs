@@ -28,7 +28,7 @@ use crate::{
 /// answer to its registration, and a registry of 256 MB holds several such answers at once. A larger one stays in a file.
 pub const MAX_TEMPLATE_BYTES: usize = 2 << 20;
 /// `axolotl.timing.batchTimeoutMs` where a template has neither that nor `minBlockIntervalMs`: at light load a chain stores at
-/// most four blocks a second.
+/// most four blocks a second in the long run.
 pub const DEFAULT_BATCH_TIMEOUT_MS: u64 = 250;
 /// Fields of the `axolotl` object that the registry adds.
 const ADDED: [(&str, &str); 2] = [

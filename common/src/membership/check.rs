@@ -194,6 +194,6 @@ pub fn check_proposed(
     if authorities.first.is_none() {
         return Err(PlannedFault::FixedMembership);
     }
-    let signer = authorities.signer(chain, signed);
+    let signer = authorities.signer(chain, validators.ownership(), signed);
     signer.map(drop).ok_or(PlannedFault::Signature)
 }

@@ -11,6 +11,8 @@ use super::Ownership;
 
 /// Reserved in [`RecordKind`](crate::membership::RecordKind) and [`QuorumRule`](crate::QuorumRule).
 const OWNED: u8 = 7;
+/// The same for an ownership that its charter follows.
+const CHARTERED: u8 = 8;
 
 /// Writes an enum, preceded by the ownership if there is one.
 pub(crate) fn write_owned(
@@ -19,7 +21,10 @@ pub(crate) fn write_owned(
     writer: &mut impl Write,
 ) -> io::Result<()> {
     if let Some(ownership) = ownership {
-        (OWNED, ownership).serialize(writer)?;
+        match &ownership.charter {
+            None => (OWNED, ownership).serialize(writer)?,
+            Some(charter) => (CHARTERED, ownership, charter).serialize(writer)?,
+        }
     }
     variant.serialize(writer)
 }
@@ -33,6 +38,16 @@ pub(crate) fn read_owned<T: BorshDeserialize>(
             Some(Ownership::deserialize_reader(reader)?),
             T::deserialize_reader(reader)?,
         )),
+        CHARTERED => {
+            let (ownership, charter, variant) = BorshDeserialize::deserialize_reader(reader)?;
+            Ok((
+                Some(Ownership {
+                    charter: Some(charter),
+                    ..ownership
+                }),
+                variant,
+            ))
+        }
         tag => Ok((None, T::deserialize_reader(&mut [tag].chain(reader))?)),
     }
 }

@@ -41,6 +41,7 @@ impl Founder {
                 .iter()
                 .map(seat)
                 .collect::<Result<_, OwnerFault>>()?,
+            charter: None,
         };
         ownership.check(members)?;
         let lists_more =

@@ -25,7 +25,8 @@ pub struct Endorsement {
 }
 
 impl Endorsement {
-    fn signed_bytes(chain: &ChainRef, node: &PublicKey, volume: &VolumeId) -> Vec<u8> {
+    /// Returns the bytes that the owner signs.
+    pub fn signed_bytes(chain: &ChainRef, node: &PublicKey, volume: &VolumeId) -> Vec<u8> {
         sign_bytes(domain::ENDORSEMENT, &(chain, node, volume))
     }
 
@@ -70,7 +71,8 @@ pub struct Revocation {
 }
 
 impl Revocation {
-    fn signed_bytes(chain: &ChainRef, node: &PublicKey) -> Vec<u8> {
+    /// Returns the bytes that the owner signs.
+    pub fn signed_bytes(chain: &ChainRef, node: &PublicKey) -> Vec<u8> {
         sign_bytes(domain::REVOCATION, &(chain, node))
     }
 

@@ -2,9 +2,9 @@
 //!
 //! | Record | May change the shares | Needs a supermajority |
 //! |---|---|---|
-//! | planned | yes | if it changes the shares or vacates a seat |
+//! | planned | yes | if it changes the shares, the fault model or the bars, or vacates a seat |
 //! | planned, the first with owners | | of the new owners, besides the rules of a chain without owners |
-//! | fork, parameters | no | unless it only withdraws a parameter record that waits |
+//! | fork, parameters | no | unless it only withdraws a proposal |
 //! | recovery | no | never |
 //! | forced | no | for the data loss ([`Authorities::consent_to`](crate::Authorities::consent_to)) |
 //! | restart | yes | always |
@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::{
     Endorsement, MAX_OWNERS, MAX_REVOKED, OwnedSeat, OwnerName, Ownership, Revocation, Tenure,
+    charter::{check_charter, terms},
     placeholder,
 };
 use crate::{
@@ -87,6 +88,16 @@ pub enum OwnerFault {
         /// The owner.
         owner: OwnerName,
     },
+    /// The charter does not follow from that of the preceding epoch.
+    #[error(
+        "the charter is missing, seats a barred node, or changes what this kind of record may not"
+    )]
+    Charter,
+    /// A majority quorum tolerates no liar, whatever the recovery demands.
+    #[error(
+        "the byzantine fault model needs the byzantine quorum rule, and this chain's is majority; use the crash model"
+    )]
+    MajorityQuorum,
     /// Too few owners approve.
     #[error("the owners of {needed} seats must approve, and those of {have} have")]
     NotApproved {
@@ -122,6 +133,8 @@ pub fn check_succession(
         return Err(OwnerFault::Shares);
     }
     check_revocations(chain, old.ownership(), new)?;
+    check_charter(old.ownership(), new, record)?;
+    new.check_quorum(old.rule())?;
     let mut occupied = 0;
     for (position, (member, seat)) in record.members.iter().zip(&new.seats).enumerate() {
         let node = member.node_id.clone();
@@ -217,7 +230,9 @@ pub fn deciders<'a>(old: &'a ValidatorSet, record: &'a EpochRecord) -> Option<&'
         RecordKind::Recovery | RecordKind::Forced => false,
         // A withdrawal changes nothing, and owners who reject a proposal will not meet to approve its end.
         RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw) => {
-            owners.shares() != new.shares() || record.members.iter().zip(&new.seats).any(vacates)
+            owners.shares() != new.shares()
+                || terms(owners) != terms(new)
+                || record.members.iter().zip(&new.seats).any(vacates)
         }
         _ => true,
     };

@@ -1,3 +1,5 @@
+mod charter;
+
 use super::*;
 use crate::{
     Authorities, ChainId, Epoch, EpochRecord, ForkChange, Height, KeyPair, QuorumRule,

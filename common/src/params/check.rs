@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use serde::Serialize;
 
-use super::{AccountAddress, ChainParams, Param, ParamsUpdate};
+use super::{ChainParams, MAX_ADMINISTRATORS, Param, ParamsUpdate};
 use crate::{
     genesis::{GenesisDocument, Timing},
     ids::Height,
@@ -18,6 +18,11 @@ use crate::{
 
 /// Gas limits that a record may set: a block holds at least a transfer, and geth reads no more.
 const GAS_LIMITS: RangeInclusive<u64> = MIN_TRANSACTION_GAS..=i64::MAX as u64;
+const ETHER: u128 = 1_000_000_000_000_000_000;
+/// A transfer that costs this much gets a warning: about 5,000 times the default.
+const COSTLY_TRANSFER: u128 = ETHER / 10;
+/// A gas limit below this gets a warning: hardly any contract can be deployed.
+const LITTLE_GAS: u64 = 500_000;
 
 /// Why a block cannot change the parameters of its chain like this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
@@ -65,9 +70,22 @@ pub enum ParamsFault {
         /// The interval of empty blocks.
         empty_ms: u64,
     },
-    /// A record cannot name another administrator.
-    #[error("permissions are on already; an administrator changes roles in the contract")]
+    /// The authority alone cannot name another administrator.
+    #[error(
+        "permissions are on already; an administrator changes roles in the contract, and only owners or offline keys can replace one"
+    )]
     PermissionsOn,
+    /// The administrators have not agreed that a record may replace them.
+    #[error(
+        "a current administrator must first opt in to replacements, by making the permissions contract an administrator (docs/permissions.md)"
+    )]
+    NotOptedIn,
+    /// An account is named twice, or too many are.
+    #[error("permissions take at most {MAX_ADMINISTRATORS} accounts, each once")]
+    AdministratorList,
+    /// Roles have no schedule.
+    #[error("administrators are replaced as soon as the record is approved; leave out the height")]
+    AdministratorsLater,
     /// Nobody could change the roles.
     #[error("permissions need an administrator other than the zero address")]
     NoAdministrator,
@@ -139,6 +157,40 @@ pub enum ParamsWarning {
         "without a fee-recipient, the block reward goes to accounts that nobody has the key of"
     )]
     RewardUnspendable,
+    /// Few accounts could pay for a transaction.
+    #[error("base-fee-floor={floor}wei: a plain transfer costs at least {} ether ({MIN_TRANSACTION_GAS} gas x the floor), and accounts \
+         with less cannot send anything", ether(transfer_cost(*.floor)))]
+    Unaffordable {
+        /// The floor, wei.
+        floor: u64,
+    },
+    /// Blocks are too small for ordinary contracts.
+    #[error("gas-limit={gas_limit}: after the {MIN_TRANSACTION_GAS} gas that every transaction costs, {} are left; a token transfer or a \
+         change of roles needs about 30000, and deploying 2 KiB of code about 500000", .gas_limit.saturating_sub(MIN_TRANSACTION_GAS))]
+    LittleGas {
+        /// The gas limit.
+        gas_limit: u64,
+    },
+    /// The limit of a transaction is out of reach.
+    #[error(
+        "max-transaction-bytes={transaction} is above max-block-bytes={block}, so no block holds the largest transactions"
+    )]
+    TransactionAboveBlock {
+        /// Largest transaction, bytes.
+        transaction: u64,
+        /// Largest block, bytes.
+        block: u64,
+    },
+}
+
+fn transfer_cost(base_fee: u64) -> u128 {
+    u128::from(base_fee) * u128::from(MIN_TRANSACTION_GAS)
+}
+
+/// Formats wei as ether, rounded down to three decimals.
+fn ether(wei: u128) -> String {
+    let text = format!("{}.{:03}", wei / ETHER, wei % ETHER / (ETHER / 1_000));
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
 /// What bounds the parameters of a chain, and only its genesis sets.
@@ -193,10 +245,11 @@ impl FixedParams {
                 });
             }
         }
-        match new.permissions_administrator {
-            Some(_) if before.permissions => return Err(ParamsFault::PermissionsOn),
-            Some(AccountAddress::ZERO) => return Err(ParamsFault::NoAdministrator),
-            _ => {}
+        if let Some(roles) = new.roles() {
+            if before.permissions && new.administrators.is_none() {
+                return Err(ParamsFault::PermissionsOn);
+            }
+            roles.check()?;
         }
         let after = before.updated(new);
         let pause_ms = after.timing(&self.timing).pause_ms();
@@ -219,7 +272,7 @@ impl FixedParams {
                 gas_limit_max: unstorable.gas_limit_max.unwrap_or_default(),
             });
         }
-        match after == *before {
+        match after == *before && new.administrators.is_none() {
             true => Err(ParamsFault::Unchanged),
             false => Ok(()),
         }
@@ -236,6 +289,17 @@ impl FixedParams {
         });
         let is_lost = params.block_reward.0 > 0 && params.fee_recipient.is_none();
         let lost = is_lost.then_some(ParamsWarning::RewardUnspendable);
-        slow.into_iter().chain(lost).collect()
+        let (floor, gas_limit) = (params.base_fee_floor, params.gas_limit);
+        let (transaction, block) = (params.max_transaction_bytes, params.max_block_bytes);
+        let warnings = [
+            slow,
+            lost,
+            (transfer_cost(floor) >= COSTLY_TRANSFER)
+                .then_some(ParamsWarning::Unaffordable { floor }),
+            (gas_limit < LITTLE_GAS).then_some(ParamsWarning::LittleGas { gas_limit }),
+            (transaction > block)
+                .then_some(ParamsWarning::TransactionAboveBlock { transaction, block }),
+        ];
+        warnings.into_iter().flatten().collect()
     }
 }

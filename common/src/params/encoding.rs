@@ -4,7 +4,7 @@ use std::io;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::{ParamsChange, ParamsRequest};
+use super::{Administrators, ParamsChange, ParamsRequest};
 
 #[derive(BorshSerialize, BorshDeserialize)]
 enum Encoded {
@@ -14,14 +14,20 @@ enum Encoded {
     Revoke,
     /// Version 2.
     SetWithMultiple(Box<ParamsRequest>, u64),
+    /// Version 3.
+    SetWithAdministrators(Box<ParamsRequest>, Option<u64>, Administrators),
 }
 
 impl BorshSerialize for ParamsChange {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {
         let encoded = match self.clone() {
-            Self::Set(request) => match request.values.max_base_fee_multiple {
-                None => Encoded::Set(request),
-                Some(multiple) => Encoded::SetWithMultiple(request, multiple),
+            Self::Set(request) => match (
+                request.values.max_base_fee_multiple,
+                request.values.administrators.clone(),
+            ) {
+                (None, None) => Encoded::Set(request),
+                (Some(multiple), None) => Encoded::SetWithMultiple(request, multiple),
+                (multiple, Some(roles)) => Encoded::SetWithAdministrators(request, multiple, roles),
             },
             Self::Cancel => Encoded::Cancel,
             Self::Withdraw => Encoded::Withdraw,
@@ -40,6 +46,11 @@ impl BorshDeserialize for ParamsChange {
             Encoded::Revoke => Self::Revoke,
             Encoded::SetWithMultiple(mut request, multiple) => {
                 request.values.max_base_fee_multiple = Some(multiple);
+                Self::Set(request)
+            }
+            Encoded::SetWithAdministrators(mut request, multiple, roles) => {
+                request.values.max_base_fee_multiple = multiple;
+                request.values.administrators = Some(roles);
                 Self::Set(request)
             }
         })

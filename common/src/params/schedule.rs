@@ -11,16 +11,7 @@ use crate::ids::Height;
 
 /// New values, and the first block that follows them.
 #[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    Serialize,
-    Deserialize,
-    BorshSerialize,
-    BorshDeserialize,
-    ToSchema,
+    Clone, Debug, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
 )]
 #[serde(deny_unknown_fields)]
 pub struct ParamsRequest {
@@ -39,7 +30,7 @@ pub enum ParamsChange {
     Set(Box<ParamsRequest>),
     /// Cancels the values that are scheduled, unless they needed an approval.
     Cancel,
-    /// Changes nothing. Like every parameter record, it supersedes the earlier ones that no block has carried yet.
+    /// Changes nothing. Like every proposal, it supersedes the earlier ones that no block has carried yet.
     Withdraw,
     /// Cancels the values that are scheduled, whichever they are. It needs the approval that they did.
     Revoke,
@@ -56,13 +47,19 @@ impl ParamsChange {
 
     /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that a node needs to read the record.
     pub fn version(&self) -> u32 {
-        match self
-            .request()
-            .and_then(|request| request.values.max_base_fee_multiple)
-        {
-            Some(_) => 2,
-            None => 1,
+        match self.request().map(|request| &request.values) {
+            Some(values) if values.administrators.is_some() => 3,
+            Some(values) if values.max_base_fee_multiple.is_some() => 2,
+            _ => 1,
         }
+    }
+
+    /// Returns whether the record changes administrators on a chain whose permissions are on.
+    pub fn replaces_administrators(&self, before: &ChainParams) -> bool {
+        before.permissions
+            && self
+                .request()
+                .is_some_and(|request| request.values.roles().is_some())
     }
 
     /// See [`ParamsUpdate::needs_approval`].
@@ -82,7 +79,7 @@ impl fmt::Display for ParamsChange {
                 None => write!(f, "set {}", request.values),
             },
             Self::Cancel | Self::Revoke => f.write_str("cancel the scheduled parameters"),
-            Self::Withdraw => f.write_str("withdraw the previous parameter record"),
+            Self::Withdraw => f.write_str("withdraw the previous proposal"),
         }
     }
 }
@@ -169,6 +166,9 @@ impl ParamsSchedule {
                     return Err(ParamsFault::Passed(first));
                 }
                 fixed.check(&now.in_force, &request.values)?;
+                if request.height.is_some() && change.replaces_administrators(&now.in_force) {
+                    return Err(ParamsFault::AdministratorsLater);
+                }
             }
             (ParamsChange::Cancel | ParamsChange::Revoke, None) => {
                 return Err(ParamsFault::NothingScheduled);

@@ -230,3 +230,84 @@ fn a_fee_multiple_is_read_as_people_type_it() {
         [Err(NoFeeMultiple); 5]
     );
 }
+
+#[test]
+fn a_list_of_administrators_needs_version_3() {
+    let change = set(
+        json!({ "administrators": { "grant": [AccountAddress([1; 20])], "revoke": [AccountAddress([2; 20])] } }),
+        None,
+    );
+    let encoded = borsh::to_vec(&change).unwrap();
+    assert_eq!(
+        hex::encode(&encoded),
+        format!(
+            "05{}01000000{}01000000{}",
+            "00".repeat(12),
+            "01".repeat(20),
+            "02".repeat(20)
+        )
+    );
+    assert_eq!(
+        (
+            change.version(),
+            borsh::from_slice::<ParamsChange>(&encoded).unwrap()
+        ),
+        (3, change)
+    );
+}
+
+#[test]
+fn a_replacement_leaves_an_administrator_and_has_no_height() {
+    let on = ParamsSchedule::from(ChainParams {
+        permissions: true,
+        ..ChainParams::default()
+    });
+    let (one, two) = (AccountAddress([1; 20]), AccountAddress([2; 20]));
+    for (roles, height, expected) in [
+        (json!({ "grant": [one], "revoke": [two] }), None, None),
+        (
+            json!({ "revoke": [two] }),
+            None,
+            Some(ParamsFault::NoAdministrator),
+        ),
+        (
+            json!({ "grant": [one], "revoke": [AccountAddress::ZERO] }),
+            None,
+            Some(ParamsFault::NoAdministrator),
+        ),
+        (
+            json!({ "grant": [one], "revoke": [one] }),
+            None,
+            Some(ParamsFault::AdministratorList),
+        ),
+        (
+            json!({ "grant": [one] }),
+            Some(9),
+            Some(ParamsFault::AdministratorsLater),
+        ),
+    ] {
+        assert_eq!(
+            carry(&on, &set(json!({ "administrators": roles }), height), 2).err(),
+            expected
+        );
+    }
+}
+
+#[test]
+fn values_that_price_or_lock_everyone_out_get_their_arithmetic() {
+    let params = ChainParams {
+        base_fee_floor: 5_000_000_000_000,
+        gas_limit: 21_000,
+        max_block_bytes: 65_536,
+        ..ChainParams::default()
+    };
+    let warnings = FixedParams::default().warnings(&params);
+    assert_eq!(warnings.len(), 3, "{warnings:?}");
+    for (warning, figure) in
+        warnings
+            .iter()
+            .zip(["0.105 ether", ", 0 are left", "max-block-bytes=65536"])
+    {
+        assert!(warning.to_string().contains(figure), "{warning}");
+    }
+}

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     crypto::{KeyPair, PublicKey, Signature, domain, sign_bytes},
+    fault_model::FaultModel,
     ids::{ChainRef, Hash},
     membership::{EpochRecord, RecordKind, SignedRecord, ValidatorSet},
     owners::{OwnerFault, check_succession},
@@ -122,6 +123,14 @@ pub enum AcknowledgementFault {
     /// An acknowledgement is not its member's.
     #[error("invalid acknowledgement from {0}")]
     Signature(PublicKey),
+    /// See [`check_witnesses`].
+    #[error("staged by {have} validators of the adopted block ({needed} required)")]
+    Witnesses {
+        /// Those that have staged the draft.
+        have: usize,
+        /// Those that must.
+        needed: usize,
+    },
     /// Too few nodes have staged the draft.
     #[error(
         "staged by {of_new} of the new set ({enough_new} required) and {of_old} of the old set ({enough_old} required)"
@@ -253,4 +262,66 @@ pub fn check_acknowledgements(
         .into());
     }
     Ok(())
+}
+
+/// Returns the validators of the block that a record adopts, if that block carries a planned record.
+pub fn adopting_set<'a>(
+    chain: &ChainRef,
+    sets: &'a Sets,
+    record: &EpochRecord,
+) -> Option<&'a ValidatorSet> {
+    let handover = record
+        .handover
+        .as_deref()
+        .filter(|handover| handover.adopted)?;
+    let mut locks = handover
+        .statements
+        .iter()
+        .filter_map(|signed| signed.statement.lock.as_ref());
+    let lock = locks.find(|lock| lock.block() == handover.base && lock.carries.is_some())?;
+    sets.get(&lock.proof.epoch)
+        .filter(|set| lock.proof.verify(chain, set).is_ok())
+}
+
+/// Returns how many members of `set` have acknowledged a record. Only the first signature of each is checked.
+pub fn witnesses(chain: &ChainRef, signed: &SignedRecord, set: &ValidatorSet) -> usize {
+    let draft = signed.record.hash(chain);
+    let given = set.members().iter().filter_map(|member| {
+        signed
+            .acknowledgements
+            .iter()
+            .find(|one| one.member == member.public_key)
+    });
+    given.filter(|one| one.verify(chain, &draft)).count()
+}
+
+/// Checks that, under `byzantine`, enough validators of an adopted block have acknowledged too. A registry could otherwise make one
+/// record with that block and its planned validators, and another without.
+///
+/// # Errors
+/// When too few have.
+pub fn check_witnesses(
+    chain: &ChainRef,
+    signed: &SignedRecord,
+    governing: &ValidatorSet,
+) -> Result<(), DraftError> {
+    if signed.record.kind != RecordKind::Recovery || governing.fault_model() == FaultModel::Crash {
+        return Ok(());
+    }
+    let have = witnesses(chain, signed, governing);
+    let needed = fewest_survivors(governing);
+    if have < needed {
+        return Err(AcknowledgementFault::Witnesses { have, needed }.into());
+    }
+    Ok(())
+}
+
+/// Returns whether a node under these validators that has staged a draft stages no other one for the same loss. Under `byzantine`
+/// the registry may have signed the first, and kept it back for other nodes.
+pub fn is_binding(validators: &ValidatorSet, staged: &EpochRecord) -> bool {
+    let models = [
+        Some(validators.fault_model()),
+        staged.charter().map(|charter| charter.fault_model),
+    ];
+    models.contains(&Some(FaultModel::Byzantine)) && staged.number > validators.epoch()
 }

@@ -31,15 +31,16 @@ pub fn with_set(sets: &Sets, set: ValidatorSet) -> Sets {
     sets
 }
 
-/// Returns the smallest number of members that shares one with every quorum of `set`: `n - q + 1`.
+/// Returns how many members of `set` must seal and acknowledge for a recovery: `n - q + 1`, which share one with every quorum, or
+/// more by the owners' fault model.
 pub fn fewest_survivors(set: &ValidatorSet) -> usize {
-    set.len() - set.quorum() + 1
+    set.fault_model().enforced_survivors(set.rule(), set.len())
 }
 
 /// Returns `s + q - n - 1`: how many of `survivors` may lie without harm. Below 0 nothing may be adopted.
 pub fn condition_margin(survivors: usize, set: &ValidatorSet) -> i64 {
     let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
-    count(survivors) - count(fewest_survivors(set))
+    count(survivors) - count(set.blocking())
 }
 
 /// Everything that a set of statements hands over.

@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub use self::fault::{BlockFault, Conflict, MalformedRecord, Misplaced, PlaceError, Void};
 use super::{
     Ballot, DraftError, Finding, Handover, RestartFault, Sets, check_acknowledgements, check_draft,
-    check_restart, old_validator, with_set,
+    check_restart, check_witnesses, old_validator, with_set,
 };
 use crate::{
     authority::Authorities,
@@ -188,8 +188,10 @@ fn check_signed(view: &ChainView<'_>, signed: &SignedRecord) -> Result<(), Malfo
     if size > MAX_RECORD_BYTES {
         return Err(MalformedRecord::Size(size));
     }
-    match view.authorities.signer(view.chain, signed) {
+    match view.authorities.signer_among(view.chain, view.sets, signed) {
         Some(_) => Ok(()),
+        // Its own owners are authentic, and those before them may be forgotten.
+        None if record.charter().is_some() && view.has_seen(record) => Ok(()),
         None => Err(MalformedRecord::Signature),
     }
 }
@@ -331,6 +333,9 @@ fn check_founded<L: ExecuteAdopted>(
     if let Some(signed) = signed {
         ledger.check_acknowledgements(view.chain, signed, succeeded)?;
         let epoch = finding.governing;
+        if let Some(governing) = sets.get(&epoch) {
+            check_witnesses(view.chain, signed, governing)?;
+        }
         let consents = |lost| view.authorities.consent_to(view.chain, signed, lost);
         if !sets.get(&epoch).is_some_and(consents) {
             return Err(Void::NotAccepted { epoch });

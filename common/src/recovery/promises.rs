@@ -7,7 +7,12 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{Ballot, MAX_COUNTER_STEP, RegistryStart, counters_before};
-use crate::mutant;
+use crate::{
+    ids::Epoch,
+    mandate::{Mandate, Unanchored, read_tail, write_tail},
+    membership::ValidatorSet,
+    mutant,
+};
 
 /// Why a registry, or a directive of it, is not obeyed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,6 +84,9 @@ pub struct Promises {
     pub generation: u64,
     /// The highest ballot that the node answered.
     pub promised: Option<Ballot>,
+    /// The appointment with which these promises may lapse, and `met` and `generation` from before it.
+    #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
+    pub provisional: Option<(Unanchored, (Option<RegistryStart>, u64))>,
 }
 
 impl Promises {
@@ -91,29 +99,74 @@ impl Promises {
         self.meet_above(last, starts, take_over)
     }
 
-    /// As [`Self::meet`], where the genesis names offline keys; `generation` is that of the registry's authority.
-    ///
-    /// A take-over needs a higher generation than the last registry had. Counters are bounded by the generation, not by
-    /// the last start: a thief could raise that on some nodes, step by step, until no counter suits them all.
+    /// Returns the promises that still bind a node; see [`Unanchored::has_lapsed`]. Seals and staged drafts never lapse.
+    #[must_use]
+    pub fn in_force(self, validators: &ValidatorSet, certified: Option<Epoch>) -> Self {
+        match self.provisional {
+            Some((appointment, (met, generation)))
+                if appointment.has_lapsed(validators, certified) =>
+            {
+                Self {
+                    met,
+                    generation,
+                    ..Self::default()
+                }
+            }
+            Some((appointment, _)) if appointment.is_anchored(validators) => Self {
+                provisional: None,
+                ..self
+            },
+            _ => self,
+        }
+    }
+
+    /// As [`Self::meet_under`], where the genesis names offline keys: a take-over needs a higher generation than the last registry
+    /// had.
     ///
     /// # Errors
     /// Returns why the registry is refused.
     pub fn meet_appointed(
         self,
-        generation: u64,
+        mandate: Mandate,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
         let is_known = self.met.is_none_or(|met| starts.contains(&met));
-        if take_over && !is_known && generation <= self.generation && !mutant!(TakeOverUnappointed)
+        if take_over
+            && !is_known
+            && mandate.generation <= self.generation
+            && !mutant!(TakeOverUnappointed)
         {
             return Err(PromiseRefusal::NotAppointed(self.generation));
         }
+        self.meet_under(mandate, starts, take_over)
+    }
+
+    /// As [`Self::meet`], where the authority can be replaced. Counters are bounded by the generation, not by the last start: a
+    /// thief could raise that on some nodes, step by step, until no counter suits them all.
+    ///
+    /// # Errors
+    /// Returns why the registry is refused.
+    pub fn meet_under(
+        self,
+        mandate: Mandate,
+        starts: &[RegistryStart],
+        take_over: bool,
+    ) -> Result<Self, PromiseRefusal> {
+        let generation = mandate.generation;
+        let before = self
+            .provisional
+            .map_or((self.met, self.generation), |(_, before)| before);
+        let provisional = mandate.unanchored.map(|appointment| (appointment, before));
         let met = match mutant!(StartsRatchet) {
             true => self.meet(starts, take_over),
             false => self.meet_above(counters_before(generation), starts, take_over),
         };
-        Ok(Self { generation, ..met? })
+        Ok(Self {
+            generation,
+            provisional,
+            ..met?
+        })
     }
 
     /// Meets a start whose counter is at most [`MAX_COUNTER_STEP`] above `last`.
@@ -179,6 +232,13 @@ mod tests {
         RegistryStart {
             counter,
             id: StartId([id; 16]),
+        }
+    }
+
+    fn mandate(generation: u64) -> Mandate {
+        Mandate {
+            generation,
+            unanchored: None,
         }
     }
 
@@ -250,14 +310,18 @@ mod tests {
     fn each_generation_has_room_above_all_counters_of_the_last() {
         let [highest, above] = [0, 1].map(|more| start(MAX_COUNTER_STEP + more, 7));
         let robbed = Promises::default()
-            .meet_appointed(0, &[highest], false)
+            .meet_appointed(mandate(0), &[highest], false)
             .unwrap();
-        let refusal =
-            |starts: &[RegistryStart]| robbed.meet_appointed(0, starts, true).unwrap_err().code();
+        let refusal = |starts: &[RegistryStart]| {
+            robbed
+                .meet_appointed(mandate(0), starts, true)
+                .unwrap_err()
+                .code()
+        };
         assert_eq!(refusal(&[highest, above]), "number_jump");
         assert_eq!(refusal(&[start(1, 1)]), "not_appointed");
         for node in [robbed, Promises::default()] {
-            let met = node.meet_appointed(1, &[above], true).unwrap();
+            let met = node.meet_appointed(mandate(1), &[above], true).unwrap();
             assert_eq!((met.met, met.generation), (Some(above), 1));
         }
     }

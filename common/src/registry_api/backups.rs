@@ -13,6 +13,8 @@ use crate::{
 
 /// Path on a node's JSON-RPC port at which it streams a snapshot.
 pub const SNAPSHOT_PATH: &str = "/snapshot";
+/// Path on that port at which it streams its blocks, from the height in the parameter `from` on.
+pub const BLOCKS_PATH: &str = "/blocks";
 /// Header with the [`SnapshotTicket`] as JSON.
 pub const SNAPSHOT_TICKET_HEADER: &str = "axolotl-ticket";
 /// Shares of one core that a backup may be limited to, percent.
@@ -20,14 +22,14 @@ pub const CPU_PERCENTS: RangeInclusive<u8> = 1..=100;
 /// The default share: a tenth of a machine with two cores.
 pub const DEFAULT_CPU_PERCENT: u8 = 20;
 
-/// The authority's permission to read one snapshot from one node.
+/// The authority's permission to read one snapshot or block stream from one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotTicket {
     /// Hash of the genesis document.
     pub genesis: Hash,
     /// Key of the node.
     pub node: PublicKey,
-    /// Time of signing, milliseconds since 1970. A node accepts only recent tickets, in increasing order.
+    /// Time of signing, milliseconds since 1970. A node accepts only recent tickets, and each time once.
     pub issued_ms: u64,
     /// Whether the older blocks are included.
     pub blocks: bool,
@@ -106,4 +108,46 @@ pub struct BackupStatus {
     /// What it holds.
     #[serde(flatten)]
     pub summary: BackupSummary,
+}
+
+/// The newest block that a continuous backup can restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArchivedBlock {
+    /// Its height.
+    pub height: Height,
+    /// Its timestamp, seconds since 1970.
+    pub timestamp: u64,
+    /// Whether it was the head of the node that provided it.
+    pub at_head: bool,
+}
+
+/// `POST /backup/progress`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveProgress {
+    /// Absent while nothing can be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived: Option<ArchivedBlock>,
+    /// What fails at present, for people.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "crate::text::read_option"
+    )]
+    pub failure: Option<String>,
+}
+
+/// Answer to `POST /backup/progress`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveReceipt {
+    /// Changes when `POST /backup/registry` holds something new that a restore needs.
+    pub revision: Hash,
+}
+
+/// The continuous backup, in `GET /status`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveStatus {
+    /// The newest block that can be restored; null until the archiver reports one.
+    pub height: Option<Height>,
+    /// Time since the archive was last known to hold every block.
+    pub lag_seconds: u64,
 }

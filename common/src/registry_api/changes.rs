@@ -5,12 +5,15 @@ use utoipa::ToSchema;
 
 use super::Notice;
 use crate::{
+    authority::OfflineKeys,
     crypto::PublicKey,
     forks::ForkChange,
+    genesis::Timing,
     ids::{Epoch, Hash, NodeId},
-    membership::{Member, RecordKind, SignedRecord, ValidatorSet},
+    membership::{EpochRecord, Member, RecordKind, SignedRecord, ValidatorSet},
     owners::{OwnerName, Ownership, Share, deciders},
-    params::ParamsChange,
+    params::{ParamsChange, ParamsSchedule},
+    quorum::QuorumRule,
 };
 
 /// A seat of a record with owners.
@@ -58,6 +61,31 @@ pub struct ChangeReport {
     /// Why the node does not vote for the change yet; absent once it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<Notice>,
+    /// The record itself; only in the answer to `axolotl_status` with the parameter `true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub review: Option<Box<Review>>,
+}
+
+/// All that an approver needs to judge a record and compute its hash, also offline.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Review {
+    /// Chain id.
+    pub chain_id: u64,
+    /// Hash of the genesis document.
+    pub genesis_hash: Hash,
+    /// The record, with its approvals so far.
+    pub signed: SignedRecord,
+    /// The record that it succeeds.
+    pub predecessor: EpochRecord,
+    /// The parameters before it.
+    pub params: ParamsSchedule,
+    /// The chain's quorum rule.
+    pub quorum_rule: QuorumRule,
+    /// The chain's timeouts.
+    pub timing: Timing,
+    /// The chain's offline keys.
+    pub offline_keys: Option<OfflineKeys>,
 }
 
 impl ChangeReport {
@@ -101,6 +129,7 @@ impl ChangeReport {
             params: signed.record.kind.params().cloned(),
             approvals: signed.approvals.len(),
             waits_for,
+            review: None,
         }
     }
 }

@@ -90,6 +90,11 @@ pub enum Directive {
         /// Full copies that hold all blocks below it. The node prunes only while it is connected to each of them.
         copies: Vec<PublicKey>,
     },
+    /// Refuse these peers, whatever else admits them, unless they are validators. The list replaces the previous one.
+    Bar {
+        /// Their keys, at most [`MAX_LISTED_PEERS`].
+        keys: Vec<PublicKey>,
+    },
 }
 
 /// Why a node must shut down for good.
@@ -143,6 +148,9 @@ pub const MAX_PEER_ADDRESS_BYTES: usize = 320;
 pub const MAX_PEERS_DIRECTIVE_BYTES: usize =
     MAX_LISTED_PEERS * (MAX_PEER_ADDRESSES * (MAX_PEER_ADDRESS_BYTES + 3) + 128) + (4 << 10);
 
+/// Most bytes of [`SignedDirective::owner_changes`] in borsh, of which JSON takes up to four times as many: some hundred changes of
+/// a small consortium.
+pub const MAX_OWNER_CHANGES_BYTES: usize = 320 << 10;
 /// Highest number that a node may report for its last directive: so far below overflow that no registry reaches it
 /// from there.
 pub const MAX_DIRECTIVE_NUMBER: u64 = 1 << 62;
@@ -170,6 +178,9 @@ pub struct SignedDirective {
     /// The appointment of the authority that signed, unless that is the one in the genesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub appointment: Option<Box<Appointment>>,
+    /// With a list of peers: the changes of the owners that a syncing node needs to verify the appointment.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owner_changes: Vec<SignedRecord>,
 }
 
 impl SignedDirective {
@@ -188,6 +199,7 @@ impl SignedDirective {
             directive,
             signature: Signature::MISSING,
             appointment: None,
+            owner_changes: Vec::new(),
         }
     }
 

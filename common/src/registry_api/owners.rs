@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::{
     crypto::PublicKey,
+    fault_model::FaultModel,
     owners::{Endorsement, Founder, OwnerName, Revocation},
 };
 
@@ -77,6 +78,11 @@ pub enum OwnerChange {
         /// The owner who gains it.
         to: OwnerName,
     },
+    /// Sets the fault model that validators enforce. The first such change gives the owners a charter.
+    SetFaultModel {
+        /// The model.
+        model: FaultModel,
+    },
     /// Voids the records that wait for approvals, by one that changes nothing.
     Withdraw,
 }
@@ -90,7 +96,10 @@ impl fmt::Display for OwnerChange {
             Self::SetKey { name, key } => write!(f, "the owner key of {name} becomes {key}"),
             Self::SetSeats { name, seats } => write!(f, "the seats of {name} are set to {seats}"),
             Self::Move { from, to } => write!(f, "one seat moves from {from} to {to}"),
-            Self::Withdraw => f.write_str("the pending proposals are withdrawn"),
+            Self::SetFaultModel { model } => {
+                write!(f, "validators enforce the {model} fault model")
+            }
+            Self::Withdraw => f.write_str("withdrawing the open proposal"),
         }
     }
 }

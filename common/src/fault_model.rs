@@ -1,0 +1,75 @@
+//! How far a recovery trusts the survivors of a lost quorum, and the registry that leads it.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::quorum::QuorumRule;
+
+/// The faults that a recovery tolerates. A registry applies its `RECOVERY_TRUST`; validators enforce the model in a
+/// [`Charter`](crate::owners::Charter).
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+    strum::Display,
+)]
+#[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
+pub enum FaultModel {
+    /// Survivors stop and come back, but do not lie.
+    #[default]
+    Crash,
+    /// As many survivors may lie as the chain tolerates.
+    Byzantine,
+}
+
+impl FaultModel {
+    /// Each model with its name.
+    pub const NAMES: &[(&str, Self)] = &[("crash", Self::Crash), ("byzantine", Self::Byzantine)];
+
+    /// Returns how many survivors of `n` validators may lie.
+    pub fn liars(self, rule: QuorumRule, n: usize) -> usize {
+        match self {
+            Self::Crash => 0,
+            Self::Byzantine => rule.byzantine_faults(n),
+        }
+    }
+
+    /// Returns the survivors that an honest registry needs: they share an honest validator with every quorum.
+    pub fn survivors(self, rule: QuorumRule, n: usize) -> usize {
+        n + 1 - rule.quorum(n) + self.liars(rule, n)
+    }
+
+    /// Returns the survivors that validators demand. Under `byzantine` any two such groups also share an honest validator, or a
+    /// registry could recover each side of a partition.
+    pub fn enforced_survivors(self, rule: QuorumRule, n: usize) -> usize {
+        let survivors = self.survivors(rule, n);
+        match self {
+            Self::Crash => survivors,
+            Self::Byzantine => survivors.max(n.midpoint(self.liars(rule, n)) + 1),
+        }
+    }
+
+    /// Returns a warning if validators that enforce `byzantine` need a whole quorum of survivors.
+    pub fn warning(self, rule: QuorumRule, n: usize) -> Option<String> {
+        let (needed, quorum) = (self.enforced_survivors(rule, n), rule.quorum(n));
+        (self == Self::Byzantine && needed >= quorum).then(|| {
+            format!(
+                "under the byzantine fault model, {n} validators never recover automatically: a recovery needs {needed} \
+                 survivors, and the quorum is {quorum}. After a lost quorum, validators must return or the owners must accept data loss"
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

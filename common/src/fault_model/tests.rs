@@ -1,0 +1,23 @@
+use super::*;
+
+#[test]
+fn enforced_survivors_share_an_honest_validator_with_quorums_and_each_other() {
+    for rule in [QuorumRule::Byzantine, QuorumRule::Majority] {
+        for n in 1..=128 {
+            let (q, f) = (rule.quorum(n), rule.byzantine_faults(n));
+            let s = FaultModel::Byzantine.enforced_survivors(rule, n);
+            assert!(s + q > n + f && 2 * s > n + f && s <= q, "{rule:?}, {n}");
+            assert_eq!(FaultModel::Crash.enforced_survivors(rule, n), n - q + 1);
+        }
+    }
+}
+
+#[test]
+fn only_multiples_of_three_recover_automatically_under_byzantine() {
+    let recovers = |n: &usize| {
+        FaultModel::Byzantine
+            .warning(QuorumRule::Byzantine, *n)
+            .is_none()
+    };
+    assert_eq!(Vec::from_iter((1..=13).filter(recovers)), [3, 6, 9, 12]);
+}

@@ -1,0 +1,341 @@
+use super::*;
+use crate::{
+    Appointment, Mandate, OfflineKeys, ParamsChange, Round, VoteKind,
+    authority::MAX_GENERATION_STEP,
+    legacy::decode_promises,
+    membership::follow_owners,
+    recovery::{
+        Acknowledgement, Ballot, Handover, Promises, RegistryStart, StartId, StatedLock, Statement,
+    },
+    votes::{PolkaCertificate, Vote},
+};
+
+const APPOINTEE: u8 = 98;
+
+fn chartered() -> EpochRecord {
+    let mut record = genesis();
+    owned(&mut record).charter = Some(Charter::default());
+    record
+}
+
+fn charter(record: &mut EpochRecord) -> &mut Charter {
+    owned(record).charter.as_mut().unwrap()
+}
+
+fn appoint(under: &EpochRecord, generation: u64, owners: &[u8]) -> Appointment {
+    let blank = Appointment {
+        generation,
+        key: key(APPOINTEE).public(),
+        approvals: Vec::new(),
+    };
+    Appointment {
+        approvals: approvals(&blank.decision_of_owners(under.charter().unwrap()), owners),
+        ..blank
+    }
+}
+
+fn holds(under: &EpochRecord, appointment: &Appointment) -> bool {
+    authorities()
+        .appointed(&CHAIN, under.ownership.as_deref(), Some(appointment))
+        .is_some()
+}
+
+/// Gives owner 4 another key.
+fn rekeyed(old: &EpochRecord, owner: u8, signer: Option<&Appointment>) -> EpochRecord {
+    let mut record = next(old);
+    owned(&mut record).owners[3].key = owner_key(owner).public();
+    complete_charter(&mut record, old.ownership.as_deref(), signer);
+    record
+}
+
+#[test]
+fn an_appointment_needs_a_charter_a_supermajority_and_a_near_generation() {
+    let old = chartered();
+    assert!(holds(&old, &appoint(&old, 1, &[1, 2, 3])));
+    assert!(!holds(&genesis(), &appoint(&old, 1, &[1, 2, 3, 4])));
+    assert!(!holds(&old, &appoint(&old, 1, &[1, 2, 2, 5])));
+    let generations = [0, MAX_GENERATION_STEP, MAX_GENERATION_STEP + 1];
+    assert_eq!(
+        generations.map(|generation| holds(&old, &appoint(&old, generation, &[1, 2, 3]))),
+        [false, true, false]
+    );
+}
+
+#[test]
+fn with_offline_keys_both_bodies_sign() {
+    let (old, offline) = (
+        chartered(),
+        Some(OfflineKeys {
+            keys: vec![key(90).public()],
+            threshold: 1,
+        }),
+    );
+    let authorities = Authorities {
+        offline,
+        ..authorities()
+    };
+    for (owners, holder, is_valid) in [
+        (&[1, 2, 3][..], 91, false),
+        (&[], 90, false),
+        (&[1, 2, 3], 90, true),
+    ] {
+        let mut appointment = appoint(&old, 1, owners);
+        appointment
+            .approvals
+            .push(Approval::new(&CHAIN, &appointment.decision(), &key(holder)));
+        assert_eq!(
+            authorities
+                .appointed(&CHAIN, old.ownership.as_deref(), Some(&appointment))
+                .is_some(),
+            is_valid
+        );
+    }
+}
+
+#[test]
+fn an_appointment_outlasts_a_swap_but_only_an_anchor_outlasts_its_owners() {
+    let old = chartered();
+    let appointment = appoint(&old, 1, &[1, 2, 3]);
+    let mut swapped = next(&old);
+    seat(&mut swapped, 0, 5, 1);
+    assert!(holds(&swapped, &appointment));
+    let changed = rekeyed(&old, 5, None);
+    assert!(!holds(&changed, &appointment) && !holds(&rekeyed(&changed, 4, None), &appointment));
+
+    let anchored = rekeyed(&old, 5, Some(&appointment));
+    assert!(holds(&anchored, &appointment));
+    // The old authority can neither keep the anchor nor drop it.
+    let mut later = next(&anchored);
+    assert_eq!(
+        authorities().signer(
+            &CHAIN,
+            anchored.ownership.as_deref(),
+            &approved(&later, &[])
+        ),
+        None
+    );
+    charter(&mut later).anchored = None;
+    assert_eq!(judged(&anchored, &later, &[]), Err(OwnerFault::Charter));
+}
+
+#[test]
+fn only_the_owners_change_the_charter() {
+    let old = chartered();
+    let edits: [fn(&mut Charter); 2] = [
+        |charter| charter.fault_model = FaultModel::Byzantine,
+        |charter| charter.barred.push(key(7).public()),
+    ];
+    for edit in edits {
+        let mut record = next(&old);
+        edit(charter(&mut record));
+        assert_eq!(
+            judged(&old, &record, &[1, 2]),
+            Err(OwnerFault::NotApproved { have: 2, needed: 3 })
+        );
+        assert_eq!(judged(&old, &record, &[1, 2, 3]), Ok(()));
+        for kind in [
+            RecordKind::Recovery,
+            RecordKind::Forced,
+            RecordKind::Params(ParamsChange::Withdraw),
+        ] {
+            record.kind = kind;
+            assert_eq!(
+                check_succession(&CHAIN, &set(&old), &record),
+                Err(OwnerFault::Charter)
+            );
+        }
+    }
+    let invalid: [fn(&mut EpochRecord); 3] = [
+        |record| owned(record).charter = None,
+        |record| charter(record).owners_since = Epoch(1),
+        |record| charter(record).barred.push(key(1).public()),
+    ];
+    for edit in invalid {
+        let mut record = next(&old);
+        edit(&mut record);
+        assert_eq!(
+            judged(&old, &record, &[1, 2, 3, 4]),
+            Err(OwnerFault::Charter)
+        );
+    }
+}
+
+#[test]
+fn a_node_follows_only_owners_whom_their_predecessors_approved() {
+    let first = rekeyed(&chartered(), 5, None);
+    let second = rekeyed(&next(&first), 6, None);
+    for (approvers, expected) in [([1, 2, 5], 2), ([1, 2, 4], 1)] {
+        let changes = [approved(&first, &[1, 2, 3]), approved(&second, &approvers)];
+        assert_eq!(
+            follow_owners(&CHAIN, &authorities(), &set(&chartered()), &changes).len(),
+            expected
+        );
+    }
+}
+
+#[test]
+fn promises_lapse_with_the_first_block_of_later_owners() {
+    let (old, start) = (chartered(), |counter| RegistryStart {
+        counter,
+        id: StartId([1; 16]),
+    });
+    let appointment = appoint(&old, 1, &[1, 2, 3]);
+    let before = Promises::default().meet(&[start(1)], false).unwrap();
+    let bound = before
+        .meet_under(
+            Mandate::of(appointment.authority(), &set(&old)),
+            &[start(9)],
+            true,
+        )
+        .unwrap();
+    let (changed, anchored) = (
+        set(&rekeyed(&old, 5, None)),
+        set(&rekeyed(&old, 5, Some(&appointment))),
+    );
+    assert_eq!(bound.in_force(&changed, Some(Epoch(0))), bound);
+    assert_eq!(
+        bound.in_force(&anchored, Some(Epoch(1))),
+        Promises {
+            provisional: None,
+            ..bound
+        }
+    );
+    // The node has never met the later owners' appointee, who must still be able to take over.
+    let later = set(&rekeyed(&old, 5, Some(&appoint(&old, 2, &[1, 2, 3]))));
+    assert_eq!(bound.in_force(&later, Some(Epoch(1))), before);
+    assert_eq!(bound.in_force(&changed, Some(Epoch(1))), before);
+
+    assert_eq!(
+        decode_promises(&borsh::to_vec(&bound).unwrap()).unwrap(),
+        bound
+    );
+    assert_eq!(
+        borsh::to_vec(&before).unwrap(),
+        borsh::to_vec(&(before.met, 0_u64, before.promised)).unwrap()
+    );
+}
+
+#[test]
+fn the_byzantine_model_needs_the_byzantine_quorum() {
+    let old = chartered();
+    let mut record = next(&old);
+    charter(&mut record).fault_model = FaultModel::Byzantine;
+    let check = |rule| check_succession(&CHAIN, &ValidatorSet::new(&CHAIN, &old, rule), &record);
+    assert_eq!(
+        [QuorumRule::Byzantine, QuorumRule::Majority].map(check),
+        [Ok(()), Err(OwnerFault::MajorityQuorum)]
+    );
+}
+
+#[test]
+fn owners_in_an_adopted_block_count_only_if_an_honest_validator_vouches_for_them() {
+    let (old, block) = (chartered(), Hash([5; 32]));
+    let ballot = Ballot {
+        start: RegistryStart {
+            counter: 1,
+            id: StartId([1; 16]),
+        },
+        attempt: 1,
+    };
+    let (epoch, height, round) = (Epoch(0), Height(1), Round(0));
+    let prevote = |node| {
+        let validator = key(node).public();
+        let vote = Vote {
+            epoch,
+            height,
+            round,
+            kind: VoteKind::Prevote,
+            block: Some(block),
+            validator,
+        };
+        (validator, key(node).sign(&vote.sign_bytes(&CHAIN)))
+    };
+    let proof = PolkaCertificate {
+        epoch,
+        height,
+        round,
+        block,
+        signatures: (1..=4).map(prevote).collect(),
+    };
+    let statement = Statement {
+        author: key(1).public(),
+        volume: member(1).volume_id,
+        sealed: Epoch(1),
+        ballot,
+        head: Height(0),
+        head_hash: CHAIN.genesis,
+        certificate: None,
+        governing: epoch,
+        lock: Some(StatedLock {
+            proof,
+            carries: Some(Epoch(1)),
+        }),
+        last_vote: None,
+        seen: Vec::new(),
+    };
+    let carried = rekeyed(&old, 5, None);
+    let draft = EpochRecord {
+        kind: RecordKind::Recovery,
+        handover: Some(Box::new(Handover {
+            ballot,
+            statements: vec![statement.sign(&CHAIN, &key(1))],
+            base: block,
+            adopted: true,
+        })),
+        ..next(&carried)
+    };
+    for (nodes, is_authentic) in [(&[][..], false), (&[1, 1, 9], false), (&[1, 2], true)] {
+        let signed = SignedRecord {
+            appointment: Some(Box::new(appoint(&carried, 1, &[1, 2, 5]))),
+            acknowledgements: nodes
+                .iter()
+                .map(|node| Acknowledgement::new(&CHAIN, ballot, &draft.hash(&CHAIN), &key(*node)))
+                .collect(),
+            ..draft.clone().sign(&CHAIN, &key(APPOINTEE))
+        };
+        let signer = authorities().signer_among(&CHAIN, &[(epoch, set(&old))].into(), &signed);
+        assert_eq!(signer.is_some(), is_authentic, "{nodes:?}");
+    }
+}
+
+#[test]
+fn a_revocation_bars_only_a_node_of_that_owner() {
+    let (mut record, node) = (chartered(), key(7).public());
+
+    owned(&mut record).owners[0]
+        .revoked
+        .push(Revocation::new(&CHAIN, node, &owner_key(1)));
+    let holders = [Some(name(1)), Some(name(2)), None];
+    assert_eq!(
+        holders.map(|holder| owned(&mut record).bars(&node, holder.as_ref())),
+        [true, false, false]
+    );
+}
+
+/// Records are signed in this form: it never changes.
+#[test]
+fn the_encoding_of_a_charter_is_pinned() {
+    let mut record = rekeyed(&chartered(), 5, Some(&appoint(&chartered(), 3, &[])));
+    charter(&mut record).fault_model = FaultModel::Byzantine;
+    charter(&mut record).barred.push(key(7).public());
+    let bytes = borsh::to_vec(&record).unwrap();
+    let fields = (
+        1_u8,
+        vec![key(7).public()],
+        1_u64,
+        Some((3_u64, key(APPOINTEE).public())),
+    );
+    let start = (
+        record.number,
+        8_u8,
+        record.ownership.as_deref().unwrap(),
+        fields,
+        1_u8,
+    );
+    assert!(bytes.starts_with(&borsh::to_vec(&start).unwrap()));
+    assert_eq!(borsh::from_slice::<EpochRecord>(&bytes).unwrap(), record);
+    assert_eq!(
+        borsh::from_slice::<ValidatorSet>(&borsh::to_vec(&set(&record)).unwrap()).unwrap(),
+        set(&record)
+    );
+}
