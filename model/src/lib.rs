@@ -61,7 +61,8 @@
 //! sign two decisions of one number ([`signers`]), and a store that learns the epochs that it lacks ([`rebuild`]).
 //! The length of the veto is modelled in [`veto`].
 //! [`pruning`] has the nodes that prune to a size budget.
-//! [`owners`] has a registry operator who also owns a seat.
+//! [`restore`] has a chain that is restored twice from one archive.
+//! [`owners`] has a registry operator who also owns a seat. [`charter`] has owners who appoint a registry and choose the fault model.
 //! [`params`] has the changes of parameters that only the offline keys may approve.
 //! Registry replicas have two worlds: [`failover`] for their store, and [`late_calls`] for their runtime.
 //!
@@ -119,6 +120,7 @@
 //! that restarts could never make a statement again. The comparison of statements serves as its check.
 
 pub mod bounds;
+pub mod charter;
 mod drafts;
 mod effects;
 pub mod failover;
@@ -130,6 +132,7 @@ pub mod properties;
 pub mod pruning;
 pub mod rebuild;
 pub mod restart;
+pub mod restore;
 pub mod rules;
 pub mod signers;
 pub mod state;

@@ -139,6 +139,16 @@ pub enum Mutant {
     RestartStops,
     /// A restart may name earlier validators.
     OldValidatorsReturn,
+    /// A restore takes the highest copy, whatever its timeline.
+    RankedByHeight,
+    /// The epoch of a restore is only above that of its block.
+    ArchivedEpochsIgnored,
+    /// A restore restarts a chain whose old site answers.
+    OldSiteIgnored,
+    /// A restore starts disks that are behind the archive.
+    StaleDisksStart,
+    /// A restore may drop a block with a revocation.
+    RestoredBeforeRevocation,
     /// Any owner's endorsement gives a node any seat.
     AnyOwnerEndorses,
     /// A recovery seats nodes without an endorsement.
@@ -159,6 +169,24 @@ pub enum Mutant {
     OwnersDropped,
     /// A placeholder may move to the seat of another owner.
     VacancyMoves,
+    /// The old authority's signature counts towards an appointment.
+    AuthorityAppoints,
+    /// An appointment holds at a node that knows later owners.
+    FormerOwnersAppoint,
+    /// A node stays bound to the appointee of former owners.
+    AppointmentNeverLapses,
+    /// An appointment lapses before the later owners' validators have decided a block.
+    AppointmentLapsesEarly,
+    /// An appointee takes over with fewer answers than a quorum.
+    AppointeeWithoutQuorum,
+    /// An appointee drops the draft that the old authority staged.
+    AppointeeIgnoresDraft,
+    /// Validators judge a recovery by `crash`, although the owners chose `byzantine`.
+    FaultModelIgnored,
+    /// Under `byzantine`, validators demand only the survivors that an honest registry needs.
+    MarginSuffices,
+    /// Under `byzantine`, a validator acknowledges a second draft.
+    SecondDraftStaged,
     /// The change delay justifies any parameter record, although there are offline keys.
     WaitingApprovesParams,
     /// The change delay justifies switching permissions on.
@@ -454,6 +482,33 @@ pub fn restart_stops(mutant: Mutant, is_approved: bool) -> bool {
 /// Returns whether a restart may give seats to keys or volumes of earlier validators.
 pub fn restart_names_old_validators(mutant: Mutant) -> bool {
     mutant == Mutant::OldValidatorsReturn
+}
+
+/// Orders the copies from which a chain can be restored.
+pub fn rank_of_copy(mutant: Mutant, timeline: u8, height: usize) -> (u8, usize) {
+    match mutant {
+        Mutant::RankedByHeight => (0, height),
+        _ => (timeline, height),
+    }
+}
+
+/// Returns whether a restore starts disks with so many blocks, a locked one included.
+pub fn disks_may_start(mutant: Mutant, blocks: usize, archived: usize) -> bool {
+    blocks >= archived || (blocks > 0 && mutant == Mutant::StaleDisksStart)
+}
+
+/// Returns whether a restore may restart a chain.
+pub fn restore_may_restart(mutant: Mutant, old_site_answers: bool, drops_revocation: bool) -> bool {
+    (!old_site_answers || mutant == Mutant::OldSiteIgnored)
+        && (!drops_revocation || mutant == Mutant::RestoredBeforeRevocation)
+}
+
+/// Returns the epoch of that restart, given that of its block and the highest of any copy.
+pub fn epoch_of_restore(mutant: Mutant, of_block: u8, highest: u8) -> u8 {
+    match mutant {
+        Mutant::ArchivedEpochsIgnored => of_block + 1,
+        _ => highest + 1,
+    }
 }
 
 /// Returns whether the owners of `approving` of `n` seats may change the shares.

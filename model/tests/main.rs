@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod charter;
 mod failover;
 mod lockout;
 mod owners;
@@ -10,6 +11,7 @@ mod pruning;
 mod rebuild;
 mod recovery;
 mod restart;
+mod restore;
 mod signers;
 mod theft;
 mod veto;

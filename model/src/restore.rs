@@ -1,0 +1,220 @@
+//! A chain that is restored up to twice from one archive and from surviving disks.
+//!
+//! Each restart makes a site with its own timeline. A site decides and archives blocks, and stops with its disks intact,
+//! replaced by old copies, or gone. An operator may ask for a restore of any height at any moment.
+//!
+//! Not modelled: single validators and their locks, a site that runs but does not answer (see [`restart`](crate::restart)),
+//! and a restart of which nothing survives.
+
+use stateright::{Model, Property};
+
+use crate::rules::{self, Mutant};
+
+const SITES: usize = 3;
+const BLOCKS: usize = 3;
+/// Two sites never run at once.
+pub const ONE_SITE: &str = "one site runs";
+/// A restore continues the latest timeline.
+pub const STAYS_ABANDONED: &str = "an abandoned timeline stays abandoned";
+/// Each restart has a higher epoch than those before.
+pub const EPOCHS_RISE: &str = "epochs rise";
+/// No site decides an archived height again.
+pub const ONE_BLOCK: &str = "a timeline has one block at a height";
+/// A revocation of which a copy survives stays in force.
+pub const STAYS_REVOKED: &str = "a revoked key stays revoked";
+/// A second restore goes back behind the first, and its chain continues.
+pub const RESTORED_TWICE: &str = "a chain is restored twice";
+
+/// A final block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Block {
+    epoch: u8,
+    revokes: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Site {
+    epoch: u8,
+    is_up: bool,
+    disks: Vec<Block>,
+    archive: Vec<Block>,
+}
+
+impl Site {
+    fn new(epoch: u8, blocks: &[Block]) -> Self {
+        Self {
+            epoch,
+            is_up: true,
+            disks: blocks.to_vec(),
+            archive: blocks.to_vec(),
+        }
+    }
+
+    fn longest_copy(&self) -> &[Block] {
+        match self.disks.len() > self.archive.len() {
+            true => &self.disks,
+            false => &self.archive,
+        }
+    }
+}
+
+fn has_revocation(blocks: &[Block]) -> bool {
+    blocks.iter().any(|block| block.revokes)
+}
+
+/// A state of the world.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RestoreState {
+    /// In the order of their creation.
+    sites: Vec<Site>,
+    /// A restore has continued another site than the latest.
+    has_revived: bool,
+}
+
+/// One event. Sites are named by their index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A site decides a block, with a revocation or without.
+    Decide(usize, bool),
+    /// A site archives its blocks.
+    Archive(usize),
+    /// A site stops, and so many blocks remain on its disks.
+    Stop(usize, usize),
+    /// A restore starts the surviving disks.
+    Start,
+    /// A restore restarts the chain from a height.
+    Restart(usize),
+}
+
+/// The model, with the broken rule.
+#[derive(Clone, Copy, Debug)]
+pub struct Restore(pub Mutant);
+
+impl Restore {
+    /// Returns the site whose chain a restore continues.
+    fn source(&self, state: &mut RestoreState) -> Option<usize> {
+        let sites = state.sites.iter().enumerate();
+        let (best, _) = sites.max_by_key(|(_, site)| {
+            rules::rank_of_copy(self.0, site.epoch, site.longest_copy().len())
+        })?;
+        state.has_revived |= best + 1 < state.sites.len();
+        Some(best)
+    }
+}
+
+impl Model for Restore {
+    type State = RestoreState;
+    type Action = Event;
+
+    fn init_states(&self) -> Vec<RestoreState> {
+        let first = Block {
+            epoch: 0,
+            revokes: false,
+        };
+        vec![RestoreState {
+            sites: vec![Site::new(0, &[first])],
+            has_revived: false,
+        }]
+    }
+
+    fn actions(&self, state: &RestoreState, events: &mut Vec<Event>) {
+        for (index, site) in state
+            .sites
+            .iter()
+            .enumerate()
+            .filter(|(_, site)| site.is_up)
+        {
+            let head = site.disks.len();
+            if head < BLOCKS {
+                events.push(Event::Decide(index, false));
+            }
+            // Block 2 has heights to restore on both sides.
+            if head == 1 {
+                events.push(Event::Decide(index, true));
+            }
+            events.push(Event::Archive(index));
+            events.extend((0..=head).map(|kept| Event::Stop(index, kept)));
+        }
+        events.push(Event::Start);
+        if state.sites.len() < SITES {
+            events.extend((1..=BLOCKS).map(Event::Restart));
+        }
+    }
+
+    fn next_state(&self, last: &RestoreState, event: Event) -> Option<RestoreState> {
+        let mut state = last.clone();
+        match event {
+            Event::Decide(index, revokes) => {
+                let epoch = last.sites[index].epoch;
+                state.sites[index].disks.push(Block { epoch, revokes });
+            }
+            Event::Archive(index) => {
+                let site = &mut state.sites[index];
+                let new = site.disks.get(site.archive.len()..)?;
+                site.archive.extend_from_slice(new);
+            }
+            Event::Stop(index, kept) => {
+                state.sites[index].is_up = false;
+                state.sites[index].disks.truncate(kept);
+            }
+            Event::Start => {
+                let source = self.source(&mut state)?;
+                let site = &mut state.sites[source];
+                if !rules::disks_may_start(self.0, site.disks.len(), site.archive.len()) {
+                    return None;
+                }
+                site.is_up = true;
+            }
+            Event::Restart(height) => {
+                let source = &last.sites[self.source(&mut state)?];
+                let (kept, dropped) = source.longest_copy().split_at_checked(height)?;
+                let answers = last.sites.iter().any(|site| site.is_up);
+                if !rules::restore_may_restart(self.0, answers, has_revocation(dropped)) {
+                    return None;
+                }
+                let highest = last.sites.iter().map(|site| site.epoch).max()?;
+                let epoch = rules::epoch_of_restore(self.0, kept.last()?.epoch, highest);
+                state.sites.push(Site::new(epoch, kept));
+            }
+        }
+        (state != *last).then_some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(ONE_SITE, |_, state: &RestoreState| {
+                state.sites.iter().filter(|site| site.is_up).count() <= 1
+            }),
+            Property::always(STAYS_ABANDONED, |_, state: &RestoreState| {
+                !state.has_revived
+            }),
+            Property::always(EPOCHS_RISE, |_, state: &RestoreState| {
+                state.sites.is_sorted_by(|a, b| a.epoch < b.epoch)
+            }),
+            Property::always(ONE_BLOCK, |_, state: &RestoreState| {
+                state
+                    .sites
+                    .iter()
+                    .all(|site| site.disks.iter().zip(&site.archive).all(|(a, b)| a == b))
+            }),
+            Property::always(STAYS_REVOKED, |_, state: &RestoreState| {
+                state
+                    .sites
+                    .is_sorted_by_key(|site| has_revocation(site.longest_copy()))
+            }),
+            Property::sometimes(RESTORED_TWICE, |_, state: &RestoreState| {
+                let epochs = |site: &Site| {
+                    site.archive
+                        .iter()
+                        .map(|block| block.epoch)
+                        .collect::<Vec<u8>>()
+                };
+                state
+                    .sites
+                    .iter()
+                    .map(epochs)
+                    .eq([[0_u8, 0, 0], [0, 0, 1], [0, 2, 2]])
+            }),
+        ]
+    }
+}
