@@ -63,23 +63,24 @@ pub fn encode(receipts: &[Receipt]) -> Option<Vec<u8>> {
         .then(|| borsh::to_vec(&failures).expect("writing to a Vec does not fail"))
 }
 
+/// Decodes the failures of a block with so many failed transactions; `None` when they cannot be that block's.
+pub fn decode(encoded: &[u8], failed: usize) -> Option<Vec<Failure>> {
+    // Checked first: a decoded failure takes many times the byte that encodes it.
+    let count = u32::from_le_bytes(*encoded.first_chunk()?) as usize;
+    if !(1..=failed).contains(&count) || encoded.len() > MAX_ENCODED_BYTES {
+        return None;
+    }
+    let failures = borsh::from_slice::<Vec<Failure>>(encoded).ok();
+    failures.filter(|all| all.iter().all(|failure| failure.size() <= MAX_REVERT_BYTES))
+}
+
 /// Adds encoded failures to the receipts of their block. Returns `false`, and changes nothing, when they cannot be that block's.
 pub fn attach(receipts: &mut [Receipt], encoded: &[u8]) -> bool {
     let failed: Vec<&mut Receipt> = receipts
         .iter_mut()
         .filter(|receipt| !receipt.success)
         .collect();
-    // Checked first: a decoded failure takes many times the byte that encodes it.
-    let count = encoded
-        .first_chunk()
-        .map_or(0, |count| u32::from_le_bytes(*count) as usize);
-    if !(1..=failed.len()).contains(&count) || encoded.len() > MAX_ENCODED_BYTES {
-        return false;
-    }
-    let failures = borsh::from_slice::<Vec<Failure>>(encoded).ok();
-    let Some(failures) =
-        failures.filter(|all| all.iter().all(|failure| failure.size() <= MAX_REVERT_BYTES))
-    else {
+    let Some(failures) = decode(encoded, failed.len()) else {
         return false;
     };
     for (receipt, failure) in failed.into_iter().zip(failures) {

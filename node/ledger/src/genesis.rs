@@ -6,7 +6,7 @@
 //! means nothing since the merge.
 //!
 //! A document whose limits would let a block be decided that no node can store is refused
-//! ([`axolotl_common::limits`]), here and so at each start of a node.
+//! ([`axolotl_common::limits`]), unless its chain exists since release 0.1 ([`ChainSpec::of_existing_chain`]).
 //!
 //! The EIP-2935 history contract is added to every genesis that does not hold it, as geth does for
 //! its own development chains: `BLOCKHASH` is answered from it.
@@ -20,7 +20,7 @@ use alloy_primitives::{Address, B64, B256, Bytes, U256};
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
     Authorities, ChainParams, ChainRef,
-    genesis::GenesisDocument,
+    genesis::{GenesisDocument, check_numbers},
     limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, Unstorable, default_gas_limit},
 };
 use serde_json::Value;
@@ -56,6 +56,9 @@ pub enum FieldFault {
     /// The number is too large.
     #[error("not below 2^64")]
     TooLarge,
+    /// Readers may round a number differently.
+    #[error("has a number with a fraction, an exponent or more than 64 bits; write it as a string")]
+    Rounded,
     /// Not an address.
     #[error("not an address: expected 40 hexadecimal digits")]
     NoAddress,
@@ -160,13 +163,39 @@ pub struct ChainSpec {
 }
 
 impl ChainSpec {
-    /// Reads a genesis document: the chain's parameters, and the state of block 0 as a difference
+    /// Reads the genesis of a new chain: its parameters, and the state of block 0 as a difference
     /// to nothing.
     ///
     /// # Errors
     /// When fields are missing or wrong; all of them are named.
     pub fn from_document(doc: GenesisDocument) -> Result<(Arc<Self>, StateDiff), GenesisError> {
+        Self::read(doc, Faults::default())
+    }
+
+    /// As [`Self::from_document`], for a chain that exists and so cannot correct its genesis. One of release 0.1 is read as 0.1
+    /// read it: fork fields are ignored, any gas limit stands, and of two spellings of a slot the last in canonical order counts.
+    ///
+    /// # Errors
+    /// When fields are missing or wrong; all of them are named.
+    pub fn of_existing_chain(doc: GenesisDocument) -> Result<(Arc<Self>, StateDiff), GenesisError> {
+        let faults = Faults::of_existing_chain(&doc);
+        Self::read(doc, faults)
+    }
+
+    /// Checks that a new chain may have the fields of a document beside its accounts.
+    ///
+    /// # Errors
+    /// When fields are missing or wrong; all of them are named.
+    pub fn check_new(doc: &GenesisDocument) -> Result<(), GenesisError> {
         let mut faults = Faults::default();
+        Parameters::read(doc, &mut faults);
+        faults.end()
+    }
+
+    fn read(
+        doc: GenesisDocument,
+        mut faults: Faults,
+    ) -> Result<(Arc<Self>, StateDiff), GenesisError> {
         let parameters = Parameters::read(&doc, &mut faults);
         let mut state = alloc::read(doc.value(), &mut faults);
         if doc.axolotl().permissions && !has_administrator(&state) {
@@ -178,7 +207,8 @@ impl ChainSpec {
         Ok((Arc::new(Self::new(doc, parameters, root)), state))
     }
 
-    /// Reads a genesis document whose accounts were read before; `state_root` is that of their state.
+    /// As [`Self::of_existing_chain`], where the accounts were read before; `state_root` is that of their state. A new chain
+    /// also needs [`Self::check_new`].
     ///
     /// # Errors
     /// When fields are missing or wrong; all of them are named.
@@ -186,7 +216,7 @@ impl ChainSpec {
         doc: GenesisDocument,
         state_root: B256,
     ) -> Result<Arc<Self>, GenesisError> {
-        let mut faults = Faults::default();
+        let mut faults = Faults::of_existing_chain(&doc);
         let parameters = Parameters::read(&doc, &mut faults);
         faults.end()?;
         Ok(Arc::new(Self::new(doc, parameters, state_root)))
@@ -271,6 +301,11 @@ impl Parameters {
     /// Reads the fields; those with a fault get their default.
     fn read(doc: &GenesisDocument, faults: &mut Faults) -> Self {
         let root = doc.value();
+        for (field, value) in root.as_object().into_iter().flatten() {
+            if check_numbers(value).is_err() {
+                faults.add_unless_legacy(field.as_str(), FieldFault::Rounded);
+            }
+        }
         let params = ChainParams::of_genesis(doc);
         let floor = params.base_fee_floor;
         let gas_limit = faults.required(root, "gasLimit", u64_of);
@@ -308,7 +343,7 @@ impl Parameters {
         let genesis_time = timestamp.unwrap_or_default();
         let (osaka_time, forks) = read_schedule(config, genesis_time, max_log_bytes.is_some());
         for (name, fault) in forks {
-            faults.add(format!("config.{name}"), fault);
+            faults.add_unless_legacy(format!("config.{name}"), fault);
         }
         if let Some(gas_limit) = gas_limit.filter(|limit| GAS_LIMITS.contains(limit)) {
             let limits = BlockLimits {
@@ -321,7 +356,7 @@ impl Parameters {
                 let executable = default_gas_limit(&doc.axolotl().timing);
                 unstorable.gas_limit_max =
                     unstorable.gas_limit_max.map(|most| most.min(executable));
-                faults.add("gasLimit", unstorable);
+                faults.add_unless_legacy("gasLimit", unstorable);
             }
         }
         let header = Header {
@@ -348,19 +383,37 @@ impl Parameters {
 
 /// The faults found so far.
 #[derive(Default)]
-struct Faults(Vec<GenesisFault>);
+struct Faults {
+    found: Vec<GenesisFault>,
+    /// Whether the chain exists, with a genesis of release 0.1.
+    is_legacy: bool,
+}
 
 impl Faults {
+    fn of_existing_chain(doc: &GenesisDocument) -> Self {
+        Self {
+            found: Vec::new(),
+            is_legacy: doc.is_legacy(),
+        }
+    }
+
+    /// Adds a fault that release 0.1 accepted.
+    fn add_unless_legacy(&mut self, field: impl Into<String>, why: impl Into<FieldFault>) {
+        if !self.is_legacy {
+            self.add(field, why);
+        }
+    }
+
     /// Returns the faults, if there are any.
     fn end(self) -> Result<(), GenesisError> {
-        match self.0.is_empty() {
+        match self.found.is_empty() {
             true => Ok(()),
-            false => Err(GenesisError(self.0)),
+            false => Err(GenesisError(self.found)),
         }
     }
 
     fn add(&mut self, field: impl Into<String>, why: impl Into<FieldFault>) {
-        self.0.push(GenesisFault {
+        self.found.push(GenesisFault {
             field: field.into(),
             why: why.into(),
         });

@@ -26,6 +26,11 @@
 //! ```
 //!
 //! After each change, an administrator is left, and an account that can send to it: nobody can lock everybody out.
+//!
+//! # Replacing administrators
+//!
+//! A record of owners or offline keys may replace administrators where [`REPLACEABLE_SLOT`] is set, which the contract cannot
+//! write. Elsewhere an administrator opts in by giving the contract's own address that role; the first such record then sets the slot.
 
 use alloy_primitives::{Address, B256, Bytes, U256, address, hex};
 use axolotl_common::ChainParams;
@@ -37,6 +42,9 @@ use crate::{
 
 /// Address of the contract that holds the roles; its last bytes are "Perm".
 pub const PERMISSIONS_ADDRESS: Address = address!("000000000000000000000000000000005065726d");
+
+/// The first slot above those of accounts.
+pub const REPLACEABLE_SLOT: U256 = U256::from_limbs([0, 0, 1 << 32, 0]);
 
 /// Code of the contract, as [the page above](self) describes it.
 const CODE: &str = concat!(
@@ -120,6 +128,16 @@ impl Role {
             _ => Ok(()),
         }
     }
+}
+
+/// Returns whether a record may replace the administrators in a state.
+///
+/// # Errors
+/// When the store fails.
+pub fn administrators_are_replaceable(state: &dyn FlatState) -> Result<bool, StateError> {
+    let read = |slot| state.storage(&account_key(&PERMISSIONS_ADDRESS), &slot_key(&slot));
+    let own_role = Role::of_slot(read(U256::from_be_slice(PERMISSIONS_ADDRESS.as_slice()))?);
+    Ok(own_role == Role::Administrator || !read(REPLACEABLE_SLOT)?.is_zero())
 }
 
 /// Returns the code of the contract.

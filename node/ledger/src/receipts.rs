@@ -5,8 +5,9 @@ use alloy_consensus::{
 };
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, B256, Bloom, Log};
-use alloy_rlp::{Decodable, RlpDecodable, RlpEncodable};
+use alloy_rlp::{Decodable, Header as RlpHeader, RlpDecodable, RlpEncodable};
 use alloy_trie::root::ordered_trie_root_with_encoder;
+use axolotl_common::limits::RECEIPT_BYTES;
 
 use crate::{Block, Transaction, Tx, failures::Failure};
 
@@ -31,7 +32,7 @@ pub struct Receipt {
     pub failure: Option<Failure>,
 }
 
-/// The stored form.
+/// The stored form. [`ReceiptOutline`] depends on the order of its fields.
 #[derive(RlpEncodable, RlpDecodable)]
 struct Stored {
     tx_type: u8,
@@ -42,6 +43,40 @@ struct Stored {
     /// One address or none.
     contract_address: Vec<Address>,
     effective_gas_price: u128,
+}
+
+/// What a reader needs of the receipts that it skips.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReceiptOutline {
+    /// See [`Receipt::success`].
+    pub success: bool,
+    /// Number of logs.
+    pub logs: u64,
+}
+
+impl ReceiptOutline {
+    /// Reads the outline of what [`Receipt::encode`] wrote, without allocating.
+    ///
+    /// # Errors
+    /// When the bytes do not start like a receipt.
+    pub fn read(bytes: &[u8]) -> Result<Self, ReceiptError> {
+        Self::from_rlp(bytes).map_err(|error| ReceiptError(error.to_string()))
+    }
+
+    fn from_rlp(mut bytes: &[u8]) -> alloy_rlp::Result<Self> {
+        let mut fields = RlpHeader::decode_bytes(&mut bytes, true)?;
+        let _tx_type = RlpHeader::decode_bytes(&mut fields, false)?;
+        let success = !RlpHeader::decode_bytes(&mut fields, false)?.is_empty();
+        let _gas_used = RlpHeader::decode_bytes(&mut fields, false)?;
+        let _cumulative_gas_used = RlpHeader::decode_bytes(&mut fields, false)?;
+        let mut list = RlpHeader::decode_bytes(&mut fields, true)?;
+        let mut logs = 0;
+        while !list.is_empty() {
+            RlpHeader::decode_bytes(&mut list, true)?;
+            logs += 1;
+        }
+        Ok(Self { success, logs })
+    }
 }
 
 /// A stored receipt that cannot be read.
@@ -137,6 +172,12 @@ impl Receipt {
 pub fn log_bytes(logs: &[Log]) -> u64 {
     let one = |log: &Log| Address::len_bytes() + 32 * log.topics().len() + log.data.data.len();
     logs.iter().map(|log| one(log) as u64).sum()
+}
+
+/// Returns the most bytes that a receipt with these logs takes in the block log, with its sender.
+pub(crate) fn stored_bytes(logs: &[Log]) -> u64 {
+    let encoded: usize = logs.iter().map(alloy_rlp::Encodable::length).sum();
+    RECEIPT_BYTES + encoded as u64
 }
 
 /// Returns whether these are the receipts of a block. Its header commits to outcomes, gas and logs; everything else

@@ -11,7 +11,7 @@
 //!
 //! The older forks of geth's `config` are checked where `maxLogBytes` shows that the document was made for
 //! this release or a later one: a fork that the document puts after block 0 would be ignored otherwise. A
-//! fork that this release does not know is refused in every document.
+//! fork that this release does not know is refused. An existing chain of release 0.1 ignores all fork fields, as 0.1 did.
 
 use axolotl_common::{
     Fork,

@@ -405,3 +405,33 @@ fn a_gas_free_chain_has_no_base_fee() {
     let error = spec(genesis_with(&[free, fee])).unwrap_err();
     assert_eq!(error.0[0].why, FieldFault::GasFree);
 }
+
+#[test]
+fn only_an_existing_chain_of_the_first_release_is_exempt_from_later_checks() {
+    for (path, value, field) in [
+        ("/config/osakaTime", json!(0), "config.osakaTime"),
+        ("/config/osakaTime", json!("soon"), "config.osakaTime"),
+        ("/config/bpo1Time", json!(0), "config.bpo1Time"),
+        ("/config/terminalTotalDifficulty", json!(5.875e22), "config"),
+        ("/gasLimit", json!(i64::MAX), "gasLimit"),
+    ] {
+        let mut old = genesis_with(&[
+            ("/axolotl", json!({ "validators": axolotl().validators })),
+            ("/config/osakaTime", Value::Null),
+            (path, value),
+        ]);
+        assert_eq!(faults(old.clone()), [field]);
+        let document = GenesisDocument::from_value(old.clone()).unwrap();
+        assert!(ChainSpec::check_new(&document).is_err(), "{path}");
+        assert_eq!(
+            axolotl_common::Fork::of_genesis(&document),
+            Rules::Prague.fork()
+        );
+        let (spec, _) = ChainSpec::of_existing_chain(document).unwrap();
+        assert_eq!(spec.rules_at(u64::MAX), Rules::Prague, "{path}");
+
+        old["axolotl"]["minTermBlocks"] = 100.into();
+        let later = GenesisDocument::from_value(old).map(ChainSpec::of_existing_chain);
+        assert!(!matches!(later, Ok(Ok(_))), "{path}");
+    }
+}

@@ -215,3 +215,32 @@ fn receipts_take_no_more_than_the_limits_reckon_with() {
         }
     }
 }
+
+#[test]
+fn a_block_that_cannot_be_stored_is_not_built_but_stays_valid() {
+    let code = json!({ "balance": "0", "code": format!("0x{}", hex::encode(LOGGER_CODE)) });
+    let mut document = genesis(&[(LOGGER, code)]);
+    document["gasLimit"] = json!(1_000_000_000);
+    document["axolotl"] = json!({ "validators": axolotl().validators });
+    let chain = TestChain::of(document);
+    // 64 MiB less block, epoch record, proof and prefix.
+    assert_eq!(chain.spec.block_limits().receipts_room(), Some(62_914_466));
+    let [first, second] = [0, 1].map(|from| logs(from, 512, DATA, 300_000_000));
+    let small = logs(2, 1, DATA, GAS);
+    let mut queue = Queue::new(vec![first.clone(), second.clone(), small.clone()]);
+    let built = chain.build(&mut queue);
+    assert_eq!(built.block.transactions, [first.clone(), small]);
+    assert_eq!(queue.skipped, [(second.hash(), SkipReason::Logs)]);
+    assert_eq!(queue.discarded, [], "it fits into the next block");
+    assert!(built.is_storable(&chain.spec));
+
+    // Both are executed: only the comparison with the borrowed header fails.
+    let both = Block::new(built.block.header, vec![first, second], Vec::new());
+    assert!(matches!(
+        chain.execute(both),
+        Err(ExecutionError::Invalid(InvalidBlock::Header {
+            field: "transactionsRoot",
+            ..
+        }))
+    ));
+}

@@ -5,7 +5,8 @@ use std::time::Duration;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_common::{
-    Epoch, EpochRecord, Height, ParamsChange, ValidatorSet, membership::RecordKind,
+    Approval, Decision, Epoch, EpochRecord, Height, KeyPair, ParamsChange, ValidatorSet,
+    membership::RecordKind,
 };
 use axolotl_ledger::{
     Account, Block, BlockAttributes, CallOutcome, CallRequest, Cores, ExecutedBlock,
@@ -270,6 +271,64 @@ fn roles_can_be_given_before_permissions_are_on() {
     );
     let listed = chain.tx(1, SOMEONE, 0, Bytes::new(), 21_000);
     chain.add(vec![listed]);
+}
+
+#[test]
+fn offline_keys_replace_an_administrator_who_has_opted_in() {
+    let (holder, mut document) = (KeyPair::from_seed(&[77; 32]), genesis(&[]));
+    document["axolotl"]["offlineKeys"] = json!({ "keys": [holder.public()], "threshold": 1 });
+    let mut chain = TestChain::of(document);
+    carry(
+        &mut chain,
+        set(
+            json!({ "permissions_administrator": user(0).address() }),
+            None,
+        ),
+    );
+    let replace = |chain: &TestChain, signer: &KeyPair| {
+        let roles = json!({ "administrators": { "grant": [user(1).address()], "revoke": [user(0).address()] } });
+        let mut signed = record(chain, set(roles, None))
+            .0
+            .sign(&chain.spec.chain, &authority());
+        let hash = signed.record.hash(&chain.spec.chain);
+        signed.approvals.push(Approval::new(
+            &chain.spec.chain,
+            &Decision::Record { hash },
+            signer,
+        ));
+        offer(chain, encode_record(&signed))
+    };
+    let opt = |chain: &mut TestChain, administrator, role| {
+        let input = [
+            &hex!("74277a63")[..],
+            &PERMISSIONS_ADDRESS.into_word()[..],
+            &B256::with_last_byte(role)[..],
+        ]
+        .concat();
+        let tx = chain.tx(
+            administrator,
+            TxKind::Call(PERMISSIONS_ADDRESS),
+            0,
+            input.into(),
+            100_000,
+        );
+        assert!(chain.add(vec![tx]).receipts[0].success);
+    };
+    assert!(replace(&chain, &holder).block.requests.is_empty());
+    opt(&mut chain, 0, 3);
+    assert!(replace(&chain, &authority()).block.requests.is_empty());
+    chain.apply(replace(&chain, &holder));
+
+    let former = chain.tx(0, SOMEONE, 0, Bytes::new(), 21_000);
+    assert_eq!(
+        left_out(&chain, &former),
+        TransactionError::SenderNotPermitted {
+            sender: user(0).address()
+        }
+    );
+    // Nobody can opt out again.
+    opt(&mut chain, 1, 0);
+    assert_eq!(replace(&chain, &holder).block.requests.len(), 1);
 }
 
 /// Has all the time that it needs; whether it may be stopped for its memory.

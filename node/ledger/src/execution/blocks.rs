@@ -1,5 +1,7 @@
 //! Building and executing blocks.
 
+pub(super) mod reexecute;
+
 use std::{collections::BTreeSet, time::Duration};
 
 use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, Header};
@@ -28,7 +30,7 @@ use crate::{
     failures::Failure,
     genesis::ChainSpec,
     params::{bytes, max_transactions_bytes},
-    receipts::{Receipt, log_bytes, receipts_root_and_bloom},
+    receipts::{Receipt, log_bytes, receipts_root_and_bloom, stored_bytes},
     state::{FlatState, StateError, update_tries},
     transaction::{Transaction, TransactionError, Tx},
 };
@@ -78,6 +80,7 @@ pub fn build_block(
     let mut run = Run::start(spec, (&header, rules), state, limit)?;
     let mut transactions = Vec::new();
     run.reserved = Some(BTreeSet::default());
+    run.receipts_room = spec.block_limits().receipts_room();
     while run.gas_left() >= MIN_TRANSACTION_GAS {
         let Some(tx) = txs.next() else { break };
         let size = tx.encoded_len();
@@ -346,6 +349,10 @@ struct Run<'a> {
     allows_unprotected: bool,
     params: ChainParams,
     log_bytes: u64,
+    /// Most bytes of receipts in the block log. No rule of validity, so `None` unless a block is built.
+    receipts_room: Option<u64>,
+    /// The part of `receipts_room` that is used.
+    stored_bytes: u64,
     receipts: Vec<Receipt>,
     /// The keys for whose part of the state root time is reserved; `None` unless a block is built.
     reserved: Option<BTreeSet<Key>>,
@@ -383,6 +390,8 @@ impl<'a> Run<'a> {
             allows_unprotected: spec.allows_unprotected,
             params: rules.params,
             log_bytes: 0,
+            receipts_room: None,
+            stored_bytes: 0,
             receipts: Vec::new(),
             reserved: None,
         })
@@ -422,9 +431,19 @@ impl<'a> Run<'a> {
         {
             return Ok(Included::LogsDoNotFit { bytes, limit });
         }
+        let stored = self.receipts_room.map_or(0, |_| stored_bytes(&logs));
+        if let Some(limit) = self.receipts_room
+            && self.stored_bytes + stored > limit
+        {
+            return Ok(Included::LogsDoNotFit {
+                bytes: stored,
+                limit,
+            });
+        }
         self.reserve_root(&executed.state)?;
         self.evm.commit(executed.state);
         self.log_bytes += bytes;
+        self.stored_bytes += stored;
         let gas = (self.gas_used, gas_used);
         let receipt = Receipt::new(tx, self.base_fee, gas, (success, logs));
         self.receipts.push(Receipt { failure, ..receipt });

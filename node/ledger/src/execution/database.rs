@@ -1,6 +1,6 @@
 //! What revm reads and writes while a block is executed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use alloy_eips::eip2935::{HISTORY_SERVE_WINDOW, HISTORY_STORAGE_ADDRESS};
 use alloy_primitives::{
@@ -245,6 +245,20 @@ impl<'a> BlockState<'a> {
             diff.accounts.entry(account.key).or_insert(info);
         }
         Ok(diff)
+    }
+
+    /// Returns the accounts and slots that the base lacks.
+    pub(super) fn created(&self) -> BTreeSet<(Address, Option<U256>)> {
+        let mut created = BTreeSet::new();
+        for (address, account) in &self.accounts {
+            if account.before.is_none() && account.info.is_some() {
+                created.insert((*address, None));
+            }
+            let slots = account.storage.iter();
+            let set = slots.filter(|(_, value)| value.before.is_zero() && !value.now.is_zero());
+            created.extend(set.map(|(slot, _)| (*address, Some(*slot))));
+        }
+        created
     }
 
     /// Returns the difference to the base. Storage roots are still the old ones.

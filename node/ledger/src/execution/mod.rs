@@ -25,12 +25,13 @@ use axolotl_common::PublicKey;
 use crate::{
     block::Block,
     forks::UnknownFork,
-    receipts::Receipt,
+    genesis::ChainSpec,
+    receipts::{Receipt, stored_bytes},
     state::{StateDiff, StateError},
     transaction::{TransactionError, Tx},
 };
 
-pub use blocks::{build_block, complete_block, execute_block};
+pub use blocks::{build_block, complete_block, execute_block, reexecute::reexecute_block};
 pub use calls::{call, create_access_list, estimate_gas};
 pub use deadline::{MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, TimeLimit, Unlimited};
 pub use evm::precompiles;
@@ -114,6 +115,16 @@ pub struct ExecutedBlock {
 }
 
 impl ExecutedBlock {
+    /// Returns whether the block fits into the block log with any proof. Only a chain of release 0.1 has valid blocks that may not.
+    pub fn is_storable(&self, spec: &ChainSpec) -> bool {
+        let sizes = self
+            .receipts
+            .iter()
+            .map(|receipt| stored_bytes(&receipt.logs));
+        let room = spec.block_limits().receipts_room();
+        room.is_none_or(|room| sizes.sum::<u64>() <= room)
+    }
+
     /// Returns the block with the name of the validator that its builder wants to build the next one. No transaction
     /// can read the name, so nothing is executed again. Only chains whose genesis has `minTermBlocks` take such a block.
     #[must_use]

@@ -5,7 +5,7 @@ use axolotl_common::{
     Epoch, Height, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_planned},
     owners::check_consent,
-    recovery::{DraftError, RestartFault, check_acknowledgements, check_restart},
+    recovery::{DraftError, RestartFault, check_acknowledgements, check_restart, check_witnesses},
 };
 
 use crate::{
@@ -29,6 +29,8 @@ pub struct DueRecord<'a> {
     pub signed: &'a SignedRecord,
     /// The set that it succeeds.
     pub succeeded: &'a ValidatorSet,
+    /// The set before that one, if the record adopts the block between the two.
+    pub adopting: Option<&'a ValidatorSet>,
 }
 
 impl<'a> From<&'a ValidatorSet> for Governance<'a> {
@@ -91,11 +93,19 @@ fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault
         .ok_or(RequestFault::NoRecord)
 }
 
-fn check_authority(spec: &ChainSpec, signed: &SignedRecord) -> Result<(), RequestFault> {
+fn check_authority(
+    spec: &ChainSpec,
+    due: &DueRecord<'_>,
+    signed: &SignedRecord,
+) -> Result<(), RequestFault> {
     if spec.authorities.first.is_none() {
         return Err(RequestFault::FixedMembership);
     }
-    let signer = spec.authorities.signer(&spec.chain, signed);
+    let mut sets = [due.succeeded].into_iter().chain(due.adopting);
+    let signer = sets.find_map(|set| {
+        spec.authorities
+            .signer(&spec.chain, set.ownership(), signed)
+    });
     signer.map(drop).ok_or(RequestFault::Signature)
 }
 
@@ -129,13 +139,16 @@ fn check_due(
     if signed.record != due.signed.record {
         return Err(RequestFault::Other(number));
     }
-    check_authority(spec, &signed)?;
+    check_authority(spec, due, &signed)?;
     match signed.record.kind {
         RecordKind::Restart => {
             check_restart(&spec.chain, &spec.authorities, &signed)?;
             check_consent(&spec.chain, due.succeeded, &signed).map_err(RestartFault::from)?;
         }
         _ => check_acknowledgements(&spec.chain, &signed, due.succeeded)?,
+    }
+    if let Some(governing) = due.adopting {
+        check_witnesses(&spec.chain, &signed, governing)?;
     }
     // Nodes serve the record from this block, so it must keep the owners' consent. If the adopted block began the succeeded epoch,
     // that consent is of the epoch before, which is not at hand here.

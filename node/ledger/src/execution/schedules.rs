@@ -3,9 +3,9 @@
 use alloy_consensus::Header;
 use alloy_primitives::{Address, Bytes, U256, keccak256};
 use axolotl_common::{
-    ChainParams, Fork, ForkSchedule, Height, ParamsSchedule,
+    ChainParams, Decision, Fork, ForkSchedule, Height, ParamsSchedule, SignedRecord,
     membership::{PlannedFault, RecordKind},
-    params::FixedParams,
+    params::{AccountAddress, Administrators, FixedParams, ParamsFault, ParamsUpdate},
 };
 
 use super::ExecutionError;
@@ -14,7 +14,10 @@ use crate::{
     forks::{self, FORKS_ADDRESS, fork_schedule},
     genesis::ChainSpec,
     params::{self, params_schedule},
-    permissions::{PERMISSIONS_ADDRESS, Role, permissions_code},
+    permissions::{
+        PERMISSIONS_ADDRESS, REPLACEABLE_SLOT, Role, administrators_are_replaceable,
+        permissions_code,
+    },
     rules::Rules,
     state::{FlatState, StateDiff, StateError, account_key, slot_key},
 };
@@ -43,13 +46,17 @@ impl BlockRules {
 pub(super) struct Schedules {
     forks: ForkSchedule,
     pub(super) params: ParamsSchedule,
+    /// Whether a record may replace administrators.
+    is_replaceable: bool,
 }
 
 impl Schedules {
     pub(super) fn read(spec: &ChainSpec, state: &dyn FlatState) -> Result<Self, StateError> {
+        let params = params_schedule(spec, state)?;
         Ok(Self {
             forks: fork_schedule(state)?,
-            params: params_schedule(spec, state)?,
+            is_replaceable: params.newest().permissions && administrators_are_replaceable(state)?,
+            params,
         })
     }
 
@@ -74,35 +81,49 @@ impl Schedules {
         height: u64,
         requests: &[Bytes],
     ) -> Result<Vec<SystemWrite>, PlannedFault> {
-        let record = requests.iter().find_map(|request| decode_record(request));
+        let Some(signed) = requests.iter().find_map(|request| decode_record(request)) else {
+            return Ok(Vec::new());
+        };
         let height = Height(height);
-        Ok(match record.map(|signed| signed.record.kind) {
-            Some(RecordKind::Fork(change)) => {
+        Ok(match &signed.record.kind {
+            &RecordKind::Fork(change) => {
                 let above = self
                     .forks
                     .with(change, height, Fork::of_genesis(&spec.genesis))?;
                 vec![SystemWrite::schedule(vec![forks::to_slot(&above)])]
             }
-            Some(RecordKind::Params(change)) => {
+            RecordKind::Params(change) => {
                 let above = self
                     .params
-                    .with(&change, height, &FixedParams::from(&spec.genesis))?;
-                let values = change.request().map(|request| request.values);
-                let administrator = values.and_then(|values| values.permissions_administrator);
-                let contract = administrator.map(|account| SystemWrite {
-                    address: PERMISSIONS_ADDRESS,
-                    code: Some(permissions_code()),
-                    slots: vec![(
-                        U256::from_be_slice(&account.0),
-                        U256::from(Role::Administrator as u8),
-                    )],
-                });
+                    .with(change, height, &FixedParams::from(&spec.genesis))?;
+                let values = change.request().map(|request| &request.values);
+                // Owners have approved any parameter record that is valid.
+                let is_approved = values.is_some_and(|values| values.administrators.is_some())
+                    && (signed.record.ownership.is_some() || has_offline_approval(spec, &signed));
+                if change.replaces_administrators(&self.params.at(height)) {
+                    if !is_approved {
+                        return Err(ParamsFault::PermissionsOn.into());
+                    }
+                    if !self.is_replaceable {
+                        return Err(ParamsFault::NotOptedIn.into());
+                    }
+                }
+                let contract = values
+                    .and_then(ParamsUpdate::roles)
+                    .map(|roles| SystemWrite::roles(&roles, is_approved));
                 let schedule = SystemWrite::schedule(params::to_slots(&above).collect());
                 [schedule].into_iter().chain(contract).collect()
             }
             _ => Vec::new(),
         })
     }
+}
+
+fn has_offline_approval(spec: &ChainSpec, signed: &SignedRecord) -> bool {
+    let hash = signed.record.hash(&spec.chain);
+    spec.authorities
+        .approve(&spec.chain, &Decision::Record { hash }, &signed.approvals)
+        == Some(true)
 }
 
 /// What a block writes, after its last transaction, to an account that nobody has the key of.
@@ -119,6 +140,35 @@ impl SystemWrite {
             code: None,
             slots,
         }
+    }
+
+    fn roles(roles: &Administrators, is_replaceable: bool) -> Self {
+        let slot = |account: &AccountAddress, role: Role| {
+            (U256::from_be_slice(&account.0), U256::from(role as u8))
+        };
+        let granted = roles
+            .grant
+            .iter()
+            .map(|account| slot(account, Role::Administrator));
+        let revoked = roles
+            .revoke
+            .iter()
+            .map(|account| slot(account, Role::Nobody));
+        let mark = is_replaceable.then_some((REPLACEABLE_SLOT, U256::from(1)));
+        Self {
+            address: PERMISSIONS_ADDRESS,
+            code: Some(permissions_code()),
+            slots: granted.chain(revoked).chain(mark).collect(),
+        }
+    }
+
+    /// Returns the account, then each slot that gets a value.
+    pub(super) fn keys(&self) -> impl Iterator<Item = (Address, Option<U256>)> {
+        let set = self.slots.iter().filter(|(_, value)| !value.is_zero());
+        [None]
+            .into_iter()
+            .chain(set.map(|(slot, _)| Some(*slot)))
+            .map(|slot| (self.address, slot))
     }
 
     /// Adds this to what a block changes. `state` is the one before the block.

@@ -185,7 +185,7 @@ fn slots_of(entry: &Map<String, Value>, path: &str, faults: &mut Faults) -> BTre
         if let Some(Some((slot, value))) = faults.checked(&place, read_slot(name, value))
             && slots.insert(slot, value).is_some()
         {
-            faults.add(place, FieldFault::Twice);
+            faults.add_unless_legacy(place, FieldFault::Twice);
         }
     }
     slots

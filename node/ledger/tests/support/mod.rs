@@ -94,7 +94,7 @@ impl TestChain {
         let document = GenesisDocument::from_value(document).unwrap();
         let chain = document.chain();
         let validators = ValidatorSet::new(&chain, &document.epoch(), document.axolotl().quorum);
-        let (spec, diff) = ChainSpec::from_document(document).unwrap();
+        let (spec, diff) = ChainSpec::of_existing_chain(document).unwrap();
         let state = MemoryState::from_diff(&diff);
         Self {
             head: spec.genesis_block.header.clone(),
@@ -110,10 +110,11 @@ impl TestChain {
     pub fn governance(&self) -> Governance<'_> {
         Governance {
             validators: &self.validators,
-            due: self
-                .due
-                .as_ref()
-                .map(|(signed, succeeded)| DueRecord { signed, succeeded }),
+            due: self.due.as_ref().map(|(signed, succeeded)| DueRecord {
+                signed,
+                succeeded,
+                adopting: None,
+            }),
         }
     }
 

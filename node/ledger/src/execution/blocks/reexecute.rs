@@ -1,0 +1,54 @@
+//! Executes a final block again, to learn the addresses and slots behind the keys that it adds to the state.
+
+use std::collections::BTreeSet;
+
+use super::{Key, Run, compare};
+use crate::{
+    block::Block,
+    execution::{
+        ExecutionError, InvalidBlock, RequestFault, Unlimited, evm::Refusal, schedules::Schedules,
+    },
+    genesis::ChainSpec,
+    state::{FlatState, StateDiff},
+};
+
+/// Executes a final block on the state below it. Returns its changes, and at least the accounts and slots that it creates.
+///
+/// No trie is read or updated, so the storage roots in the changes are stale. The block's record is not verified again.
+///
+/// # Errors
+/// When the state cannot be read, a transaction is invalid, or the gas used differs from the header.
+pub fn reexecute_block(
+    spec: &ChainSpec,
+    block: &Block,
+    state: &dyn FlatState,
+) -> Result<(StateDiff, BTreeSet<Key>), ExecutionError> {
+    let header = &block.header;
+    let schedules = Schedules::read(spec, state)?;
+    let rules = schedules.rules_of(spec, header)?;
+    let writes = schedules.writes(spec, header.number, &block.requests);
+    let writes = writes.map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
+    let mut run = Run::start(spec, (header, rules), state, &Unlimited)?;
+    for (index, tx) in block.transactions.iter().enumerate() {
+        // One that is left out shows in the gas used.
+        run.transact(tx).map_err(|refusal| match refusal {
+            Refusal::Transaction(why) => {
+                let (hash, why) = (tx.hash(), Box::new(why));
+                ExecutionError::Invalid(InvalidBlock::Transaction { index, hash, why })
+            }
+            Refusal::State(error) => ExecutionError::State(error),
+            Refusal::Interrupted => ExecutionError::Interrupted,
+        })?;
+    }
+    let mut expected = header.clone();
+    expected.gas_used = run.gas_used;
+    compare(header, &expected)?;
+    run.pay(header.beneficiary)?;
+    let database = &run.evm.ctx.journaled_state.database;
+    let (mut diff, mut created) = (database.diff(), database.created());
+    for write in writes {
+        created.extend(write.keys());
+        write.apply(state, &mut diff)?;
+    }
+    Ok((diff, created))
+}
