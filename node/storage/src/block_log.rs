@@ -227,9 +227,17 @@ impl BlockRecord {
 
     /// The senders of the transactions, in their order.
     pub fn senders(&self) -> Vec<Address> {
+        self.raw_senders()
+            .iter()
+            .copied()
+            .map(Address::new)
+            .collect()
+    }
+
+    /// As [`Self::senders`], without a copy.
+    pub fn raw_senders(&self) -> &[[u8; 20]] {
         let from = PREFIX_BYTES + self.lengths[0] + self.lengths[1] + self.receipts.unwrap_or(0);
-        let bytes = &self.payload[from..];
-        bytes.chunks_exact(20).map(Address::from_slice).collect()
+        self.payload[from..].as_chunks().0
     }
 }
 
@@ -247,17 +255,27 @@ fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
 ///
 /// # Errors
 /// When the bytes are anything else.
-pub fn decode_receipts(mut bytes: &[u8]) -> Result<Vec<Receipt>, RecordFault> {
-    let mut receipts = Vec::new();
-    while !bytes.is_empty() {
-        let (length, rest) = bytes.split_first_chunk().ok_or(RecordFault::ReceiptsCut)?;
-        let (one, rest) = rest
-            .split_at_checked(u32::from_le_bytes(*length) as usize)
-            .ok_or(RecordFault::ReceiptsCut)?;
-        receipts.push(Receipt::decode(one)?);
+pub fn decode_receipts(bytes: &[u8]) -> Result<Vec<Receipt>, RecordFault> {
+    split_receipts(bytes)
+        .map(|one| Ok(Receipt::decode(one?)?))
+        .collect()
+}
+
+/// Returns stored receipts one by one, still encoded. An error is the last item.
+pub fn split_receipts(mut bytes: &[u8]) -> impl Iterator<Item = Result<&[u8], RecordFault>> {
+    std::iter::from_fn(move || {
+        if bytes.is_empty() {
+            return None;
+        }
+        let framed = std::mem::take(&mut bytes).split_first_chunk::<4>();
+        let split = framed
+            .and_then(|(length, rest)| rest.split_at_checked(u32::from_le_bytes(*length) as usize));
+        let Some((one, rest)) = split else {
+            return Some(Err(RecordFault::ReceiptsCut));
+        };
         bytes = rest;
-    }
-    Ok(receipts)
+        Some(Ok(one))
+    })
 }
 
 /// Returns how many of these stored receipts are of failed transactions.

@@ -51,6 +51,10 @@ const MAX_UNWRITTEN: usize = 1_024;
 /// Most blocks in one write.
 const MAX_RUN: usize = 32;
 
+/// Place and bit of the flag "recovery required". Source: redb's `src/tree_store/page_store/header.rs`.
+const FLAGS_OFFSET: usize = 9;
+const RECOVERY_REQUIRED: u8 = 2;
+
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the block at byte {offset} is missing or fails its checksum")]
@@ -67,6 +71,7 @@ pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
 pub(crate) struct CheckedFile {
     file: File,
     found: FoundDamage,
+    is_read_only: bool,
     /// Held while blocks or checksums are changed or written out. Readers never take it, and so never wait for a write.
     writer: Mutex<()>,
     /// Blocks that are not in the file yet, by number.
@@ -82,9 +87,24 @@ impl CheckedFile {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).mode(0o600);
+        Self::open_with(path, &options)
+    }
+
+    /// Opens a file that stays as it is, even if it is found damaged. Nothing may write to it meanwhile.
+    ///
+    /// A node exits without closing redb, which reads such a file only after a recovery that writes. Our commits have two
+    /// phases, so the header names a whole commit: the file is presented as closed.
+    pub(crate) fn open_read_only(path: &Path) -> io::Result<Self> {
+        let mut file = Self::open_with(path, OpenOptions::new().read(true))?;
+        file.is_read_only = true;
+        Ok(file)
+    }
+
+    fn open_with(path: &Path, options: &OpenOptions) -> io::Result<Self> {
         Ok(Self {
             file: options.open(path)?,
             found: FoundDamage::default(),
+            is_read_only: false,
             writer: Mutex::default(),
             unwritten: RwLock::default(),
             checksums: Mutex::default(),
@@ -106,6 +126,11 @@ impl CheckedFile {
             return self.damaged(self.file.metadata()?.len());
         }
         out.copy_from_slice(&data[..out.len()]);
+        if self.is_read_only
+            && let Some(flags) = out.get_mut(FLAGS_OFFSET)
+        {
+            *flags &= !RECOVERY_REQUIRED;
+        }
         Ok(())
     }
 

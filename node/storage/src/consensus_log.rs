@@ -3,7 +3,8 @@
 //! A thin layer over [`record_log`](super::record_log): each record carries the epoch and the
 //! height that it belongs to, so that a restart reads back those of one height, and a test reads
 //! all of them to look for double signs. Records are opaque here. Segments are dropped once all of
-//! their heights lie more than [`KEPT_HEIGHTS`] below the newest.
+//! their heights lie more than [`KEPT_HEIGHTS`] below the newest. Records hold whole blocks, so a busy chain keeps
+//! fewer heights: those in the last few megabytes, and at least [`MIN_KEPT_HEIGHTS`].
 //!
 //! One record is never dropped: the last that was appended with [`ConsensusLog::append_kept`]. It lies in
 //! the log like any other, and once more in a file of its own (magic, CRC-32C, epoch, height, record),
@@ -27,8 +28,14 @@ use super::{
     },
 };
 
-/// Heights below the newest whose records are kept.
+/// Heights below the newest whose records are kept, while blocks are small.
 pub const KEPT_HEIGHTS: u64 = 1_000;
+/// Heights below the newest whose records are kept whatever their size. A restart reads one of them, since a block is durable
+/// before the next height begins; the others are a margin.
+pub const MIN_KEPT_HEIGHTS: u64 = 32;
+/// Newest bytes that are never dropped for their size: [`KEPT_HEIGHTS`] of four validators at rest. It is less than a full
+/// segment, so that two segments are enough.
+const KEPT_BYTES: u64 = 3 << 20;
 /// Largest record: a block of 8 MiB, the largest that a genesis allows, the epoch record that it carries,
 /// and what stands around it.
 pub const MAX_CONSENSUS_RECORD_BYTES: usize = 10 << 20;
@@ -37,7 +44,8 @@ const _: () = assert!(
         >= MAX_MAX_BLOCK_BYTES as usize + MAX_RECORD_BYTES + RLP_HEAD_BYTES + MAX_MESSAGE_OVERHEAD,
     "the largest block that can be decided fits into a record"
 );
-const SEGMENT_BYTES: u64 = 16 << 20;
+/// A new segment delays a vote by three syncs, here once in some 30,000 transfers.
+const SEGMENT_BYTES: u64 = 4 << 20;
 const PREFIX_BYTES: usize = 16;
 /// The file with the record that is never dropped.
 const KEPT_FILE: &str = "kept";
@@ -223,6 +231,20 @@ impl ConsensusLog {
         Ok(found)
     }
 
+    /// Returns the height that a chain whose block log ends at `top` must reach before consensus starts. That is `top`, unless
+    /// the block log lost so much that the votes above it were dropped here: then it is the block below the newest record.
+    pub fn height_to_regain(&self, top: Height) -> Height {
+        let oldest = self.first_heights.first_key_value();
+        if oldest.is_none_or(|(segment, first)| *segment == 0 || *first <= top) {
+            return top;
+        }
+        // Damage that may hide a newer record is reported when that height is replayed.
+        let records = self.all().filter_map(Result::ok);
+        records
+            .map(|record| Height(record.height.0.saturating_sub(1)))
+            .fold(top, Height::max)
+    }
+
     /// All records that are still kept, oldest first.
     pub fn all(&self) -> ConsensusRecords {
         ConsensusRecords(self.log.reader().records(0))
@@ -243,12 +265,19 @@ impl ConsensusLog {
     }
 
     fn drop_old(&mut self, newest: Height) -> Result<(), LogError> {
-        let keep_from = Height(newest.0.saturating_sub(KEPT_HEIGHTS));
+        let end = self.log.end();
+        let keep_from = |segment: u64| {
+            let heights = match end.saturating_sub(segment) {
+                KEPT_BYTES.. => MIN_KEPT_HEIGHTS,
+                _ => KEPT_HEIGHTS,
+            };
+            Height(newest.0.saturating_sub(heights))
+        };
         // All heights of a segment are at or below the first one of the next.
         let droppable = self
             .first_heights
             .iter()
-            .filter(|(_, first)| **first < keep_from)
+            .filter(|(segment, first)| **first < keep_from(**segment))
             .map(|(segment, _)| *segment)
             .next_back();
         if let Some(boundary) = droppable {
@@ -385,6 +414,32 @@ mod tests {
             let heights: Vec<_> = log.all().map(|r| r.unwrap().height.0).collect();
             assert!(heights.windows(2).all(|w| w[0] + 1 == w[1]));
             assert!((1_000..1_200).contains(&heights.len()), "{}", heights.len());
+        }
+    }
+
+    #[test]
+    fn large_blocks_shorten_the_log_but_not_below_its_fewest_heights() {
+        for (block_bytes, heights, most_segments) in [(64 << 10, 200, 2), (300 << 10, 70, 4)] {
+            let dir = tempfile::tempdir().unwrap();
+            let open = || ConsensusLog::open(dir.path()).unwrap().0;
+            let (mut log, block) = (open(), vec![7; block_bytes]);
+            for height in 1..=heights {
+                log.append(Epoch(0), Height(height), &block).unwrap();
+                log.append(Epoch(0), Height(height), b"vote").unwrap();
+                assert!(
+                    log.total_bytes() <= most_segments * SEGMENT_BYTES,
+                    "height {height}"
+                );
+            }
+            log.sync().unwrap();
+            drop(log);
+            let log = open();
+            for height in [heights - MIN_KEPT_HEIGHTS, heights] {
+                let records = log.records_of(Epoch(0), Height(height)).unwrap();
+                assert_eq!(records.len(), 2, "height {height}");
+                assert_eq!(log.height_to_regain(Height(height - 1)), Height(height - 1));
+            }
+            assert_eq!(log.height_to_regain(Height(3)), Height(heights - 1));
         }
     }
 

@@ -11,6 +11,7 @@
 
 mod accounts;
 mod canonical;
+mod legacy;
 pub mod meter;
 mod parse;
 pub mod staged;
@@ -36,6 +37,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     files::{At, FileError},
+    preimages::Preimages,
     sorter::Sorter,
     state_store::{StateStore, StoreError},
 };
@@ -161,6 +163,9 @@ pub enum GenesisFileFault {
     /// The chain id or the `axolotl` object is missing or wrong.
     #[error(transparent)]
     Document(#[from] GenesisError),
+    /// No new chain may have the fields beside the accounts.
+    #[error(transparent)]
+    Fields(#[from] axolotl_ledger::GenesisError),
     /// The fields beside the accounts are not those of a template.
     #[error(transparent)]
     Template(Box<TemplateError>),
@@ -197,14 +202,26 @@ impl From<StoreError> for GenesisFileFault {
     }
 }
 
-/// Reads and checks a document. Files for sorting go to the directory `scratch`, and need up to three times the size of the
-/// document.
+/// Reads and checks the genesis of an existing chain. Files for sorting go to the directory `scratch`, and need up to three times
+/// the size of the document.
 ///
 /// # Errors
 /// When it is no genesis, or the disk fails. Fields beside `alloc` and `axolotl` are checked by
 /// [`ChainSpec::with_state_root`](axolotl_ledger::ChainSpec::with_state_root).
 pub fn read_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, GenesisFileError> {
-    read_with(path, &|| Sorter::new(scratch)).map_err(|why| at(path, why))
+    read_with(path, &|| Sorter::new(scratch))
+        .or_else(|why| legacy::read(path, why)?.head())
+        .map_err(|why| at(path, why))
+}
+
+/// As [`read_genesis`], for a new chain: checks all fields, and refuses what only release 0.1 accepted.
+///
+/// # Errors
+/// When no chain may start from it, or the disk fails.
+pub fn read_new_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, GenesisFileError> {
+    let head = read_with(path, &|| Sorter::new(scratch)).map_err(|why| at(path, why))?;
+    axolotl_ledger::ChainSpec::check_new(&head.document).map_err(|why| at(path, why.into()))?;
+    Ok(head)
 }
 
 /// Writes the state of a document to an empty store, and returns its root. Until the store has a checkpoint,
@@ -218,12 +235,40 @@ pub fn load_genesis(
     store: &StateStore,
 ) -> Result<B256, GenesisFileError> {
     let load = || {
+        if let Some(genesis) = legacy::unless_streamed(path, scratch)? {
+            return genesis.store(store);
+        }
         let read = parse::parse(open(path)?, Sorter::new(scratch), None)?;
-        accounts::build(read.accounts.sorted()?, BATCH_BYTES, &mut |diff| {
-            Ok(store.add_copied(diff, PROGRESS)?)
-        })
+        store_state(read.accounts, store)
     };
     load().map_err(|why| at(path, why))
+}
+
+/// As [`load_genesis`]. Returns the addresses and slots of the document, too.
+///
+/// # Errors
+/// See [`read_genesis`].
+pub fn load_with_preimages(
+    path: &Path,
+    scratch: &Path,
+    store: &StateStore,
+) -> Result<(B256, Preimages), GenesisFileError> {
+    let load = || -> Result<(B256, Preimages), GenesisFileFault> {
+        if let Some(genesis) = legacy::unless_streamed(path, scratch)? {
+            return Ok((genesis.store(store)?, genesis.preimages(scratch)?));
+        }
+        let preimages = Some(Preimages::new(scratch));
+        let read = parse::parse_with(open(path)?, Sorter::new(scratch), None, preimages)?;
+        let preimages = read.preimages.expect("they were asked for");
+        Ok((store_state(read.accounts, store)?, preimages))
+    };
+    load().map_err(|why| at(path, why))
+}
+
+fn store_state(records: Sorter, store: &StateStore) -> Result<B256, GenesisFileFault> {
+    accounts::build(records.sorted()?, BATCH_BYTES, &mut |diff| {
+        Ok(store.add_copied(diff, PROGRESS)?)
+    })
 }
 
 fn at(path: &Path, why: GenesisFileFault) -> GenesisFileError {

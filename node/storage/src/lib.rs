@@ -21,10 +21,12 @@ pub mod data_dir;
 pub mod files;
 pub mod genesis_file;
 pub mod legacy_state;
+pub mod preimages;
 pub mod record_log;
 pub mod schema;
 pub mod sorter;
 pub mod state_store;
+pub mod usage;
 
 pub use consensus_log::ConsensusLog;
 pub use data_dir::{DataDir, DataDirError};

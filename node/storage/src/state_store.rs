@@ -13,6 +13,7 @@ mod hashes;
 mod history;
 mod logs;
 mod scrub;
+pub(crate) mod sizes;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -240,6 +241,10 @@ impl Pending {
     }
 }
 
+/// Changes from which on a checkpoint first [releases pages](StateStore::release_pages). A smaller one, as at rest, saves too
+/// little for two more syncs.
+const RELEASE_FROM_BYTES: usize = 256 << 10;
+
 /// The store.
 pub struct StateStore {
     file: StoreFile,
@@ -361,7 +366,18 @@ impl StateStore {
             .map_err(|source| self.file.failed(source))
     }
 
+    /// Lets the next checkpoint reuse the pages that the last one replaced. redb frees pages only at the end of a commit, and
+    /// a [`Base`] still needed them then. Without this empty commit the file holds the replaced pages of two checkpoints.
+    fn release_pages(&self) -> Result<(), redb::Error> {
+        let mut write = self.database.begin_write()?;
+        write.set_quick_repair(true);
+        Ok(write.commit()?)
+    }
+
     fn write(&self, pending: &Pending, checkpoint: &Checkpoint) -> Result<(), redb::Error> {
+        if pending.bytes >= RELEASE_FROM_BYTES {
+            self.release_pages()?;
+        }
         let mut write = self.database.begin_write()?;
         // Opening after a crash does not walk the whole file then.
         write.set_quick_repair(true);

@@ -9,7 +9,7 @@ use axolotl_common::{
 };
 use axolotl_ledger::{
     ACCOUNT_FIELDS, FieldFault, GenesisError,
-    genesis::{AllocAccount, history_account, read_account, read_address, read_slot},
+    genesis::{AllocAccount, history_account, read_account, read_address, read_slot, word_of_text},
     permissions::{PERMISSIONS_ADDRESS, is_administrator},
     standard_contracts::{self, StandardContract},
     state::account_key,
@@ -21,7 +21,7 @@ use super::{
     Funds, GenesisFileFault, accounts, canonical,
     meter::{Meter, next_name, without_position},
 };
-use crate::{files::FileError, sorter::Sorter};
+use crate::{files::FileError, preimages::Preimages, sorter::Sorter};
 
 /// What a document holds.
 pub(super) struct Parsed {
@@ -31,6 +31,8 @@ pub(super) struct Parsed {
     pub(super) accounts: Sorter,
     /// Text of the accounts by name, if it was asked for.
     pub(super) texts: Option<Sorter>,
+    /// Addresses and slots, if they were asked for.
+    pub(super) preimages: Option<Preimages>,
     pub(super) funds: Funds,
     /// Whether the permissions contract is among the accounts.
     pub(super) has_roles: bool,
@@ -46,11 +48,22 @@ pub(super) fn parse(
     accounts: Sorter,
     texts: Option<Sorter>,
 ) -> Result<Parsed, GenesisFileFault> {
+    parse_with(file, accounts, texts, None)
+}
+
+/// As [`parse`], and adds addresses and slots to `preimages`.
+pub(super) fn parse_with(
+    file: impl Read,
+    accounts: Sorter,
+    texts: Option<Sorter>,
+    preimages: Option<Preimages>,
+) -> Result<Parsed, GenesisFileFault> {
     let (meter, metered) = Meter::on(file);
     let mut pass = Pass {
         meter: Rc::clone(&meter),
         accounts,
         texts,
+        preimages,
         funds: Funds::default(),
         history: history_account(),
         has_history: false,
@@ -78,11 +91,15 @@ pub(super) fn parse(
     }
     if !pass.has_history {
         accounts::add(&mut pass.accounts, &pass.history)?;
+        if let Some(preimages) = &mut pass.preimages {
+            preimages.add(&pass.history.address, None)?;
+        }
     }
     Ok(Parsed {
         fields,
         accounts: pass.accounts,
         texts: pass.texts,
+        preimages: pass.preimages,
         funds: pass.funds,
         has_roles: pass.has_roles,
         standard_contracts: pass.standard_contracts,
@@ -112,6 +129,7 @@ struct Pass {
     meter: Rc<Meter>,
     accounts: Sorter,
     texts: Option<Sorter>,
+    preimages: Option<Preimages>,
     funds: Funds,
     /// The account that is added where the document lacks it.
     history: AllocAccount,
@@ -163,6 +181,10 @@ impl Pass {
             let unknown = names.find(|field| !ACCOUNT_FIELDS.contains(&field.as_str()));
             self.unknown_field = unknown.map(|field| format!("alloc.{name}.{field}"));
         }
+        if let Some(preimages) = &mut self.preimages {
+            let added = preimages.add(address, None);
+            self.written::<E>(added)?;
+        }
         let added = accounts::add(&mut self.accounts, &read);
         self.written::<E>(added)?;
         match &mut self.texts {
@@ -183,6 +205,12 @@ impl Pass {
     ) -> Result<(), E> {
         let read = read_slot(slot, value);
         let read = read.map_err(|why| at::<E>(format!("alloc.{name}.storage.{slot}"), why))?;
+        if let Some(preimages) = &mut self.preimages
+            && let Ok(slot) = word_of_text(slot)
+        {
+            let added = preimages.add_slot(key, slot.into());
+            self.written::<E>(added)?;
+        }
         if let Some((slot, value)) = read {
             self.has_administrator |= *key == self.permissions && is_administrator(&slot, value);
             let added = accounts::add_slot(&mut self.accounts, key, &slot, value);

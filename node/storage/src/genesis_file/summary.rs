@@ -71,6 +71,11 @@ impl GenesisSummary {
         self.hash
     }
 
+    /// Root of the state of block 0.
+    pub fn state_root(&self) -> B256 {
+        B256::from(self.state_root.0)
+    }
+
     /// Checks that the fields belong to the hash, and that they are those of a genesis.
     ///
     /// # Errors
@@ -89,7 +94,7 @@ impl GenesisSummary {
     pub(crate) fn head(&self, stamp: Stamp) -> Result<GenesisHead, SummaryFault> {
         Ok(GenesisHead {
             document: self.check()?,
-            state_root: B256::from(self.state_root.0),
+            state_root: self.state_root(),
             funds: self.funds,
             accounts: Some(self.accounts.clone()),
             stamp,

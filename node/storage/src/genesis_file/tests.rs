@@ -313,3 +313,38 @@ fn a_summary_holds_the_fields_of_its_document_and_no_others() {
         assert!(check(&changed).is_err(), "{field}");
     }
 }
+
+#[test]
+fn a_genesis_of_the_first_release_opens_but_starts_no_new_chain() {
+    let later: Value = serde_json::from_str(&document(&[], 0)).unwrap();
+    let axolotl = json!({ "validators": later["axolotl"]["validators"] });
+    let text = |fields: &str| {
+        let account = member(1, &format!(r#"{{"nonce": 1, {fields}, "balance": "7"}}"#));
+        format!(
+            r#"{{"config": {{"chainId": 5}}, "gasLimit": 30000000, "axolotl": {axolotl}, "alloc": {{{account}}}}}"#
+        )
+    };
+    let slot = r#""storage": {"1": "3"}"#;
+    let root = stored_root(&in_memory(&text(slot)).1).unwrap();
+    for fields in [
+        format!(r#"{slot}, "share": 1.5"#),
+        format!(r#"{slot}, "balance": "1""#),
+        format!(r#"{slot}, "note": "{}""#, "a".repeat(3 << 20)),
+        r#""storage": {"1": "2", "1": "3"}"#.to_owned(),
+        r#""storage": {"1": "3", "0x01": "2"}"#.to_owned(),
+        r#""storage": {"1": "3", "2": "2", "2": "0"}"#.to_owned(),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let (scratch, text) = (directory.path(), text(&fields));
+        let path = scratch.join("genesis.json");
+        fs::write(&path, &text).unwrap();
+        assert!(read_new_genesis(&path, scratch).is_err());
+        let head = read_genesis(&path, scratch).unwrap();
+        let canonical = serde_json::from_str::<Value>(&text).unwrap().to_string();
+        assert_eq!(head.document.hash(), Hash::sha256(canonical.as_bytes()));
+        assert_eq!((head.state_root, head.funds.wei), (root, U256::from(7)));
+        let store = StateStore::open(&scratch.join("state"), 1 << 20, StateHistory::All).unwrap();
+        assert_eq!(load_genesis(&path, scratch, &store).unwrap(), root);
+        assert_eq!(stored_root(&store.base().unwrap().1).unwrap(), root);
+    }
+}

@@ -6,8 +6,10 @@
 //! this one ended. These are the rolling merges of O'Neil et al., "The log-structured merge-tree" (1996), section 2.
 //!
 //! A commit moves at most as many entries out of each table as it adds, so there is no compaction to wait for.
+//!
+//! A run rewrites every page in its range anyway, so it writes them full. Single inserts split pages and leave a third unused.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, ops::Bound};
 
 use alloy_primitives::B256;
 use redb::{
@@ -20,6 +22,12 @@ use crate::schema::{HASH_TABLES, HashTables, META};
 /// Entries that each table holds at most, but for the last one. The first is about two checkpoints under full load. A table that is
 /// 16 times as large as the one before takes some eight entries of a run into each of its pages.
 pub(super) const CAPACITIES: Capacities = [1 << 15, 1 << 19, 1 << 23, 1 << 27];
+
+/// Entries of a run that are merged at once, with less than 1 MiB of the table.
+const MERGED_ENTRIES: usize = 512;
+/// Most entries of a table that are rewritten for each new one. A page holds about 90, so a sparser run leaves pages untouched.
+/// This also bounds the work for hashes that a sender has chosen.
+const MAX_REWRITTEN: usize = 32;
 
 type Capacities = [u64; HASH_TABLES - 1];
 type Key = [u8; 32];
@@ -53,8 +61,11 @@ pub(super) fn add<V: Place>(
     run.sort_unstable_by_key(|(key, _)| *key);
     for (definition, capacity) in tables.iter().zip(capacities.iter().chain([&u64::MAX])) {
         let mut table = write.open_table(*definition)?;
-        for (key, place) in &run {
-            table.insert(key, place)?;
+        // A run may continue with the lowest keys.
+        for ascending in run.chunk_by(|a, b| a.0 < b.0) {
+            for entries in ascending.chunks(MERGED_ENTRIES) {
+                merge(&mut table, entries)?;
+            }
         }
         let excess = table.len()?.saturating_sub(*capacity);
         if excess == 0 {
@@ -68,6 +79,38 @@ pub(super) fn add<V: Place>(
             meta.insert(definition.name(), last.as_slice())?;
         }
     }
+    Ok(())
+}
+
+/// Inserts entries with ascending keys. Where they are dense, their range of the table is rewritten in full pages.
+fn merge<V: Place>(
+    table: &mut Table<'_, &'static Key, V>,
+    entries: &[(Key, V)],
+) -> Result<(), redb::Error> {
+    let (Some((first, _)), Some((last, _))) = (entries.first(), entries.last()) else {
+        return Ok(());
+    };
+    let most = MAX_REWRITTEN * entries.len();
+    let mut merged = entries.to_vec();
+    for entry in table.range::<&Key>(first..=last)?.take(most + 1) {
+        let (key, place) = entry?;
+        merged.push((*key.value(), place.value()));
+    }
+    if merged.len() > entries.len() + most {
+        for (key, place) in entries {
+            table.insert(key, place)?;
+        }
+        return Ok(());
+    }
+    // The sort is stable: of two entries with one key, the new one stays.
+    merged.sort_by_key(|(key, _)| *key);
+    merged.dedup_by_key(|(key, _)| *key);
+    table.retain_in::<&Key, _>(first..=last, |_, _| false)?;
+    let mut gap = table.lower_bound_mut(Bound::Included(first))?;
+    for (key, place) in &merged {
+        gap.insert_before(key, place)?;
+    }
+    gap.close()?;
     Ok(())
 }
 

@@ -142,6 +142,32 @@ fn a_store_of_the_version_before_keeps_its_state_and_its_indexes() {
     assert_eq!(stored.unwrap()[..4], SCHEMA_VERSION.to_le_bytes());
 }
 
+#[test]
+fn replaced_pages_are_released_once_no_view_needs_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("state");
+    let store = StateStore::open(&path, CACHE_BYTES, StateHistory::All).unwrap();
+    let pages = || {
+        let write = store.database.begin_write().unwrap();
+        write.stats().unwrap().allocated_pages()
+    };
+    let pending = pending(5_000);
+    store.commit(&pending, &checkpoint(1)).unwrap();
+    let one_copy = pages();
+    // As in a node, the last checkpoint is read while the next one is written.
+    let (_, old) = store.base().unwrap();
+    store.commit(&pending, &checkpoint(2)).unwrap();
+    let (_, new) = store.base().unwrap();
+    store.release_pages().unwrap();
+    assert_eq!(read(&old).unwrap(), 10_000);
+    drop(old);
+    assert!(pages() > one_copy * 3 / 2, "{} of {one_copy}", pages());
+    store.release_pages().unwrap();
+    assert!(pages() < one_copy * 5 / 4, "{} of {one_copy}", pages());
+    assert_eq!(read(&new).unwrap(), 10_000);
+    assert_eq!(store.base().unwrap().0, Some(checkpoint(2)));
+}
+
 /// Reads every account and slot.
 fn read(base: &Base) -> Result<usize, StateError> {
     let mut keys = Vec::new();

@@ -75,3 +75,21 @@ fn a_commit_changes_a_narrow_range_of_a_large_table() {
     }
     assert_eq!(before.len(), 10_000 - 1_700);
 }
+
+#[test]
+fn runs_leave_full_pages_and_sparse_entries_are_found_too() {
+    let (database, capacities) = (database(), [4_000, u64::MAX, u64::MAX, u64::MAX]);
+    for first in (0..40_000).step_by(2_000) {
+        let entries = (first..first + 2_000).map(|n| (hash(n), n)).collect();
+        commit(&database, &capacities, &entries);
+    }
+    let sparse = (40_000..40_010).map(|n| (hash(n), n)).collect();
+    let index = commit(&database, &capacities, &sparse);
+    for n in 0..40_010 {
+        assert_eq!(index.get(&hash(n)).unwrap(), Some(n));
+    }
+    assert_eq!(index.0[1].len().unwrap(), 36_010);
+    let stats = index.0[1].stats().unwrap();
+    let percent = 100 * stats.stored_bytes() / (stats.leaf_pages() * 4_096);
+    assert!(percent >= 90, "pages are {percent} % full");
+}

@@ -1,0 +1,161 @@
+//! Reads a genesis of release 0.1 in memory, as 0.1 did, where the stream refuses it: repeated keys, two spellings of a slot,
+//! floating-point numbers, long entries.
+
+use std::{fmt, io::BufReader, path::Path, sync::Arc};
+
+use alloy_primitives::B256;
+use axolotl_common::{
+    genesis::{DEV_ACCOUNTS, GenesisDocument, is_legacy},
+    json,
+};
+use axolotl_ledger::{
+    ChainSpec, StateDiff,
+    genesis::{history_account, read_address, word_of_text},
+    state::account_key,
+};
+use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
+use serde_json::{Value, value::RawValue};
+
+use super::{Funds, GenesisFileFault, GenesisHead, PROGRESS, Stamp, open, read_with};
+use crate::{
+    data_dir::MAX_GENESIS_BYTES,
+    files::{FileError, read_if_there},
+    preimages::Preimages,
+    sorter::Sorter,
+    state_store::StateStore,
+};
+
+/// A genesis of release 0.1 with its state.
+pub(super) struct LegacyGenesis {
+    spec: Arc<ChainSpec>,
+    state: StateDiff,
+    stamp: Stamp,
+}
+
+/// Reads a document that the stream refused with `fault`. Returns that fault unless release 0.1 accepted the document.
+pub(super) fn read(
+    path: &Path,
+    fault: GenesisFileFault,
+) -> Result<LegacyGenesis, GenesisFileFault> {
+    match fault {
+        GenesisFileFault::Line { .. }
+        | GenesisFileFault::LongEntry { .. }
+        | GenesisFileFault::Field { .. }
+            if may_be_legacy(path) =>
+        {
+            in_memory(path).ok_or(fault)
+        }
+        _ => Err(fault),
+    }
+}
+
+/// Reads a document of release 0.1 that the stream refuses; `None` for any other. A loader must ask first: it does not sort the
+/// text, and would miss a repeated slot whose last value is zero.
+pub(super) fn unless_streamed(
+    path: &Path,
+    scratch: &Path,
+) -> Result<Option<LegacyGenesis>, GenesisFileFault> {
+    if !may_be_legacy(path) {
+        return Ok(None);
+    }
+    let fault = read_with(path, &|| Sorter::new(scratch)).err();
+    fault.map(|fault| read(path, fault)).transpose()
+}
+
+/// Returns whether a document has the size and the `axolotl` object of release 0.1, without holding its accounts in memory.
+fn may_be_legacy(path: &Path) -> bool {
+    let axolotl = || {
+        let mut text = serde_json::Deserializer::from_reader(BufReader::new(open(path).ok()?));
+        let last = text.deserialize_map(LastAxolotl).ok()??;
+        json::from_slice::<Value>(last.get().as_bytes()).ok()
+    };
+    Stamp::of(path).is_ok_and(|stamp| stamp.bytes <= MAX_GENESIS_BYTES)
+        && axolotl().is_some_and(|axolotl| is_legacy(&axolotl))
+}
+
+/// Finds the last `axolotl` field of a document. A derived reader would refuse a repeated one.
+struct LastAxolotl;
+
+impl<'de> Visitor<'de> for LastAxolotl {
+    type Value = Option<Box<RawValue>>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a genesis document")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut last = None;
+        while let Some(name) = map.next_key::<String>()? {
+            if name == "axolotl" {
+                last = Some(map.next_value()?);
+            } else {
+                map.next_value::<IgnoredAny>()?;
+            }
+        }
+        Ok(last)
+    }
+}
+
+fn in_memory(path: &Path) -> Option<LegacyGenesis> {
+    let stamp = Stamp::of(path).ok()?;
+    let text = read_if_there(path, MAX_GENESIS_BYTES).ok()??;
+    let document = GenesisDocument::parse(&text).ok()?;
+    let (spec, state) = ChainSpec::of_existing_chain(document).ok()?;
+    Some(LegacyGenesis { spec, state, stamp })
+}
+
+/// Returns the members of an object.
+fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+impl LegacyGenesis {
+    /// Returns the genesis without its accounts.
+    pub(super) fn head(&self) -> Result<GenesisHead, GenesisFileFault> {
+        let whole = &self.spec.genesis;
+        let fields = members(whole.value())
+            .filter(|(name, _)| name.as_str() != "alloc")
+            .map(|(name, value)| (name.clone(), value.clone()));
+        let accounts = &self.state.accounts;
+        let balances = || accounts.values().flatten().map(|account| account.balance);
+        let funds = Funds {
+            accounts: balances().filter(|wei| !wei.is_zero()).count(),
+            wei: balances().sum(),
+            has_dev_accounts: DEV_ACCOUNTS.into_iter().any(|name| {
+                read_address(name)
+                    .is_ok_and(|address| accounts.contains_key(&account_key(&address)))
+            }),
+        };
+        Ok(GenesisHead {
+            document: GenesisDocument::without_alloc(
+                Value::Object(fields.collect()),
+                whole.hash(),
+            )?,
+            state_root: self.spec.genesis_block.header.state_root,
+            funds,
+            accounts: None,
+            stamp: self.stamp,
+        })
+    }
+
+    /// Writes the state, and returns the root.
+    pub(super) fn store(&self, store: &StateStore) -> Result<B256, GenesisFileFault> {
+        store.add_copied(&self.state, PROGRESS)?;
+        Ok(self.spec.genesis_block.header.state_root)
+    }
+
+    /// Returns the addresses and slots of the document.
+    pub(super) fn preimages(&self, scratch: &Path) -> Result<Preimages, FileError> {
+        let mut preimages = Preimages::new(scratch);
+        preimages.add(&history_account().address, None)?;
+        for (name, account) in members(&self.spec.genesis.value()["alloc"]) {
+            let address = read_address(name).expect("the ledger has read the address");
+            preimages.add(&address, None)?;
+            for (slot, _) in members(&account["storage"]) {
+                let slot = word_of_text(slot).expect("the ledger has read the slot");
+                preimages.add_slot(&account_key(&address), slot.into())?;
+            }
+        }
+        Ok(preimages)
+    }
+}

@@ -1,0 +1,65 @@
+//! The sizes of the tables in the store of a stopped node.
+
+use std::path::Path;
+
+use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableHandle};
+
+use super::{StoreError, StoreFile};
+use crate::{checked_file::CheckedFile, schema::TRANSACTIONS};
+
+/// Each page is read once, so a larger cache would not help.
+const CACHE_BYTES: usize = 1 << 20;
+
+/// The size of a table.
+#[derive(Debug)]
+pub(crate) struct TableSize {
+    pub(crate) name: String,
+    pub(crate) entries: u64,
+    /// Bytes of its keys and values.
+    pub(crate) stored_bytes: u64,
+    /// Bytes of its pages.
+    pub(crate) bytes: u64,
+}
+
+impl TableSize {
+    /// Returns whether each entry stands for a transaction.
+    pub(crate) fn indexes_transactions(&self) -> bool {
+        TRANSACTIONS.iter().any(|table| table.name() == self.name)
+    }
+}
+
+/// Reads every table, and changes nothing. Returns `None` for a store that needs recovery from a crash.
+pub(crate) fn of_tables(path: &Path) -> Result<Option<Vec<TableSize>>, StoreError> {
+    let opened = CheckedFile::open_read_only(path).map_err(|source| StoreError::Database {
+        path: path.to_owned(),
+        source: source.into(),
+    })?;
+    let file = StoreFile {
+        path: path.to_owned(),
+        found: opened.found(),
+    };
+    match measure(opened) {
+        Err(redb::Error::RepairAborted) => Ok(None),
+        measured => measured.map(Some).map_err(|error| file.failed(error)),
+    }
+}
+
+fn measure(file: CheckedFile) -> Result<Vec<TableSize>, redb::Error> {
+    let database = Database::builder()
+        .set_cache_size(CACHE_BYTES)
+        .open_read_only_with_backend(file)?;
+    let read = database.begin_read()?;
+    let mut sizes = Vec::new();
+    for handle in read.list_tables()? {
+        let name = handle.name().to_owned();
+        let table = read.open_untyped_table(handle)?;
+        let stats = table.stats()?;
+        sizes.push(TableSize {
+            name,
+            entries: table.len()?,
+            stored_bytes: stats.stored_bytes(),
+            bytes: stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes(),
+        });
+    }
+    Ok(sizes)
+}

@@ -1,0 +1,58 @@
+use alloy_primitives::keccak256;
+
+use super::*;
+use crate::{
+    DataDir,
+    state_store::{
+        StateHistory, StateStore,
+        tests::{checkpoint, pending},
+    },
+};
+
+/// Makes a data directory with 300 accounts and 1,000 transactions.
+fn filled(dir: &Path) -> StateStore {
+    DataDir::open(dir).unwrap();
+    fs::create_dir(dir.join("blocks")).unwrap();
+    let store = StateStore::open(&dir.join("state.redb"), 1 << 20, StateHistory::All).unwrap();
+    let mut pending = pending(300);
+    let places = (0..1_000_u32).map(|n| (keccak256(n.to_be_bytes()), (1, n)));
+    pending.transactions = places.collect();
+    store.commit(&pending, &checkpoint(1)).unwrap();
+    store
+}
+
+#[test]
+fn the_parts_add_up_and_the_store_is_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    // A node exits without closing its store.
+    let _unclosed = filled(dir.path());
+    let stored = || keccak256(fs::read(dir.path().join("state.redb")).unwrap());
+    let before = stored();
+    let usage = DiskUsage::of(dir.path()).unwrap();
+    assert_eq!(stored(), before);
+    assert_eq!(usage.transactions, 1_000);
+    let sum: u64 = usage.parts.iter().map(|part| part.bytes).sum();
+    assert_eq!(sum, usage.bytes, "{usage:?}");
+    let part = |name: &str| usage.parts.iter().find(|part| part.name == name).unwrap();
+    assert_eq!(part("state/accounts").entries, Some(300));
+    let index = part("state/transactions_0");
+    assert_eq!((index.stored_bytes, index.bytes % 4_096), (Some(44_000), 0));
+}
+
+#[test]
+fn a_missing_open_or_damaged_store_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let refusal = || DiskUsage::of(dir.path()).unwrap_err();
+    assert!(matches!(refusal(), DiskUsageError::NoStore(_)));
+    drop(filled(dir.path()));
+    let running = DataDir::open(dir.path()).unwrap();
+    assert!(matches!(refusal(), DiskUsageError::NotClosed(_)));
+    drop(running);
+    DiskUsage::of(dir.path()).unwrap();
+    let path = dir.path().join("state.redb");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[100] ^= 1;
+    fs::write(&path, &bytes).unwrap();
+    assert!(matches!(refusal(), DiskUsageError::Store(error) if error.is_damage()));
+    assert!(fs::read(&path).unwrap() == bytes, "the header stays");
+}
