@@ -17,6 +17,7 @@ use super::{
     lock,
     priority::at_low_priority,
 };
+use crate::epochs::is_signed;
 
 /// Blocks with records that are looked up at a time.
 const EPOCHS: usize = 512;
@@ -142,19 +143,17 @@ impl Ancestry {
     /// Verifies the proof of a block whose hash is known.
     fn check_proof(&self, proof: &BlockProof, begins_epoch: bool) -> Result<(), RepairFault> {
         let (spec, height) = (&self.spec, proof.height());
+        let after = self.sets.partition_point(|(first, _)| *first <= height);
+        let set = after.checked_sub(1).and_then(|at| self.sets.get(at));
+        let (_, set) = set.ok_or(RepairFault::OtherProof)?;
+        let known = self.sets.iter().map(|(_, set)| set);
         match proof {
-            BlockProof::Certificate(certificate) => {
-                let after = self.sets.partition_point(|(first, _)| *first <= height);
-                let set = after.checked_sub(1).and_then(|at| self.sets.get(at));
-                let (_, set) = set.ok_or(RepairFault::OtherProof)?;
-                Ok(certificate.verify(&spec.chain, set)?)
-            }
+            BlockProof::Certificate(certificate) => Ok(certificate.verify(&spec.chain, set)?),
             // Its place was checked when the epochs were followed.
-            BlockProof::Record(signed) => {
-                let signer = spec.authorities.signer(&spec.chain, signed);
-                let signer = signer.filter(|_| begins_epoch);
-                signer.map(drop).ok_or(RepairFault::OtherProof)
+            BlockProof::Record(signed) if begins_epoch && is_signed(spec, set, known, signed) => {
+                Ok(())
             }
+            BlockProof::Record(_) => Err(RepairFault::OtherProof),
         }
     }
 }

@@ -18,6 +18,8 @@ const RECEIPT_BYTES: usize = 200;
 const LOG_BYTES: usize = 160;
 /// Approximate memory of a block without its transactions.
 const BLOCK_BYTES: usize = 2 << 10;
+/// Partial reads of one block in a row after which it is cached. Together they cost about as much as decoding it.
+pub(super) const HOT_READS: u32 = 16;
 
 /// Returns the approximate memory of a block.
 fn size_of(block: &StoredBlock) -> usize {
@@ -55,6 +57,8 @@ pub(super) struct BlockCache {
     clock: u64,
     entries: HashMap<u64, Entry>,
     order: BTreeMap<u64, u64>,
+    /// The height that was last read in part, and how often in a row.
+    streak: (u64, u32),
 }
 
 impl BlockCache {
@@ -65,6 +69,7 @@ impl BlockCache {
             clock: 0,
             entries: HashMap::new(),
             order: BTreeMap::new(),
+            streak: (0, 0),
         }
     }
 
@@ -75,6 +80,14 @@ impl BlockCache {
         entry.used = self.clock;
         self.order.insert(self.clock, height);
         Some(Arc::clone(&entry.block))
+    }
+
+    /// Counts a partial read of a block that is not cached. Returns whether to cache it: a client is going through it.
+    pub(super) fn note_partial_read(&mut self, height: u64) -> bool {
+        let (last, reads) = self.streak;
+        let reads = if last == height { reads + 1 } else { 1 };
+        self.streak = (height, reads % HOT_READS);
+        reads == HOT_READS
     }
 
     pub(super) fn insert(&mut self, block: Arc<StoredBlock>) {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use alloy_primitives::B256;
 use axolotl_common::{
     BlockProof, EpochRecord, Height, SignedRecord, ValidatorSet,
-    recovery::{Sets, with_set},
+    recovery::{Sets, adopting_set, with_set},
 };
 use axolotl_ledger::{Block, ChainSpec, DueRecord, Governance, block::builder_of};
 use axolotl_storage::schema::Checkpoint;
@@ -27,7 +27,7 @@ pub(super) struct Tip {
 
 impl Head {
     /// Returns the validators, and the record that is due, for the next block.
-    pub(super) fn governance(&self) -> Governance<'_> {
+    pub(super) fn governance<'a>(&'a self, spec: &ChainSpec, sets: &'a Sets) -> Governance<'a> {
         let succeeded = self.previous_validators.as_deref();
         Governance {
             validators: &self.validators,
@@ -35,7 +35,11 @@ impl Head {
                 .due
                 .as_deref()
                 .zip(succeeded)
-                .map(|(signed, succeeded)| DueRecord { signed, succeeded }),
+                .map(|(signed, succeeded)| DueRecord {
+                    signed,
+                    succeeded,
+                    adopting: adopting_set(&spec.chain, sets, &signed.record),
+                }),
         }
     }
 
@@ -57,10 +61,32 @@ pub(super) fn set_of(spec: &ChainSpec, record: &EpochRecord) -> ValidatorSet {
     ValidatorSet::new(&spec.chain, record, spec.genesis.axolotl().quorum)
 }
 
-/// Generation of the authority that signed a record: the record proves its appointment.
+/// Returns the generation that a final record proves for good: the one that it anchors, or else that of its signer.
 fn generation_of(spec: &ChainSpec, signed: &SignedRecord) -> u64 {
-    let signer = spec.authorities.signer(&spec.chain, signed);
+    if let Some(charter) = signed.record.charter() {
+        return charter.generation();
+    }
+    let signer = spec.authorities.signer(&spec.chain, None, signed);
     signer.map_or(0, |authority| authority.generation)
+}
+
+/// Returns whether an authority signed the record that adopts a block of `governing`. The owners in the record count too, if it is
+/// among the `known` epochs.
+pub(super) fn is_signed<'a>(
+    spec: &ChainSpec,
+    governing: &'a ValidatorSet,
+    mut known: impl Iterator<Item = &'a ValidatorSet>,
+    signed: &SignedRecord,
+) -> bool {
+    let hash = signed.record.hash(&spec.chain);
+    let mut sets = [governing]
+        .into_iter()
+        .chain(known.find(|set| set.record_hash() == hash));
+    sets.any(|set| {
+        spec.authorities
+            .signer(&spec.chain, set.ownership(), signed)
+            .is_some()
+    })
 }
 
 impl Tip {

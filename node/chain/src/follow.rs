@@ -23,7 +23,7 @@ use axolotl_ledger::{
 };
 
 use super::{
-    Head, RawBlock,
+    Head, RawBlock, Timelines,
     epochs::{Tip, planned},
 };
 
@@ -68,6 +68,12 @@ pub enum FollowFault {
     },
 }
 
+impl From<BlockError> for FollowFault {
+    fn from(error: BlockError) -> Self {
+        Self::Undecodable(Arc::new(error))
+    }
+}
+
 /// Knows who may prove the next block.
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
@@ -75,6 +81,7 @@ pub(crate) struct Follower {
     tip: Tip,
     /// The last block that was followed; `None` at the genesis.
     last: Option<RawBlock>,
+    timelines: Timelines,
 }
 
 impl Follower {
@@ -85,7 +92,16 @@ impl Follower {
             spec,
             tip,
             last: None,
+            timelines: Timelines::default(),
         }
+    }
+
+    pub(crate) fn spec(&self) -> &ChainSpec {
+        &self.spec
+    }
+
+    pub(crate) fn timelines(&self) -> &Timelines {
+        &self.timelines
     }
 
     /// Returns the tip above the last block that was followed.
@@ -99,9 +115,17 @@ impl Follower {
     /// # Errors
     /// See [`FollowFault`].
     pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, FollowFault> {
-        let spec = &self.spec;
-        let block = Block::decode(&raw.block, spec.chain.id, &|_| None)
-            .map_err(|why| FollowFault::Undecodable(Arc::new(why)))?;
+        let block = Block::decode(&raw.block, self.spec.chain.id, &|_| None);
+        self.follow_decoded(raw, block?)
+    }
+
+    /// As [`Self::follow`], for a caller that has decoded the block.
+    pub(crate) fn follow_decoded(
+        &mut self,
+        raw: &RawBlock,
+        block: Block,
+    ) -> Result<Block, FollowFault> {
+        let (spec, mut timelines) = (&self.spec, self.timelines.clone());
         let height = Height(block.header.number);
         if !has_body(&block) {
             return Err(FollowFault::OtherBody(height));
@@ -111,6 +135,7 @@ impl Follower {
         for signed in &raw.records {
             if self.is_placed(&tip, signed, None, height)? {
                 tip = tip.under(spec, Arc::clone(signed));
+                timelines.note(&spec.chain, &signed.record);
             }
         }
         let hash = block.hash();
@@ -125,6 +150,7 @@ impl Follower {
                 if !self.is_placed(&tip, signed, Some(&raw.block), height)? {
                     return Err(FollowFault::OtherProof(height));
                 }
+                timelines.note(&spec.chain, &signed.record);
             }
         }
         // Who has a quorum of the keys of an old epoch proves any block of it, but signs no record in the authority's place.
@@ -140,6 +166,7 @@ impl Follower {
         }
         self.tip = tip.above(spec, &block, hash, &raw.proof);
         self.last = Some(raw.clone());
+        self.timelines = timelines;
         Ok(block)
     }
 
@@ -158,8 +185,7 @@ impl Follower {
         let (block, mut verified) = match last.filter(|last| last.proof.height() == height) {
             Some(last) if last.block != raw.block => return Err(FollowFault::OutOfOrder(height)),
             Some(last) => {
-                let block = Block::decode(&last.block, self.spec.chain.id, &|_| None)
-                    .map_err(|why| FollowFault::Undecodable(Arc::new(why)))?;
+                let block = Block::decode(&last.block, self.spec.chain.id, &|_| None)?;
                 (block, last)
             }
             None => {
@@ -173,6 +199,7 @@ impl Follower {
         for signed in above {
             if matches!(self.is_placed(&self.tip, &signed, None, height), Ok(true)) {
                 self.tip = self.tip.under(&self.spec, Arc::clone(&signed));
+                self.timelines.note(&self.spec.chain, &signed.record);
                 verified.records.push(signed);
             }
         }

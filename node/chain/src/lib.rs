@@ -35,9 +35,12 @@ mod backfill;
 mod cache;
 mod checkpoint;
 mod copy;
+mod dump;
 mod epochs;
 mod error;
+mod feed;
 mod follow;
+mod history;
 mod layers;
 mod lineage;
 mod logs;
@@ -46,6 +49,7 @@ mod open;
 mod priority;
 mod proofs;
 mod prune;
+mod reader;
 mod records;
 mod recovery;
 mod scrub;
@@ -54,6 +58,7 @@ mod snapshot_file;
 mod succession;
 #[cfg(test)]
 mod tests;
+mod timelines;
 mod trie_cache;
 mod types;
 mod write;
@@ -73,6 +78,7 @@ use std::{
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{ChainParams, CommitCertificate, ForkSchedule, Height, ParamsSchedule};
+use axolotl_ledger::permissions::administrators_are_replaceable;
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, StateError,
     TimeLimit, TxSource, build_block, complete_block, fork_schedule, params_schedule,
@@ -83,18 +89,25 @@ use tokio::sync::watch;
 pub use addresses::AddressTransactions;
 pub use backfill::Backfill;
 pub use copy::{CopyFault, EpochWalk, StateCopy, UnfinishedCopy};
+pub use dump::{DumpContents, DumpError, DumpProgress};
 pub use error::{FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, Unusable};
+pub use feed::{BlockFeed, Frame};
 pub use follow::{EpochSurvey, FollowFault};
+pub use history::{History, Holdings, Position, ReplayError};
 pub use lineage::{Lineage, TrustedBlock};
 pub use metrics::ChainMetrics;
 pub use proofs::{AccountProof, SlotProof};
 pub use prune::MIN_BLOCKS;
+pub use reader::{BlockReader, LogPlace};
 pub use recovery::{Activated, RecordError, Staged};
 pub use scrub::{Replacement, Scrub, Scrubbed};
 pub use serve::{MAX_FAILURE_BLOCKS, ServedBlock, SnapshotAnswer, SnapshotRequest};
 pub use snapshot_file::{
-    ExportProgress, SnapshotContents, SnapshotFileError, verify_epochs, verify_snapshot,
+    ExportProgress, SnapshotContents, SnapshotFileError, verify_epochs, verify_history,
+    verify_snapshot,
 };
+pub use succession::EpochChange;
+pub use timelines::{Timeline, Timelines};
 pub use types::{ChainStats, GenesisState, Head, RawBlock, Replay, StorageOptions, StoredBlock};
 
 pub use axolotl_storage::state_store::{
@@ -262,7 +275,7 @@ impl Chain {
                 &tip.header,
                 tip.hash,
                 state,
-                tip.governance(),
+                tip.governance(&self.inner.spec, &self.sets()),
                 attributes,
                 txs,
                 limit,
@@ -299,7 +312,7 @@ impl Chain {
                 &tip.header,
                 tip.hash,
                 state,
-                tip.governance(),
+                tip.governance(&self.inner.spec, &self.sets()),
                 draft,
                 limit,
                 cores,
@@ -418,6 +431,15 @@ impl Chain {
     /// When the store fails.
     pub fn params(&self) -> Result<ParamsSchedule, StateError> {
         self.params_at(&self.head())
+    }
+
+    /// Returns whether the head has administrators whom no record may replace. A store that fails ends the process elsewhere.
+    pub fn has_fixed_administrators(&self) -> bool {
+        let head = self.head();
+        self.params_above(&head).permissions
+            && !self
+                .state(head.height())
+                .is_ok_and(|state| administrators_are_replaceable(&*state).unwrap_or(false))
     }
 
     /// Returns the parameters of the block above the head. Those of the genesis stand in while there is no state, and when

@@ -8,9 +8,9 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_common::{Hash, Height};
+use axolotl_common::{BlockProof, Hash, Height};
 use axolotl_ledger::{
-    Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Tx, Unlimited, failures,
+    Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Unlimited, failures,
     state::stored_root,
 };
 use axolotl_storage::{
@@ -444,32 +444,10 @@ pub(super) fn drop_staged(inner: &Inner) -> Result<(), StorageError> {
 /// Decodes a record; the stored senders spare the recovery of each signature.
 pub(super) fn decode(spec: &ChainSpec, record: &BlockRecord) -> Result<StoredBlock, StorageError> {
     let failed = |why: RecordFault| damaged(record, why);
-    let senders = record.senders();
-    let mut known: Vec<(B256, Tx)> = Vec::with_capacity(senders.len());
-    if !senders.is_empty() {
-        let raw =
-            raw_transactions(record.block()).map_err(|e| failed(BlockError::from(e).into()))?;
-        if raw.len() != senders.len() {
-            return Err(failed(RecordFault::Senders));
-        }
-        for (raw, sender) in raw.into_iter().zip(senders) {
-            let tx = Transaction::from_stored(raw, sender).map_err(|e| failed(e.into()))?;
-            known.push((tx.hash(), Arc::new(tx)));
-        }
-        known.sort_unstable_by_key(|(hash, _)| *hash);
-    }
-    let lookup = |hash: &B256| {
-        let found = known.binary_search_by_key(hash, |(hash, _)| *hash).ok()?;
-        known.get(found).map(|(_, tx)| Arc::clone(tx))
-    };
-    let block =
-        Block::decode(record.block(), spec.chain.id, &lookup).map_err(|e| failed(e.into()))?;
+    let block = decode_block(spec, record).map_err(failed)?;
     let receipts = record.receipts().map_err(failed)?;
-    let proof = record.proof().map_err(failed)?;
     let hash = block.hash();
-    if block.header.number != record.height().0 || proof.block() != Some(Hash(hash.0)) {
-        return Err(failed(RecordFault::Mixed));
-    }
+    let proof = proof_of(record, block.header.number, hash).map_err(failed)?;
     Ok(StoredBlock {
         receipts_lost: receipts.is_none() && !block.transactions.is_empty(),
         block,
@@ -477,4 +455,38 @@ pub(super) fn decode(spec: &ChainSpec, record: &BlockRecord) -> Result<StoredBlo
         receipts: receipts.unwrap_or_default(),
         proof: Some(proof),
     })
+}
+
+fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, RecordFault> {
+    let senders = record.senders();
+    if senders.is_empty() {
+        return Ok(Block::decode(record.block(), spec.chain.id, &|_| None)?);
+    }
+    let mut transactions = Vec::with_capacity(senders.len());
+    for (raw, sender) in transactions_in(record)?.into_iter().zip(senders) {
+        transactions.push(Arc::new(Transaction::from_stored(raw, sender)?));
+    }
+    Ok(Block::decode_with(record.block(), |_| Ok(transactions))?)
+}
+
+/// Returns the encoded transactions of a record, which must hold a sender for each.
+pub(super) fn transactions_in(record: &BlockRecord) -> Result<Vec<&[u8]>, RecordFault> {
+    let raw = raw_transactions(record.block()).map_err(BlockError::from)?;
+    if raw.len() != record.raw_senders().len() {
+        return Err(RecordFault::Senders);
+    }
+    Ok(raw)
+}
+
+/// Returns the proof in a record, which must be that of the block with this number and hash.
+pub(super) fn proof_of(
+    record: &BlockRecord,
+    number: u64,
+    hash: B256,
+) -> Result<BlockProof, RecordFault> {
+    let proof = record.proof()?;
+    if number != record.height().0 || proof.block() != Some(Hash(hash.0)) {
+        return Err(RecordFault::Mixed);
+    }
+    Ok(proof)
 }

@@ -15,7 +15,7 @@ use axolotl_storage::state_store::Changed;
 use super::{Chain, StateUnavailable, layers::StateAt};
 
 /// Most accounts and slots that may have changed between the last checkpoint and a block whose tries are computed. One
-/// takes some 30 µs (docs/benchmarks.md), all of them less than the time of a call.
+/// takes some 30 µs (the ledger's bench `state_root`), all of them less than the time of a call.
 const MAX_CHANGES: usize = 100_000;
 
 /// An account with the proof of what it holds, and of some of its slots.

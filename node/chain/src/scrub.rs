@@ -11,7 +11,7 @@ use axolotl_storage::block_log::{BlockRecord, RecordFault};
 
 use super::{
     Chain, ScrubCursor, StorageError,
-    epochs::{planned, set_of},
+    epochs::{is_signed, planned, set_of},
     error::RepairFault,
     lock,
     open::decode,
@@ -199,8 +199,9 @@ impl Scrub {
             }
             // The record took force above the block, whose hash is known.
             BlockProof::Record(signed) => {
-                let signer = spec.authorities.signer(&spec.chain, signed);
-                signer.map(drop).ok_or(RepairFault::OtherProof)
+                is_signed(spec, &self.validators, self.chain.sets().values(), signed)
+                    .then_some(())
+                    .ok_or(RepairFault::OtherProof)
             }
         }
     }

@@ -169,7 +169,7 @@ impl Served {
 
 impl Inner {
     /// Returns a block as it is served with its state: with the records above it, if there are any.
-    fn served_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
+    pub(super) fn served_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {
         let mut block = self.raw_block(height)?;
         let above = lock(&self.records).at(height, MAX_RECORDS_AHEAD_BYTES)?;
         if let Some(block) = block.as_mut().filter(|_| !above.is_empty()) {

@@ -34,13 +34,13 @@ use axolotl_ledger::{
 use axolotl_storage::files::hint;
 
 use self::{
-    check::EpochCheck,
+    check::{EpochCheck, Proven},
     format::{Counts, Failures, OldBlock, RecordReader, VERSION},
     recorder::Recorder,
 };
 use super::{
-    Backfill, Chain, CopyFault, EpochWalk, RawBlock, RepairFault, Replacement, SnapshotAnswer,
-    SnapshotRequest, StateCopy, StorageError,
+    Backfill, Chain, CopyFault, EpochWalk, History, RawBlock, RepairFault, Replacement,
+    SnapshotAnswer, SnapshotRequest, StateCopy, StorageError,
 };
 
 /// Why a file cannot be made, verified or imported.
@@ -128,6 +128,13 @@ pub struct SnapshotContents {
     pub epochs: u64,
     /// Blocks below, with their receipts; they end right below the block.
     pub older_blocks: u64,
+}
+
+impl SnapshotContents {
+    /// Returns its lowest block.
+    pub fn oldest_block(&self) -> Height {
+        Height(self.height.0 - self.older_blocks)
+    }
 }
 
 /// Progress of an export.
@@ -343,13 +350,36 @@ pub fn verify_epochs(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<(SnapshotContents, Vec<SignedRecord>), SnapshotFileError> {
-    let (mut source, mut records) = (
+    let (contents, proven) = prove(spec, file)?;
+    Ok((contents, proven.records))
+}
+
+/// As [`verify_snapshot`]. Also returns what verifies the blocks after the snapshot.
+///
+/// # Errors
+/// As [`verify_snapshot`].
+pub fn verify_history(
+    spec: &Arc<ChainSpec>,
+    file: &mut dyn Read,
+) -> Result<(SnapshotContents, History), SnapshotFileError> {
+    let (contents, proven) = prove(spec, file)?;
+    Ok((contents, History(proven.follower)))
+}
+
+fn prove(
+    spec: &Arc<ChainSpec>,
+    file: &mut dyn Read,
+) -> Result<(SnapshotContents, Proven), SnapshotFileError> {
+    let (mut source, mut proven) = (
         RecordReader::new(file, spec.genesis_hash_block())?,
-        Vec::new(),
+        Proven::new(spec),
     );
-    let check = EpochCheck::new(spec.clone(), &mut records);
-    let contents = copy(&mut source, check, &mut |_| {})?;
-    Ok((contents, records))
+    let contents = copy(
+        &mut source,
+        EpochCheck::new(spec.clone(), &mut proven),
+        &mut |_| {},
+    )?;
+    Ok((contents, proven))
 }
 
 impl Chain {
@@ -364,8 +394,8 @@ impl Chain {
         with_blocks: bool,
         report: &mut dyn FnMut(ExportProgress),
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut records = Vec::new();
-        let check = EpochCheck::new(self.spec().clone(), &mut records);
+        let mut proven = Proven::new(self.spec());
+        let check = EpochCheck::new(self.spec().clone(), &mut proven);
         self.record(file, with_blocks, check, report)
     }
 
@@ -379,8 +409,8 @@ impl Chain {
         stream: &mut dyn Write,
         with_blocks: bool,
     ) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut records = Vec::new();
-        let check = EpochCheck::new(self.spec().clone(), &mut records).skipping_older();
+        let mut proven = Proven::new(self.spec());
+        let check = EpochCheck::new(self.spec().clone(), &mut proven).skipping_older();
         self.record(stream, with_blocks, check, &mut |_| {})
     }
 

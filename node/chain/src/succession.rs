@@ -3,10 +3,23 @@
 
 use std::sync::Arc;
 
-use axolotl_common::{Epoch, Height, SignedRecord, limits::MAX_RECORDS_AHEAD_BYTES};
-use axolotl_ledger::read_planned;
+use axolotl_common::{Epoch, EpochRecord, Height, SignedRecord, limits::MAX_RECORDS_AHEAD_BYTES};
+use axolotl_ledger::{read_header, read_planned};
 
 use crate::{Chain, StorageError, lock};
+
+/// A final record, and its place on the chain.
+#[derive(Clone, Debug)]
+pub struct EpochChange {
+    /// The record that it succeeds.
+    pub predecessor: EpochRecord,
+    /// The record.
+    pub signed: SignedRecord,
+    /// The last block before its epoch.
+    pub height: Height,
+    /// Time of the block with which it is stored, seconds since 1970.
+    pub timestamp: u64,
+}
 
 impl Chain {
     /// Returns the record that succeeded an epoch; `None` for the epoch in force. Reads as many blocks as the number of epochs
@@ -14,42 +27,69 @@ impl Chain {
     ///
     /// # Errors
     /// When a block cannot be read.
-    pub fn successor(&self, epoch: Epoch) -> Result<Option<SignedRecord>, StorageError> {
+    pub fn successor(&self, epoch: Epoch) -> Result<Option<EpochChange>, StorageError> {
         let head = self.head();
         if epoch >= head.validators.epoch() {
             return Ok(None);
         }
-        let is_later = |signed: &SignedRecord| signed.record.number > epoch;
+        let mut predecessor = self.spec().genesis.epoch();
+        // The search visits both neighbours of the one that it finds.
+        let mut first_later = |records: Vec<SignedRecord>| {
+            for signed in records {
+                if signed.record.number > epoch {
+                    return Some(signed);
+                }
+                if signed.record.number > predecessor.number {
+                    predecessor = signed.record;
+                }
+            }
+            None
+        };
         let heights = self.inner.layers.epoch_blocks()?;
         // Epochs only grow from block to block.
         let mut left = &heights[..heights.partition_point(|height| *height <= head.height().0)];
         let mut found = None;
         while let Some(&middle) = left.get(left.len() / 2) {
-            let later = self.records_of(Height(middle))?.into_iter().find(is_later);
+            let (records, timestamp) = self.records_of(Height(middle))?;
+            let later = first_later(records).map(|signed| (signed, Height(middle), timestamp));
             left = match later {
                 Some(_) => &left[..left.len() / 2],
                 None => &left[left.len() / 2 + 1..],
             };
             found = later.or(found);
         }
-        if found.is_some() {
-            return Ok(found);
+        if found.is_none() {
+            // A recovery or forced record that no block carries yet.
+            let above = lock(&self.inner.records).at(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
+            let later = first_later(above.into_iter().map(Arc::unwrap_or_clone).collect());
+            found = later.map(|signed| (signed, head.height(), head.header.timestamp));
         }
-        // A recovery or forced record that no block carries yet.
-        let above = lock(&self.inner.records).at(head.height(), MAX_RECORDS_AHEAD_BYTES)?;
-        Ok(above.into_iter().map(Arc::unwrap_or_clone).find(is_later))
+        Ok(found.map(|(signed, height, timestamp)| EpochChange {
+            height: if signed.record.kind.is_planned() {
+                height
+            } else {
+                signed.record.base_height
+            },
+            predecessor,
+            signed,
+            timestamp,
+        }))
     }
 
-    /// Returns the records that took force right below a block, in it, and by adopting it, in that order.
-    fn records_of(&self, height: Height) -> Result<Vec<SignedRecord>, StorageError> {
+    /// Returns the records that took force right below a block, in it, and by adopting it, in that order; and the block's time.
+    fn records_of(&self, height: Height) -> Result<(Vec<SignedRecord>, u64), StorageError> {
         let Some(raw) = self.raw_blocks(height, 1, 1)?.pop() else {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), 0));
         };
+        let timestamp = read_header(&raw.block).map_or(0, |header| header.timestamp);
         let below = raw.records.into_iter().map(Arc::unwrap_or_clone);
         let adopting = raw.proof.record().cloned();
-        Ok(below
-            .chain(read_planned(&raw.block))
-            .chain(adopting)
-            .collect())
+        Ok((
+            below
+                .chain(read_planned(&raw.block))
+                .chain(adopting)
+                .collect(),
+            timestamp,
+        ))
     }
 }

@@ -2,6 +2,7 @@ pub(crate) mod crash;
 mod history;
 mod joining;
 mod legacy;
+mod reader;
 mod scrub;
 pub(crate) mod support;
 

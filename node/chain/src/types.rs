@@ -21,6 +21,12 @@ const MIN_OVERLAY_BYTES: usize = 8 << 20;
 const OVERLAY_BYTES_PER_LEAF: u64 = 32;
 /// Holds the tries of some ten thousand accounts.
 const MIN_TRIE_CACHE_BYTES: usize = 4 << 20;
+/// Holds about 3,700 transfers: the blocks whose receipts clients are waiting for.
+const MIN_BLOCK_CACHE_BYTES: usize = 4 << 20;
+/// Holds minutes of a busy chain. Older blocks are seldom read twice.
+const MAX_BLOCK_CACHE_BYTES: usize = 256 << 20;
+/// Every chain fills its block cache, so the cache grows only with a budget above that of a small node.
+const SMALL_BUDGET_BYTES: u64 = 512 << 20;
 
 /// Sizes and times of the storage.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +65,7 @@ impl Default for StorageOptions {
             address_index: None,
             awaits_state_from: None,
             segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
-            block_cache_bytes: 4 << 20,
+            block_cache_bytes: MIN_BLOCK_CACHE_BYTES,
             store_cache_bytes: 8 << 20,
             trie_cache_bytes: MIN_TRIE_CACHE_BYTES,
         }
@@ -67,10 +73,13 @@ impl Default for StorageOptions {
 }
 
 impl StorageOptions {
-    /// Returns the options for a node that may use so much memory, bytes. Only a large state takes what they allow.
+    /// Returns the options for a node that may use so much memory, bytes. Only a large state takes all that they allow.
     pub fn within(memory: u64) -> Self {
         let spare = usize::try_from(memory.saturating_sub(RESERVED_BYTES)).unwrap_or(usize::MAX);
+        let extra =
+            usize::try_from(memory.saturating_sub(SMALL_BUDGET_BYTES)).unwrap_or(usize::MAX);
         Self {
+            block_cache_bytes: MAX_BLOCK_CACHE_BYTES.min(MIN_BLOCK_CACHE_BYTES + extra / 32),
             // Up to three overlays are in memory while a checkpoint is written.
             max_overlay_bytes: MIN_OVERLAY_BYTES + spare / 8,
             trie_cache_bytes: MIN_TRIE_CACHE_BYTES + spare / 2,
@@ -237,6 +246,15 @@ pub struct ChainStats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_block_cache_grows_above_the_default_budget() {
+        let mib = |budget: u64| StorageOptions::within(budget << 20).block_cache_bytes >> 20;
+        assert_eq!(
+            [64, 512, 1_024, 4_096, 65_536].map(mib),
+            [4, 4, 20, 116, 256]
+        );
+    }
 
     #[test]
     fn only_a_large_state_takes_what_the_budget_allows() {

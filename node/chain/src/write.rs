@@ -74,7 +74,7 @@ impl Inner {
             &tip.header,
             tip.hash,
             &state,
-            tip.governance(),
+            tip.governance(&self.spec, &self.tip().sets),
             block,
             limit,
             self.cores,
@@ -192,13 +192,18 @@ impl Inner {
         let Some(record) = self.blocks.read(height)? else {
             return Ok(None);
         };
-        let mut stored = decode(&self.spec, &record)?;
+        self.decoded(&record).map(Some)
+    }
+
+    /// Decodes a whole record, and adds why its transactions failed.
+    pub(super) fn decoded(&self, record: &BlockRecord) -> Result<StoredBlock, StorageError> {
+        let mut stored = decode(&self.spec, record)?;
         if failures::are_missing(&stored.receipts)
-            && let Some(encoded) = self.blocks.failures(height)?
+            && let Some(encoded) = self.blocks.failures(record.height())?
         {
             failures::attach(&mut stored.receipts, &encoded);
         }
-        Ok(Some(stored))
+        Ok(stored)
     }
 
     pub(super) fn raw_block(&self, height: Height) -> Result<Option<RawBlock>, StorageError> {

@@ -18,6 +18,23 @@ use crate::{
     write::receipts_of,
 };
 
+/// What the blocks of a snapshot prove about its epochs.
+pub(super) struct Proven {
+    /// The records of all epochs after the genesis, in their order.
+    pub(super) records: Vec<SignedRecord>,
+    /// Stands at the snapshot's block.
+    pub(super) follower: Follower,
+}
+
+impl Proven {
+    pub(super) fn new(spec: &Arc<ChainSpec>) -> Self {
+        Self {
+            records: Vec::new(),
+            follower: Follower::new(spec.clone()),
+        }
+    }
+}
+
 /// Verifies the blocks that begin epochs.
 pub(super) struct EpochCheck<'a> {
     spec: Arc<ChainSpec>,
@@ -26,19 +43,19 @@ pub(super) struct EpochCheck<'a> {
     ancestry: Option<Ancestry>,
     /// The records that came with the blocks, by their hashes.
     seen: BTreeMap<Hash, SignedRecord>,
-    records: &'a mut Vec<SignedRecord>,
+    proven: &'a mut Proven,
 }
 
 impl<'a> EpochCheck<'a> {
-    /// Begins at the genesis. `records` gets those of all later epochs, in their order, once their blocks are verified.
-    pub(super) fn new(spec: Arc<ChainSpec>, records: &'a mut Vec<SignedRecord>) -> Self {
+    /// Begins at the genesis. `proven` is filled once the blocks are verified.
+    pub(super) fn new(spec: Arc<ChainSpec>, proven: &'a mut Proven) -> Self {
         let follower = Follower::new(spec.clone());
         Self {
             ancestry: Some(Ancestry::new(spec.clone(), &follower)),
             spec,
             follower,
             seen: BTreeMap::new(),
-            records,
+            proven,
         }
     }
 
@@ -69,9 +86,9 @@ impl<'a> EpochCheck<'a> {
         let mut wanted = self.follower.tip().head.validators.record_hash();
         while let Some(signed) = self.seen.remove(&wanted) {
             wanted = signed.record.succeeds;
-            self.records.push(signed);
+            self.proven.records.push(signed);
         }
-        self.records.reverse();
+        self.proven.records.reverse();
     }
 }
 
@@ -95,6 +112,7 @@ impl Walk for EpochCheck<'_> {
         let (block, verified) = self.follower.end_at(head)?;
         self.note(&verified);
         self.order_records();
+        self.proven.follower = self.follower;
         receipts_of(&block, receipts)?;
         Ok(StateCheck {
             oldest: (Height(block.header.number), block.header.parent_hash),

@@ -72,7 +72,7 @@ pub(super) fn given(peer: &Chain, height: u64) -> Replacement {
 }
 
 /// Reads up to the next damaged block, or to the head.
-fn read_on(scrub: &mut Scrub) -> Scrubbed {
+pub(super) fn read_on(scrub: &mut Scrub) -> Scrubbed {
     loop {
         match scrub.step().unwrap() {
             Scrubbed::Whole(bytes) => assert!(bytes > 500, "{bytes}"),
@@ -81,7 +81,7 @@ fn read_on(scrub: &mut Scrub) -> Scrubbed {
     }
 }
 
-fn noted(chain: &Chain) -> Vec<u64> {
+pub(super) fn noted(chain: &Chain) -> Vec<u64> {
     let damaged = chain.damaged();
     let damaged = damaged.borrow();
     damaged.iter().map(|height| height.0).collect()

@@ -4,7 +4,11 @@ use super::*;
 
 /// Returns the numbers of all epochs, each found as the successor of the one before.
 fn numbers(chain: &Chain) -> Vec<u64> {
-    let next = |epoch: &Epoch| Some(chain.successor(*epoch).unwrap()?.record.number);
+    let next = |epoch: &Epoch| {
+        let change = chain.successor(*epoch).unwrap()?;
+        assert_eq!(change.predecessor.number, *epoch);
+        Some(change.signed.record.number)
+    };
     let epochs = std::iter::successors(Some(Epoch(0)), next);
     epochs.map(|epoch| epoch.0).collect()
 }

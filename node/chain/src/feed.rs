@@ -1,0 +1,113 @@
+//! The stream of blocks that a node sends to a continuous backup: frames of a length (4 bytes, little-endian) and borsh.
+//!
+//! It opens with the earlier blocks that begin epochs, so that a [`History`](crate::History) can verify it from the genesis.
+
+use std::{
+    collections::VecDeque,
+    io::{self, Read},
+};
+
+use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use crate::{Chain, ServedBlock, SnapshotFileError};
+
+const FRAME_BLOCKS: usize = 1_024;
+/// A frame has no more, unless its only block does.
+const FRAME_BYTES: usize = 1 << 20;
+/// The largest block, with the records below it.
+const MAX_FRAME_BYTES: usize = 2 * MAX_BLOCK_RECORD_BYTES;
+
+/// A part of the stream.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Frame {
+    /// Whether the node had no later block.
+    pub is_at_head: bool,
+    /// Blocks, the oldest first. None in a heartbeat.
+    pub blocks: Vec<ServedBlock>,
+}
+
+impl Frame {
+    /// Reads the next frame; `None` at the end of the stream.
+    ///
+    /// # Errors
+    /// When the stream fails, or holds something else.
+    pub fn read(stream: &mut dyn Read) -> io::Result<Option<Self>> {
+        let mut length = [0; 4];
+        if stream.read(&mut length[..1])? == 0 {
+            return Ok(None);
+        }
+        stream.read_exact(&mut length[1..])?;
+        let length = u32::from_le_bytes(length);
+        if length as usize > MAX_FRAME_BYTES {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let mut bytes = Vec::new();
+        stream.take(length.into()).read_to_end(&mut bytes)?;
+        borsh::from_slice(&bytes).map(Some)
+    }
+
+    /// Returns the frame as it is sent.
+    pub fn encode(&self) -> Vec<u8> {
+        let bytes = borsh::to_vec(self).expect("writing to a Vec does not fail");
+        [&(bytes.len() as u32).to_le_bytes()[..], &bytes].concat()
+    }
+}
+
+/// Produces the stream.
+#[derive(Debug)]
+pub struct BlockFeed {
+    chain: Chain,
+    /// The earlier blocks that are still to be sent, once they were looked up.
+    opening: Option<VecDeque<Height>>,
+    next: Height,
+    is_at_head: bool,
+}
+
+impl BlockFeed {
+    /// Starts at the block nearest to `from` that the chain has.
+    pub fn new(chain: Chain, from: Height) -> Self {
+        let next = from
+            .min(chain.head().height())
+            .max(chain.oldest_block())
+            .max(Height(1));
+        Self {
+            chain,
+            opening: None,
+            next,
+            is_at_head: false,
+        }
+    }
+
+    /// Whether the last frame reached the head.
+    pub fn is_at_head(&self) -> bool {
+        self.is_at_head
+    }
+
+    /// Reads the next frame from the disk, and encodes it.
+    ///
+    /// # Errors
+    /// When a block is damaged, or was pruned meanwhile.
+    pub fn next_frame(&mut self) -> Result<Vec<u8>, SnapshotFileError> {
+        if self.opening.is_none() {
+            self.opening = Some(self.chain.epoch_blocks_below(self.next)?.into());
+        }
+        let earlier = self.opening.as_mut().and_then(VecDeque::pop_front);
+        let (from, count) = earlier.map_or((self.next, FRAME_BLOCKS), |height| (height, 1));
+        let head = self.chain.head().height();
+        let blocks = self.chain.raw_blocks(from, count, FRAME_BYTES)?;
+        if blocks.is_empty() && from <= head {
+            return Err(SnapshotFileError::MissingBlock(from));
+        }
+        if earlier.is_none() {
+            self.next = Height(from.0 + blocks.len() as u64);
+            self.is_at_head = self.next > head;
+        }
+        let blocks = blocks.into_iter().map(Into::into).collect();
+        Ok(Frame {
+            is_at_head: self.is_at_head,
+            blocks,
+        }
+        .encode())
+    }
+}

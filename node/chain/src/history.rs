@@ -1,0 +1,193 @@
+//! Blocks that come from a backup or another disk: verifying them, saying where they end, and applying them.
+
+use std::sync::Arc;
+
+use alloy_primitives::Address;
+use axolotl_common::{
+    BlockProof, Epoch, Hash, Height, Member, owners::Ownership, recovery::fewest_survivors,
+};
+use axolotl_ledger::{Block, BlockError, ChainSpec, ExecutionError, Transaction, Unlimited};
+use serde::{Deserialize, Serialize};
+
+use crate::{Chain, FollowFault, RawBlock, RecordError, StorageError, Timelines, follow::Follower};
+
+/// The end of a copy of the chain. Archives store it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// Hash of the genesis document.
+    pub genesis: Hash,
+    /// The branch that it is on.
+    pub timelines: Timelines,
+    /// Height of the last block.
+    pub height: Height,
+    /// Its hash.
+    pub hash: Hash,
+    /// Its time, seconds since 1970.
+    pub timestamp: u64,
+    /// The epoch of the next block.
+    pub epoch: Epoch,
+    /// That epoch's validators.
+    pub validators: Vec<Member>,
+    /// How many of them decide a block.
+    pub quorum: usize,
+    /// How many of them a recovery without data loss needs.
+    pub fewest_survivors: usize,
+    /// Generation of the newest authority.
+    pub generation: u64,
+    /// The owners, if the chain has any.
+    pub ownership: Option<Ownership>,
+}
+
+/// The blocks that a disk or snapshot holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holdings {
+    /// Lowest height from which on it has every block; 1 for the whole chain.
+    pub oldest_block: Height,
+    /// Where they end.
+    pub position: Position,
+}
+
+/// Verifies blocks by their certificates, without executing them.
+#[derive(Clone, Debug)]
+pub struct History(pub(crate) Follower);
+
+impl History {
+    /// Starts at the genesis.
+    pub fn new(spec: Arc<ChainSpec>) -> Self {
+        Self(Follower::new(spec))
+    }
+
+    /// Height of the last block.
+    pub fn height(&self) -> Height {
+        self.0.tip().head.height()
+    }
+
+    /// Returns the timelines up to the last block.
+    pub fn timelines(&self) -> &Timelines {
+        self.0.timelines()
+    }
+
+    /// Takes a later block. Blocks may be skipped, unless they begin an epoch.
+    ///
+    /// # Errors
+    /// When the validators did not finalise it there. Nothing has changed then.
+    pub fn follow(&mut self, raw: &RawBlock) -> Result<(), FollowFault> {
+        // The certificate covers the transactions, and recovering their senders would be most of the work.
+
+        let block = Block::decode_with(&raw.block, |encoded| {
+            let read = encoded
+                .iter()
+                .map(|tx| Transaction::from_stored(tx, Address::ZERO).map(Arc::new));
+            let placed = read
+                .enumerate()
+                .map(|(index, tx)| tx.map_err(|source| BlockError::Transaction { index, source }));
+            placed.collect()
+        })?;
+        self.0.follow_decoded(raw, block).map(drop)
+    }
+
+    /// Returns where the blocks end.
+    pub fn position(&self) -> Position {
+        let head = &self.0.tip().head;
+        let set = &head.validators;
+        Position {
+            genesis: self.0.spec().chain.genesis,
+            timelines: self.timelines().clone(),
+            height: head.height(),
+            hash: Hash(head.hash.0),
+            timestamp: head.header.timestamp,
+            epoch: set.epoch(),
+            validators: set.members().to_vec(),
+            quorum: set.quorum(),
+            fewest_survivors: fewest_survivors(set),
+            generation: head.generation,
+            ownership: set.ownership().cloned(),
+        }
+    }
+}
+
+/// Why stored blocks cannot be followed or applied.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// A block is not there.
+    #[error("block {0} is missing")]
+    Missing(Height),
+    /// The validators did not finalise a block.
+    #[error(transparent)]
+    Unproven(#[from] FollowFault),
+    /// A record has no place.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// A block does not execute.
+    #[error(transparent)]
+    Execution(#[from] ExecutionError),
+    /// The disk failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+impl Chain {
+    /// Returns which blocks this chain holds. Reads and verifies one block for each epoch.
+    ///
+    /// # Errors
+    /// When one of those is damaged.
+    pub fn holdings(&self) -> Result<Holdings, ReplayError> {
+        let (mut history, head) = (History::new(self.spec().clone()), self.head().height());
+        for height in self.epoch_blocks_below(head.next())? {
+            history.follow(
+                &self
+                    .inner
+                    .raw_block(height)?
+                    .ok_or(ReplayError::Missing(height))?,
+            )?;
+        }
+        if head > Height(0) {
+            history.0.end_at(
+                &self
+                    .inner
+                    .served_block(head)?
+                    .ok_or(ReplayError::Missing(head))?,
+            )?;
+        }
+        Ok(Holdings {
+            oldest_block: self.oldest_block().max(Height(1)),
+            position: history.position(),
+        })
+    }
+
+    pub(crate) fn epoch_blocks_below(&self, end: Height) -> Result<Vec<Height>, StorageError> {
+        let heights = self.inner.layers.epoch_blocks()?.into_iter().map(Height);
+        Ok(heights.filter(|height| *height < end).collect())
+    }
+
+    /// Verifies, executes and publishes the blocks above the tip of a chain that no node runs.
+    ///
+    /// # Errors
+    /// At the first block that does not follow.
+    pub fn replay(&self, blocks: &[RawBlock]) -> Result<(), ReplayError> {
+        let chain = &self.spec().chain;
+        for raw in blocks {
+            for signed in &raw.records {
+                self.activate(signed, None)?;
+            }
+            match &raw.proof {
+                BlockProof::Record(signed) => drop(self.activate(signed, Some(&raw.block))?),
+                BlockProof::Certificate(certificate) => {
+                    let (tip, height) = (self.tip(), raw.proof.height());
+                    let block = Block::decode(&raw.block, chain.id, &|_| None)
+                        .map_err(FollowFault::from)?;
+                    if raw.proof.block() != Some(Hash(block.hash().0))
+                        || height != tip.height().next()
+                    {
+                        return Err(FollowFault::OtherProof(height).into());
+                    }
+                    certificate
+                        .verify(chain, &tip.validators)
+                        .map_err(|why| FollowFault::Certificate { height, why })?;
+                    self.append(self.execute(block, &Unlimited)?, certificate.clone())?;
+                }
+            }
+        }
+        Ok(self.publish()?)
+    }
+}

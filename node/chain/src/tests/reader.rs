@@ -1,0 +1,147 @@
+//! Reading parts of a block that is not cached.
+
+use std::ops::ControlFlow;
+
+use axolotl_storage::block_log::NewBlock;
+
+use super::{
+    scrub::{given, noted, read_on},
+    *,
+};
+use crate::{cache::HOT_READS, reader::FEW_TRANSACTIONS};
+
+const BUSY: Height = Height(1);
+const COUNT: usize = 3 * FEW_TRANSACTIONS;
+
+/// A chain whose block [`BUSY`] has transfers, calls that log and calls that fail, and has left the cache.
+fn busy(dir: &Path) -> Chain {
+    let chain = open(
+        dir,
+        StorageOptions {
+            block_cache_bytes: 0,
+            ..options(NEVER)
+        },
+    );
+    let calls = (0..COUNT as u64).map(|n| {
+        let (from, nonce) = ((n % 4) as u8, n / 4);
+        let store = Call::store(from, nonce, 100 + n, 1);
+        match n % 3 {
+            0 => Call::transfer(from, nonce, Address::repeat_byte(0x77), 1),
+            1 => store,
+            _ => Call {
+                gas: 25_000,
+                ..store
+            },
+        }
+    });
+    append(&chain, calls.map(Call::sign).collect(), Vec::new());
+    append(&chain, Vec::new(), Vec::new());
+    chain.publish().unwrap();
+    chain
+}
+
+fn in_part(chain: &Chain) -> BlockReader {
+    let block = chain.block_reader(BUSY).unwrap().unwrap();
+    assert!(chain.cached_block(BUSY).is_none());
+    block
+}
+
+/// Everything that a reader returns.
+fn parts(block: &BlockReader) -> Vec<String> {
+    let mut seen = vec![format!(
+        "{:?}",
+        (block.header(), block.hash(), block.receipts_lost())
+    )];
+    for index in (0..=COUNT).chain([usize::MAX]) {
+        let tx = block.transaction(index).unwrap();
+        let tx = tx.map(|tx| (tx.hash(), tx.sender()));
+        seen.push(format!("{tx:?} {:?}", block.receipt(index).unwrap()));
+    }
+    let visited = block.visit_logs(
+        |_| true,
+        |place, log| {
+            seen.push(format!("{place:?} {log:?}"));
+            ControlFlow::<()>::Continue(())
+        },
+    );
+    assert_eq!(visited.unwrap(), None);
+    seen
+}
+
+#[test]
+fn parts_equal_those_of_the_whole_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = busy(dir.path());
+    let partial = in_part(&chain);
+    let whole = chain.block(BUSY).unwrap().unwrap();
+    assert!(whole.receipts[2].failure.is_some());
+    let first = partial.visit_logs(
+        |_| true,
+        |place, _| ControlFlow::Break(place.transaction_hash),
+    );
+    assert_eq!(first.unwrap(), Some(whole.block.transactions[1].hash()));
+    assert_eq!(parts(&partial), parts(&BlockReader::from(whole)));
+    assert!(chain.block_reader(Height(0)).unwrap().is_some());
+    assert!(chain.block_reader(Height(3)).unwrap().is_none());
+}
+
+#[test]
+fn a_block_is_cached_when_it_is_small_or_read_repeatedly() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = busy(dir.path());
+    for _ in 1..HOT_READS {
+        in_part(&chain);
+    }
+    for height in [BUSY, Height(2)] {
+        assert!(chain.cached_block(height).is_none());
+        chain.block_reader(height).unwrap();
+        assert!(chain.cached_block(height).is_some());
+    }
+}
+
+#[test]
+fn a_partial_read_notes_damage_and_sees_the_repair() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = busy(dir.path());
+    let (before, good) = (parts(&in_part(&chain)), given(&chain, BUSY.0));
+    damage(dir.path(), &chain, BUSY.0);
+    let error = chain.block_reader(BUSY).unwrap_err();
+    assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+    assert_eq!(noted(&chain), [BUSY.0]);
+
+    let without = Replacement {
+        receipts: None,
+        ..good.clone()
+    };
+    chain.inner.repair(BUSY, &without).unwrap();
+    assert!(in_part(&chain).receipts_lost());
+    chain.inner.repair(BUSY, &good).unwrap();
+    assert_eq!(parts(&in_part(&chain)), before);
+    assert!(noted(&chain).is_empty());
+}
+
+#[test]
+fn an_inconsistent_record_with_a_valid_checksum_is_damage() {
+    for (proven, senders) in [(2, COUNT), (BUSY.0, COUNT - 1)] {
+        let dir = tempfile::tempdir().unwrap();
+        let chain = busy(dir.path());
+        let (block, proof) = (given(&chain, BUSY.0).block, given(&chain, proven).proof);
+        let senders = vec![Address::ZERO; senders];
+        let record = NewBlock {
+            height: BUSY,
+            block: &block,
+            proof: &proof,
+            receipts: None,
+            senders: &senders,
+        };
+        chain.inner.blocks.append(&record).unwrap();
+        chain.inner.blocks.sync().unwrap();
+        let read = chain.block_reader(BUSY);
+        let error = read
+            .and_then(|block| block.unwrap().transaction(0))
+            .unwrap_err();
+        assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+        assert_eq!(noted(&chain), [BUSY.0]);
+        assert_eq!(read_on(&mut Scrub::new(chain)), Scrubbed::Damaged(BUSY));
+    }
+}
