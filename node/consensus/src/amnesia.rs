@@ -75,12 +75,18 @@ impl AmnesiaCheck {
 
     /// Returns whether the log should contain a vote of this node and lacks it.
     pub(crate) fn is_above_log(&self, vote: &SignedVote) -> bool {
+        self.is_above(self.own.as_ref(), vote)
+    }
+
+    /// Returns whether a vote of this node's key follows or contradicts `last`, the highest that it knows of. Votes
+    /// below the height or epoch at which the process started do not count.
+    pub(crate) fn is_above(&self, last: Option<&SignedVote>, vote: &SignedVote) -> bool {
         let vote = &vote.vote;
         let (height, epoch) = self.base;
         if vote.epoch < epoch || (vote.height, vote.epoch) < (height, epoch) {
             return false;
         }
-        match &self.own {
+        match last {
             Some(own) if own.vote.position() == vote.position() => own.vote != *vote,
             Some(own) => vote.position() > own.vote.position(),
             None => true,

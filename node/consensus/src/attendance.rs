@@ -205,6 +205,17 @@ impl Attendance {
             || (quiet >= SILENT_CONNECTED && is_passed)
     }
 
+    /// Returns whether a change may count on a validator's vote. Stricter than the opposite of [`Self::is_silent`]: a doubt only
+    /// postpones the change.
+    pub(crate) fn is_voting(&self, now: Now, validator: &PublicKey) -> bool {
+        let is_overdue = |since: Now| now.saturating_sub(since) > LATE_VOTE_MAX;
+        let missing = self
+            .votes
+            .get(validator)
+            .and_then(|last| last.missing_since.or(last.unanswered_since));
+        !self.is_silent(now, validator) && !missing.is_some_and(is_overdue)
+    }
+
     /// Returns whether a validator votes at the heights at which others do. Its first vote of a height comes before the
     /// height is decided, so that one that has stopped is noticed at the next one.
     pub(crate) fn keeps_up(&self, validator: &PublicKey) -> bool {

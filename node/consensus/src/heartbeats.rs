@@ -18,7 +18,7 @@ mod tests;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use axolotl_common::{ChainRef, KeyPair, PublicKey, recovery::fewest_survivors};
+use axolotl_common::{ChainRef, KeyPair, PublicKey};
 
 pub use self::message::{PeerHeartbeat, SignedHeartbeat};
 use crate::{
@@ -209,7 +209,7 @@ impl Heartbeats {
         situation: &Situation,
     ) -> Option<Duration> {
         let (veto, set) = (self.exit_veto?, driver.validators()?);
-        let blocking = fewest_survivors(set);
+        let blocking = set.blocking();
         let exits_needed = if mutant!(OneExitSuffices) {
             1
         } else {

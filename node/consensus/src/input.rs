@@ -71,7 +71,7 @@ pub struct HeightStart {
     pub limits: Option<HeightLimits>,
 }
 
-/// The parts of a [`Config`] that a record can change.
+/// The parameters of consensus that a record can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeightLimits {
     /// See [`Timing::min_block_interval_ms`].
@@ -80,6 +80,8 @@ pub struct HeightLimits {
     pub empty_block_interval_ms: u64,
     /// See [`Config::max_block_bytes`].
     pub max_block_bytes: usize,
+    /// Gas limit of a block; `None` where a full one would raise the base fee.
+    pub fixed_fee_gas_limit: Option<u64>,
 }
 
 /// The kinds of timers.
@@ -168,7 +170,9 @@ pub enum Input {
     },
     /// Whether there is something to put into a block: an executable transaction or a pending record.
     Work(bool),
-    /// Answer to [`crate::Effect::AskHighestVotes`]: the highest vote of this node that `from` holds.
+    /// Number of executable transactions that the last block left in the pool. Precedes [`Input::Begin`].
+    Backlog(usize),
+    /// Answer to [`crate::Effect::AskHighestVotes`], or at any later time: the highest vote of this node that `from` holds.
     HighestVoteSeen {
         /// The peer that answered, authenticated by its connection.
         from: PublicKey,

@@ -60,6 +60,7 @@ mod attendance;
 mod bodies;
 mod budget;
 mod context;
+mod credit;
 mod deferred_relays;
 mod driver;
 mod effect;
@@ -102,6 +103,7 @@ pub use input::{
 pub use known_heads::KnownHeads;
 pub use log_record::{LogEntry, LogRecord};
 pub use message::{DecodeError, Message, MessageKind, SignedVote};
+pub use pace::BATCH_GAS;
 pub use pending::NotKept;
 pub use proposer::{Terms, proposer_order};
 pub use pruning::prunable_below;

@@ -103,4 +103,10 @@ axolotl_common::mutants! {
     OvertakenSilent,
     /// A node whose data directory has vanished counts as a survivor.
     LostDataSeals,
+    /// The node acknowledges a second recovery draft, although the owners chose `byzantine`.
+    SecondDraftStaged,
+    /// The node votes for an approved record whose validators have no live quorum.
+    DeadSetApproved,
+    /// The node keeps a proposal that was withdrawn.
+    WithdrawalIgnored,
 }

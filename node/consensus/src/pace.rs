@@ -8,7 +8,8 @@
 //! Only the proposer waits, and no other validator needs to know: its timeouts run meanwhile.
 //!
 //! A chain with a batch timeout also pauses between heights. The proposer ends both waits once a batch of transactions should
-//! have arrived, judging by its last blocks. See docs/decisions/0038-pacing-by-load.md.
+//! have arrived, judging by its last blocks, and skips the pause at light load while its [credit](crate::credit) lasts.
+//! Where the fee is fixed, the batch that ends the pause grows with the backlog. See docs/decisions/0038-pacing-by-load.md.
 
 use std::time::Duration;
 
@@ -24,7 +25,15 @@ use crate::{
 const BUSY_SPACING: Duration = Duration::from_micros(250);
 /// Gas of a batch, beside which the cost of its block no longer counts: 238 transfers. It is half the gas target of the
 /// default limit, so that a load that the chain sustains does not raise the base fee.
-const BATCH_GAS: u32 = 5_000_000;
+pub const BATCH_GAS: u32 = 5_000_000;
+/// Gas up to which a batch grows where the fee is fixed. Larger blocks add latency and memory, and save little more.
+const MAX_BATCH_GAS: u32 = 3 * BATCH_GAS;
+/// Size of a grown batch, in backlogs. A backlog arrives while one height is decided, so batches grow only where heights take
+/// more than one part in this many of the time.
+const BACKLOGS_PER_BATCH: u64 = 8;
+/// Most transactions of a block at light load: a few clients that each wait for their receipt. Concurrent load soon exceeds
+/// it, and the pause that follows keeps its blocks above it.
+const LIGHT_TRANSACTIONS: usize = 4;
 
 /// The distance between the blocks that this node builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +45,12 @@ pub(crate) struct Pace {
     gathered: Option<Duration>,
     /// The next block is started no earlier than this after the last one.
     distance: Duration,
-    /// Time in which a batch arrives, at the rates of the last block and of the one before it.
+    /// Time in which [`BATCH_GAS`] arrives, at the rates of the last block and of the one before it.
     batch_times: [Duration; 2],
+    /// Transactions of the last block.
+    transactions: usize,
+    /// Gas that they used.
+    gas: u64,
 }
 
 impl Pace {
@@ -48,6 +61,8 @@ impl Pace {
             gathered: None,
             distance: Duration::ZERO,
             batch_times: [Duration::MAX; 2],
+            transactions: 0,
+            gas: 0,
         }
     }
 
@@ -55,15 +70,37 @@ impl Pace {
     pub(crate) fn left(&self, now: Now) -> Duration {
         let due = self.last.map(|last| last + self.distance);
         let left = due.map_or(Duration::ZERO, |due| due.saturating_sub(now));
-        left.min(self.until_batch(now))
+        left.min(self.until_batch(now, BATCH_GAS))
     }
 
-    /// Returns the time until a batch should have arrived for the next block. The faster of two blocks counts: one that is
+    /// Returns the gas of the next batch, when `backlog` transactions wait at the start of its height.
+    pub(crate) fn batch_gas(&self, backlog: usize, fixed_fee_gas_limit: Option<u64>) -> u32 {
+        // If another block like the last one is waiting, that one may have been full, of bytes or of execution time.
+        let Some(limit) = fixed_fee_gas_limit.filter(|_| backlog < self.transactions) else {
+            return BATCH_GAS;
+        };
+        let waiting = self.gas / self.transactions as u64 * backlog as u64;
+        // Below the limit, so that a full block shortens the next pause.
+        let gas = waiting
+            .saturating_mul(BACKLOGS_PER_BATCH)
+            .min(limit / 4 * 3);
+        u32::try_from(gas)
+            .unwrap_or(u32::MAX)
+            .clamp(BATCH_GAS, MAX_BATCH_GAS)
+    }
+
+    /// Returns the time until so much gas should have arrived for the next block. The faster of two blocks counts: one that is
     /// empty because the base fee has to fall says nothing about the load.
-    pub(crate) fn until_batch(&self, now: Now) -> Duration {
+    pub(crate) fn until_batch(&self, now: Now, gas: u32) -> Duration {
         let [last, before] = self.batch_times;
         let elapsed = now.saturating_sub(self.last.unwrap_or(now));
-        last.min(before).saturating_sub(elapsed)
+        (last.min(before).saturating_mul(gas) / BATCH_GAS).saturating_sub(elapsed)
+    }
+
+    /// Returns whether the last block was so small that a pause would gather little. An empty pool is no such sign: a client
+    /// that has its receipt from a faster node sends again before the proposer has stored the block.
+    pub(crate) fn is_light(&self) -> bool {
+        self.transactions <= LIGHT_TRANSACTIONS
     }
 
     /// Records the start of a block.
@@ -75,6 +112,7 @@ impl Pace {
 
     /// Records how many transactions the last block has, and the gas that they used.
     pub(crate) fn built(&mut self, transactions: usize, gas: u64) {
+        (self.transactions, self.gas) = (transactions, gas);
         let Some(gathered) = self.gathered else {
             return;
         };
@@ -129,12 +167,14 @@ mod tests {
     }
 
     /// Runs a chain with a batch timeout of 250 ms and heights of 20 ms, and returns the transfers in each of its last blocks.
-    fn batches(per_second: u64) -> Vec<u64> {
+    fn batches(per_second: u64, fixed_fee_gas_limit: Option<u64>) -> Vec<u64> {
         let ms = Duration::from_millis;
         let mut pace = Pace::new(&Timing::default());
         let (mut now, mut included, mut blocks) = (Duration::ZERO, 0, Vec::new());
         for _ in 0..50 {
-            now += pace.until_batch(now).min(ms(250));
+            let backlog = per_second * now.as_micros() as u64 / 1_000_000 - included;
+            let gas = pace.batch_gas(backlog as usize, fixed_fee_gas_limit);
+            now += pace.until_batch(now, gas).min(ms(250));
             now += pace.left(now);
             pace.started(now);
             let count = per_second * now.as_micros() as u64 / 1_000_000 - included;
@@ -157,10 +197,40 @@ mod tests {
             // No pause.
             (20_000, 400..=400),
         ] {
-            let blocks = batches(per_second);
+            let blocks = batches(per_second, None);
             let is_steady = blocks.iter().all(|count| expected.contains(count));
             assert!(is_steady, "{per_second} a second: {blocks:?}");
         }
+    }
+
+    #[test]
+    fn batches_grow_with_the_backlog_where_the_fee_is_fixed() {
+        for (per_second, gas_limit, expected) in [
+            // Heights take little of the time.
+            (100, 20_400_000, 27..=27),
+            (1_000, 20_400_000, 236..=240),
+            // Eight backlogs.
+            (2_000, 20_400_000, 316..=324),
+            // The largest batch, or three quarters of a block.
+            (10_000, 20_400_000, 710..=718),
+            (10_000, 14_000_000, 496..=504),
+            // No pause.
+            (45_000, 20_400_000, 900..=900),
+        ] {
+            let blocks = batches(per_second, Some(gas_limit));
+            let is_steady = blocks.iter().all(|count| expected.contains(count));
+            assert!(is_steady, "{per_second} a second: {blocks:?}");
+        }
+    }
+
+    #[test]
+    fn a_batch_does_not_grow_where_waiting_adds_nothing() {
+        let (mut pace, limit) = (Pace::new(&Timing::default()), Some(20_400_000));
+        assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "no block yet");
+        pace.built(400, 400 * TRANSFER_GAS);
+        assert_eq!(pace.batch_gas(0, limit), BATCH_GAS, "all await receipts");
+        assert_eq!(pace.batch_gas(200, limit), MAX_BATCH_GAS);
+        assert_eq!(pace.batch_gas(400, limit), BATCH_GAS, "blocks may be full");
     }
 
     #[test]
@@ -171,10 +241,13 @@ mod tests {
             pace.started(ms(now));
             pace.built(transfers, transfers as u64 * TRANSFER_GAS);
         }
-        assert_eq!(pace.until_batch(ms(110)), Duration::ZERO);
+        assert_eq!(pace.until_batch(ms(110), BATCH_GAS), Duration::ZERO);
         pace.started(ms(110));
         pace.built(0, 0);
-        assert!(pace.until_batch(ms(120)) > ms(250), "the load has ended");
+        assert!(
+            pace.until_batch(ms(120), BATCH_GAS) > ms(250),
+            "the load has ended"
+        );
     }
 
     #[test]

@@ -16,9 +16,10 @@ use axolotl_common::{
     membership::{MAX_RECORD_BYTES, PlannedFault, RecordKind, check_proposed},
     owners::check_succession,
     params::FixedParams,
+    proposal::Motion,
 };
 
-use crate::input::Now;
+use crate::{input::Now, mutant};
 
 /// Most records that wait: one that takes force now, one that waits for its time, and as many that replace them.
 const MAX_WAITING: usize = 4;
@@ -74,8 +75,8 @@ pub enum NotKept {
         "{MAX_WAITING} records are waiting for a block; the record of epoch {0} will be offered again later"
     )]
     Full(Epoch),
-    /// A later parameter record waits.
-    #[error("the parameter record of epoch {0} is superseded by a later one")]
+    /// A later proposal waits.
+    #[error("the proposal of epoch {0} is superseded by a later one")]
     Superseded(Epoch),
 }
 
@@ -117,16 +118,22 @@ pub(crate) struct Waiting {
     pub(crate) since: Now,
 }
 
-impl Waiting {
-    fn is_about_params(&self) -> bool {
-        self.signed.record.kind.params().is_some()
-    }
+/// Returns the generation of a record's authority, then its number: a replaced key keeps no place by high numbers.
+fn rank(signed: &SignedRecord) -> (u64, Epoch) {
+    (
+        Appointment::generation_of(signed.appointment.as_deref()),
+        signed.record.number,
+    )
+}
 
-    /// Returns the generation of the record's authority, then its number: a replaced key keeps no place by high numbers.
-    fn rank(&self) -> (u64, Epoch) {
-        let generation = Appointment::generation_of(self.signed.appointment.as_deref());
-        (generation, self.signed.record.number)
-    }
+/// Returns whether both records are proposals, and the first withdraws the second.
+fn supersedes(validators: &ValidatorSet, later: &SignedRecord, earlier: &SignedRecord) -> bool {
+    let is_proposal = |signed: &SignedRecord| Motion::of(validators, &signed.record).is_some();
+    rank(later) > rank(earlier)
+        && later.record.succeeds == earlier.record.succeeds
+        && is_proposal(later)
+        && is_proposal(earlier)
+        && !mutant!(WithdrawalIgnored)
 }
 
 /// The records that wait, in ascending order of their numbers.
@@ -152,8 +159,15 @@ impl PendingRecords {
         self.waiting.iter().find(same).map(|waiting| waiting.since)
     }
 
+    /// Returns whether a record is a proposal, and a later one waits.
+    pub(crate) fn supersedes(&self, validators: &ValidatorSet, signed: &SignedRecord) -> bool {
+        self.waiting
+            .iter()
+            .any(|later| supersedes(validators, &later.signed, signed))
+    }
+
     /// Offers a record from the registry or from a peer. When there is no room, a record for which this node would not
-    /// vote (`is_useful`) gives way, the one with the lowest [`Waiting::rank`] first.
+    /// vote (`is_useful`) gives way, the one with the lowest [`rank`] first.
     pub(crate) fn offer(
         &mut self,
         standing: &Standing<'_>,
@@ -175,7 +189,7 @@ impl PendingRecords {
                 false => Kept::Known,
             });
         }
-        if !standing.is_signed(signed) {
+        if !signed.may_have_other_owners(standing.validators) && !standing.is_signed(signed) {
             return Err(NotKept::Signature);
         }
         if signed.record.hash(standing.chain) == standing.validators.record_hash() {
@@ -194,23 +208,20 @@ impl PendingRecords {
             signed: kept,
             since: now,
         };
-        // Only the last parameter record waits: an operator can correct or withdraw one before its time has come.
-        if new.is_about_params() {
-            let is_later = |other: &Waiting| other.is_about_params() && other.rank() > new.rank();
-            if self.waiting.iter().any(is_later) {
-                return Err(NotKept::Superseded(number));
-            }
-            self.waiting
-                .retain(|other| !other.is_about_params() || other.rank() == new.rank());
+        // Only the last proposal waits: an operator can correct or withdraw one before its time has come.
+        if self.supersedes(standing.validators, signed) {
+            return Err(NotKept::Superseded(number));
         }
+        self.waiting
+            .retain(|earlier| !supersedes(standing.validators, signed, &earlier.signed));
         if self.waiting.len() >= MAX_WAITING {
             let useless = self
                 .waiting
                 .iter()
                 .enumerate()
                 .filter(|(_, other)| !is_useful(other));
-            match useless.min_by_key(|(_, other)| other.rank()) {
-                Some((place, lowest)) if is_useful(&new) || lowest.rank() < new.rank() => {
+            match useless.min_by_key(|(_, other)| rank(&other.signed)) {
+                Some((place, lowest)) if is_useful(&new) || rank(&lowest.signed) < rank(signed) => {
                     self.waiting.remove(place);
                 }
                 _ => return Err(NotKept::Full(number)),
@@ -258,7 +269,9 @@ impl PendingRecords {
 
 impl Standing<'_> {
     fn is_signed(&self, signed: &SignedRecord) -> bool {
-        self.authorities.signer(self.chain, signed).is_some()
+        self.authorities
+            .signer(self.chain, self.validators.ownership(), signed)
+            .is_some()
     }
 
     /// Adds valid approvals that the record lacks: of members that gain or lose a seat, of holders of offline keys, and of owners.

@@ -22,11 +22,16 @@
 //! and no signature takes a seat from a validator that votes.
 //!
 //! On a chain with owners the record must also be valid by [their rules](axolotl_common::owners). There a vacant seat, and that
-//! of a revoked node, is as free as a silent validator's, and a record that adds a revocation is not needless.
+//! of a revoked node, is as free as a silent validator's, and a record that adds a revocation or anchors an appointment is not
+//! needless.
+//!
+//! A change that waited for people or for the delay was planned long ago. It waits further until its validators have a live quorum.
 //!
 //! These rules are not conditions of validity. A block that a quorum supports, and a block from sync, a replay or a
 //! recovery, is never judged by them: what one validator sees must not divide the chain. A proposer offers only records
 //! for which it would vote itself.
+
+mod outlook;
 
 use std::time::Duration;
 
@@ -36,9 +41,11 @@ use axolotl_common::{
     genesis::GenesisDocument,
     membership::{MovedSeats, RecordKind, leaves_room},
     owners::{OwnerFault, Tenure, check_consent, deciders},
-    params::FixedParams,
+    params::{FixedParams, ParamsFault},
+    registry_api::NO_LIVE_QUORUM,
 };
 
+pub(crate) use self::outlook::Outlook;
 use crate::mutant;
 
 /// What a genesis says about changes of the validators and forks, and which forks this release knows.
@@ -75,7 +82,7 @@ pub enum SeatFault {
     /// See [`SignedRecord::is_padded`].
     #[error("it carries more signatures than there are signers")]
     Padded,
-    /// The offline keys have appointed another authority since.
+    /// Another authority has been appointed since.
     #[error("its authority has generation {generation}, which generation {obeyed} has replaced")]
     Replaced {
         /// Generation of the authority that signed the record.
@@ -97,6 +104,22 @@ pub enum SeatFault {
     /// Too few owners have approved.
     #[error(transparent)]
     Owners(#[from] OwnerFault),
+    /// A later proposal, or a withdrawal, waits here.
+    #[error("it was withdrawn or replaced")]
+    Withdrawn,
+    /// The record would replace administrators who have not agreed to that.
+    #[error("{}", ParamsFault::NotOptedIn)]
+    NotOptedIn,
+    /// The chain would halt under the new validators.
+    #[error("only {live} of its {n} validators are up and synced, and their quorum is {quorum}")]
+    NoQuorum {
+        /// New validators that would vote.
+        live: usize,
+        /// New validators.
+        n: usize,
+        /// Their quorum.
+        quorum: usize,
+    },
     /// The record has the highest number that is allowed.
     #[error("its number leaves no room for a recovery record")]
     LastNumber,
@@ -122,6 +145,9 @@ impl SeatFault {
             Self::UnknownFork { .. } => "unknown_fork",
             Self::NotAccepted(_) => "seat_not_accepted",
             Self::Owners(_) => "owners_not_approved",
+            Self::Withdrawn => "withdrawn",
+            Self::NotOptedIn => "not_opted_in",
+            Self::NoQuorum { .. } => NO_LIVE_QUORUM,
             Self::LastNumber => "last_number",
             Self::NotApproved => "approval_needed",
             Self::Early { .. } => "change_delay",
@@ -139,6 +165,10 @@ pub(crate) struct SeatView<'a> {
     pub(crate) validators: &'a ValidatorSet,
     /// Whether this node has received nothing of a validator for so long that another one may take its seat.
     pub(crate) is_silent: &'a dyn Fn(&PublicKey) -> bool,
+    /// See [`Outlook::is_live`].
+    pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
+    /// See [`Outlook::fixed_administrators`].
+    pub(crate) fixed_administrators: bool,
 }
 
 impl SeatView<'_> {
@@ -148,7 +178,7 @@ impl SeatView<'_> {
             return Err(SeatFault::Padded);
         }
         let authorities = &self.rules.authorities;
-        let signer = authorities.signer(self.chain, signed);
+        let signer = authorities.signer(self.chain, self.validators.ownership(), signed);
         let generation = signer.map_or(0, |authority| authority.generation);
         if generation < self.generation && !mutant!(ReplacedObeyed) {
             return Err(SeatFault::Replaced {
@@ -190,11 +220,18 @@ impl SeatView<'_> {
         if !leaves_room(signed.record.number, self.validators.epoch()) && !mutant!(LastNumberUsed) {
             return Err(SeatFault::LastNumber);
         }
+        let params = signed.record.kind.params();
+        let request = params.and_then(ParamsChange::request);
+        if self.fixed_administrators
+            && request.is_some_and(|request| request.values.administrators.is_some())
+        {
+            return Err(SeatFault::NotOptedIn);
+        }
         check_consent(self.chain, self.validators, signed)?;
         // The first owners' approval does not count here: a thief would name his own keys.
         let in_force = self.validators.ownership();
         if in_force.is_some() && deciders(self.validators, &signed.record).is_some() {
-            return Ok(());
+            return self.check_quorum(new);
         }
         let is_free = |member: &&Member| {
             let key = &member.public_key;
@@ -218,7 +255,7 @@ impl SeatView<'_> {
             let offline = authorities.approve(self.chain, &decision, approvals);
             offline == Some(true)
         };
-        let params = signed.record.kind.params();
+
         if (adds_owners || params.is_some_and(ParamsChange::needs_approval))
             && authorities.offline.is_some()
             && !is_approved()
@@ -232,15 +269,32 @@ impl SeatView<'_> {
         let is_needless = signed.record.kind == RecordKind::Planned
             && change.gained + change.lost == 0
             && !revokes
+            && signed.record.charter() == self.validators.charter()
             && !old.iter().any(|member| approves(&member))
             && !mutant!(RenumberedAtOnce);
         let is_immediate =
             (!changes_rules && !adds_owners && !is_needless && change.is_immediate())
                 || mutant!(ChangeDelayIgnored);
-        if left.is_zero() || is_immediate || is_approved() {
+        if is_immediate || self.rules.change_delay.is_zero() {
             return Ok(());
         }
+        if left.is_zero() || is_approved() {
+            return self.check_quorum(new);
+        }
         Err(SeatFault::Early { left })
+    }
+
+    fn check_quorum(&self, members: &[Member]) -> Result<(), SeatFault> {
+        let live = members
+            .iter()
+            .filter(|member| (self.is_live)(&member.public_key))
+            .count();
+        let (n, quorum) = (members.len(), self.validators.rule().quorum(members.len()));
+        // Validators that stay the same prove their quorum by deciding the block.
+        if live >= quorum || members == self.validators.members() || mutant!(DeadSetApproved) {
+            return Ok(());
+        }
+        Err(SeatFault::NoQuorum { live, n, quorum })
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
     message::Message,
     mutant,
     pending::{PendingRecords, Waiting},
-    seats::{SeatFault, SeatView},
+    seats::{Outlook, SeatFault, SeatView},
 };
 
 /// A record is offered again after at most this many heights, as a power of two.
@@ -27,8 +27,7 @@ pub struct Validator {
     driver: Driver,
     agent: Agent,
     pending: PendingRecords,
-    /// Generation of the authority that this node obeys.
-    generation: u64,
+    outlook: Outlook,
     offers: Offers,
     heartbeats: Option<Heartbeats>,
     /// Length of the veto unless exits are proven.
@@ -55,7 +54,7 @@ impl Validator {
             full_veto: Duration::from_millis(config.timing.seal_veto_ms),
             driver: Driver::new(config),
             pending: PendingRecords::default(),
-            generation: 0,
+            outlook: Outlook::default(),
             offers: Offers::default(),
         }
     }
@@ -124,7 +123,7 @@ impl Validator {
 
     fn notice(&mut self, now: Now, input: AgentInput) -> Vec<Effect> {
         let situation = &input.situation;
-        self.generation = situation.obeyed_generation();
+        self.outlook = situation.into();
         let connected = situation.peers.iter().map(|peer| peer.key);
         self.driver.note_connected(connected);
         let mut effects = match input.notice {
@@ -176,12 +175,17 @@ impl Validator {
         let Some(validators) = self.driver.validators() else {
             return Ok(());
         };
+        if self.pending.supersedes(validators, signed) {
+            return Err(SeatFault::Withdrawn);
+        }
         let view = SeatView {
             chain: self.agent.chain(),
             rules: &self.agent.config().seats,
-            generation: self.generation,
+            generation: self.outlook.generation,
             validators,
             is_silent: &|key| self.driver.is_silent(now, key),
+            is_live: &|key| self.outlook.is_live(&self.driver, now, validators, key),
+            fixed_administrators: self.outlook.fixed_administrators,
         };
         view.judge(signed, now.saturating_sub(since))
     }

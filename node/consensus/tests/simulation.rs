@@ -17,6 +17,7 @@ mod formats;
 mod liars;
 mod lost_votes;
 mod owners;
+mod pacing;
 mod quorum_loss;
 mod replicas;
 mod scale;

@@ -21,6 +21,7 @@ use std::{
 use alloy_primitives::{Address, B256, Bytes, keccak256};
 use axolotl_chain::Chain;
 use axolotl_common::{PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
+use axolotl_consensus::BATCH_GAS;
 use axolotl_ledger::{TransactionError, Tx};
 use axolotl_metrics::spans::Spans;
 use axolotl_network::{
@@ -56,11 +57,15 @@ const BUSY_SPACING: Duration = Duration::from_micros(2_500);
 /// Batches from peers that may wait to be relayed; further ones are not. More wait only when blocks are long in
 /// coming or the pool fills, and then second copies are the first thing to save.
 const HELD_MAX: usize = 64;
-/// Least time after which a batch is relayed if a transaction of it is still in no block: several blocks of a busy chain.
+/// Least time after which a batch is relayed if a transaction of it is still in no block.
 const RELAY_DELAY: Duration = Duration::from_millis(250);
+/// The same after a block above [`BATCH_GAS`]. Transactions then wait longer for their block although the leader has them, and
+/// second copies would take the CPU that large blocks save.
+const BUSY_RELAY_DELAY: Duration = Duration::from_millis(400);
 /// A batch that is older is not relayed: the network forgets messages after 1.5 s.
 const RELAY_AGE_MAX: Duration = Duration::from_secs(1);
-const _: () = assert!(2 * RELAY_DELAY.as_millis() < RELAY_AGE_MAX.as_millis());
+const _: () = assert!(RELAY_DELAY.as_millis() < BUSY_RELAY_DELAY.as_millis());
+const _: () = assert!(2 * BUSY_RELAY_DELAY.as_millis() < RELAY_AGE_MAX.as_millis());
 /// Interval at which the pool is searched for transactions that were passed over.
 const REMINDER_INTERVAL: Duration = Duration::from_millis(500);
 /// When blocks have included nothing of the pool for so long, everything in it counts as passed over.
@@ -467,7 +472,11 @@ async fn receive(handle: Transactions, mut inbox: mpsc::Receiver<Arrived>) {
 async fn relay(handle: Transactions, mut held: mpsc::Receiver<Held>) {
     let mut waiting = Vec::new();
     while held.recv_many(&mut waiting, HELD_MAX).await > 0 {
-        tokio::time::sleep(RELAY_DELAY).await;
+        let delay = match handle.chain.head().header.gas_used > u64::from(BATCH_GAS) {
+            true => BUSY_RELAY_DELAY,
+            false => RELAY_DELAY,
+        };
+        tokio::time::sleep(delay).await;
         for Held { token, since, new } in waiting.drain(..) {
             // The network forgets the others by itself.
             if since.elapsed() <= RELAY_AGE_MAX && handle.any_waits(&new) {

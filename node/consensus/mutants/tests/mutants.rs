@@ -21,7 +21,7 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    budgets, byzantine::ActorKind, failovers, failovers::Witnesses, fleets, forecasts,
+    budgets, byzantine::ActorKind, charters, failovers, failovers::Witnesses, fleets, forecasts,
     losses::random_loss, lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes,
     world::Setup,
 };
@@ -320,6 +320,57 @@ fn a_planned_record_gives_an_owner_no_second_seat() {
 }
 
 #[test]
+fn appointments_by_owners() {
+    finds(OfAll::AnybodyAppoints, "appointment", 2, charters::minority);
+    finds(
+        OfAll::AnybodyAppoints,
+        "appointment",
+        2,
+        charters::former_owners,
+    );
+    finds(
+        OfAll::AppointmentNeverLapses,
+        "progress",
+        2,
+        charters::former_owners,
+    );
+    finds(
+        OfRegistry::StagedDraftDropped,
+        "records",
+        48,
+        charters::appointed_in_recovery,
+    );
+}
+
+#[test]
+fn late_approvals() {
+    finds(
+        Mutant::DeadSetApproved,
+        "progress",
+        2,
+        charters::approved_late,
+    );
+    finds(
+        Mutant::WithdrawalIgnored,
+        "seats",
+        2,
+        charters::approved_after_withdrawal,
+    );
+}
+
+#[test]
+fn the_enforced_fault_model() {
+    finds(OfAll::FaultModelIgnored, "agreement", 12, charters::split);
+    finds(Mutant::SecondDraftStaged, "agreement", 12, charters::split);
+    finds(
+        OfRegistry::StagedDraftDropped,
+        "progress",
+        8,
+        charters::byzantine_recovery,
+    );
+}
+
+#[test]
 fn a_recovery_gives_an_owner_no_second_seat() {
     for rule in [OfAll::EndorsementUnchecked, OfAll::RecoveryMovesSeats] {
         finds(rule, "owners", 8, owners::recovered);
@@ -513,6 +564,26 @@ fn validators_come_before_spares() {
 fn a_seat_moves_only_to_even_out_the_zones() {
     let setup = |seed| fleets::stopped_beside_spares(seed, 1);
     finds(OfRegistry::MovedInVain, "moves", 4, setup);
+}
+
+#[test]
+fn a_reserved_zone_goes_only_after_its_seats_have_moved() {
+    finds(
+        OfRegistry::ZoneLeavesEarly,
+        "maintenance",
+        2,
+        fleets::maintained_zone,
+    );
+}
+
+#[test]
+fn a_reserved_zone_keeps_its_other_seats() {
+    finds(
+        OfRegistry::ReservedSeatReplaced,
+        "maintenance",
+        2,
+        fleets::maintained_zone,
+    );
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Approval, Epoch, ForkSchedule, Hash, Height, ParamsSchedule, PublicKey, SignedRecord,
-    ValidatorSet,
-    recovery::{Misplaced, Promises},
+    Approval, Epoch, EpochRecord, ForkSchedule, Hash, Height, Mandate, ParamsSchedule, PublicKey,
+    SignedRecord, ValidatorSet,
+    membership::RecordKind,
+    recovery::{Misplaced, Promises, Sets, is_binding},
     registry_api::{Directive, StagedDraft},
 };
 use bytes::Bytes;
@@ -31,14 +32,16 @@ pub struct AgentInput {
 pub struct Situation {
     /// Durable promises to registries.
     pub promises: Promises,
-    /// Generation of the authority whose directives this node has obeyed.
-    pub generation: u64,
+    /// The authority whose directives this node has obeyed.
+    pub mandate: Mandate,
     /// Highest generation of the authorities that signed the chain's records.
     pub final_generation: u64,
     /// The end of the chain.
     pub head: StatedHead,
     /// Validators of the next block.
     pub validators: Arc<ValidatorSet>,
+    /// The validators of the last epochs, those among them.
+    pub sets: Arc<Sets>,
     /// The newest recovery or forced record of the chain.
     pub newest: Option<Arc<SignedRecord>>,
     /// The staged draft.
@@ -53,6 +56,8 @@ pub struct Situation {
     pub forks: ForkSchedule,
     /// The parameters that the chain follows and has scheduled.
     pub params: ParamsSchedule,
+    /// Whether permissions are on, and their administrators have not agreed that a record may replace them.
+    pub fixed_administrators: bool,
     /// Connected peers whose status is known.
     pub peers: Vec<PeerSeen>,
     /// Peers that closed a working connection and have not been reached again despite redials, each with the time since the close.
@@ -68,11 +73,38 @@ impl Situation {
     /// Returns the generation below which this node votes for no authority's changes. A take-over is judged by that of
     /// the directives alone: a record that becomes final meanwhile must not vouch for a directive of another authority.
     pub fn obeyed_generation(&self) -> u64 {
-        self.generation.max(self.final_generation)
+        self.mandate
+            .lowest_obeyed(&self.validators, self.certified())
+            .max(self.final_generation)
+    }
+
+    /// Returns the promises that still bind this node.
+    pub fn binding_promises(&self) -> Promises {
+        self.promises.in_force(&self.validators, self.certified())
+    }
+
+    fn certified(&self) -> Option<Epoch> {
+        Some(self.head.certificate.as_ref()?.epoch)
     }
 }
 
 impl Situation {
+    /// Returns the staged draft that rules out this one.
+    pub(super) fn binding_draft(&self, draft: &EpochRecord) -> Option<&EpochRecord> {
+        let staged = &*self.staged.as_ref()?.draft;
+        let may_replace = match draft.kind {
+            // It must bind the node for as long as the draft that it replaces would.
+            RecordKind::Forced => {
+                draft.succeeds == staged.succeeds && draft.base_height >= staged.base_height
+            }
+            _ => draft == staged,
+        };
+        let binds = is_binding(&self.validators, staged)
+            && staged.base_height >= self.head.height
+            && !may_replace;
+        binds.then_some(staged)
+    }
+
     /// Returns the staged block, if it has this hash.
     pub(super) fn staged_block(&self, hash: Hash) -> Option<&Bytes> {
         let handover = self.staged.as_ref()?.draft.handover.as_deref()?;

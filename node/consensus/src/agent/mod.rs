@@ -64,20 +64,23 @@ pub struct AgentConfig {
 }
 
 impl AgentConfig {
-    /// Returns the promises after a registry has introduced itself; `generation` is that of its authority.
+    /// Returns the promises after a registry has introduced itself.
     ///
     /// # Errors
     /// Returns why the registry is refused.
     pub fn meet(
         &self,
-        promises: Promises,
-        generation: u64,
+        situation: &Situation,
         starts: &[RegistryStart],
         take_over: bool,
     ) -> Result<Promises, PromiseRefusal> {
-        match self.seats.authorities.offline {
-            Some(_) => promises.meet_appointed(generation, starts, take_over),
-            None => promises.meet(starts, take_over),
+        let (promises, mandate) = (situation.binding_promises(), situation.mandate);
+        if self.seats.authorities.offline.is_some() {
+            promises.meet_appointed(mandate, starts, take_over)
+        } else if situation.validators.charter().is_some() {
+            promises.meet_under(mandate, starts, take_over)
+        } else {
+            promises.meet(starts, take_over)
         }
     }
 }
@@ -130,7 +133,7 @@ impl Agent {
     ) -> Vec<Effect> {
         let mut turn = Turn {
             now,
-            promises: input.situation.promises,
+            promises: input.situation.binding_promises(),
             situation: &input.situation,
             config: &self.config,
             chain: &self.chain,

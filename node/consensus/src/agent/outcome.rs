@@ -58,6 +58,11 @@ impl fmt::Display for DirectiveDone {
 /// Why a directive was not carried out. The registry sends the directive again, or another one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DirectiveError {
+    /// The node has staged another draft, which binds it.
+    #[error(
+        "this node has staged another draft, of epoch {0}; under the byzantine fault model only accepted data loss replaces it"
+    )]
+    OtherDraft(Epoch),
     /// The registry, or its ballot, must not be obeyed.
     #[error(transparent)]
     Promise(#[from] PromiseRefusal),
@@ -155,6 +160,7 @@ impl DirectiveError {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Promise(why) => why.code(),
+            Self::OtherDraft(_) => "other_draft",
             Self::Superseded { .. } | Self::DraftSuperseded { .. } => "superseded",
             Self::Unfit(why) => why.code(),
             Self::DataLost => "data_lost",

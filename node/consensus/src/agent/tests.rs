@@ -99,8 +99,11 @@ impl Bench {
                 met: Some(start(1)),
                 generation: 0,
                 promised: Some(ballot(2)),
+                provisional: None,
             },
-            generation: 0,
+            mandate: axolotl_common::Mandate::default(),
+            sets: Arc::new([(EPOCH, (*validators).clone())].into()),
+            fixed_administrators: false,
             final_generation: 0,
             head: StatedHead {
                 height: Height(4),
@@ -469,7 +472,7 @@ fn a_padded_record_from_a_peer_is_ignored_unverified() {
     padded[2].appointment = Some(Box::new(Appointment {
         generation: 1,
         key: key(99).public(),
-        approvals,
+        approvals: vec![approvals[0]; 16 + 64 + 1],
     }));
     for record in padded.map(Box::new) {
         let (from, token, judgement) = (key(2).public(), TICKET, Judgement::Ignore);
@@ -571,6 +574,7 @@ fn heartbeats_keep_the_veto_up_while_a_record_makes_blocks_rare() {
             min_block_interval_ms: 0,
             empty_block_interval_ms,
             max_block_bytes: 1_000,
+            fixed_fee_gas_limit: None,
         });
         let now = MINUTE * height as u32;
         bench.validator.step(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    ChainRef, Epoch, EpochRecord, PublicKey, SignedRecord,
+    Authority, ChainRef, Epoch, EpochRecord, PublicKey, SignedRecord,
     membership::RecordKind,
     recovery::{Acknowledgement, Ballot, Misplaced, Promises, RestartFault, Void},
     registry_api::{Directive, RecoveryAnswer},
@@ -103,10 +103,7 @@ impl Turn<'_> {
         }
         let (epoch, outcome) = match directive {
             Directive::Meet { starts, take_over } => {
-                let generation = self.situation.generation;
-                let met = self
-                    .config
-                    .meet(self.promises, generation, &starts, take_over);
+                let met = self.config.meet(self.situation, &starts, take_over);
                 let met = met.map(|promises| self.keep(promises));
                 (
                     None,
@@ -163,6 +160,7 @@ impl Turn<'_> {
             Directive::Peers { .. }
             | Directive::Successor { .. }
             | Directive::Probe
+            | Directive::Bar { .. }
             | Directive::KeepHistory
             | Directive::Prune { .. } => {
                 return self.answer_with(reply, Err(DirectiveError::Foreign), None);
@@ -219,7 +217,7 @@ impl Turn<'_> {
 
     /// Makes promises durable before any later effect.
     fn keep(&mut self, promises: Promises) {
-        if promises != self.promises {
+        if promises != self.promises || promises != self.situation.promises {
             self.promises = promises;
             self.ask(AgentEffect::Persist(promises));
         }
@@ -268,6 +266,11 @@ impl Turn<'_> {
         }
         if self.tasks.is_busy() {
             return Err(DirectiveError::Busy(Repeat::Directive));
+        }
+        if let Some(staged) = self.situation.binding_draft(&draft)
+            && !mutant!(SecondDraftStaged)
+        {
+            return Err(DirectiveError::OtherDraft(staged.number));
         }
         // The promise is made with the acknowledgement, when the statements in the draft have been checked.
         self.promises.check(&ballot)?;
@@ -431,6 +434,8 @@ impl Turn<'_> {
         } else if self.is_authentic(&record) {
             let (record, source) = (Arc::new(record), Source::Gossip(from, token));
             return self.begin(Work::Activate { record, source });
+        } else if record.may_have_other_owners(&self.situation.validators) {
+            Judgement::Ignore
         } else {
             tracing::warn!(%from, "a gossiped record is not signed by the authority of this chain");
             Judgement::Reject
@@ -438,9 +443,15 @@ impl Turn<'_> {
         self.ask(AgentEffect::Judge { token, judgement });
     }
 
+    fn signer(&self, record: &SignedRecord) -> Option<Authority> {
+        self.config
+            .seats
+            .authorities
+            .signer_among(self.chain, &self.situation.sets, record)
+    }
+
     fn is_authentic(&self, record: &SignedRecord) -> bool {
-        let authorities = &self.config.seats.authorities;
-        authorities.signer(self.chain, record).is_some()
+        self.signer(record).is_some()
     }
 
     /// Returns whether the authority alone answers for a restart that would replace the validators here. Its key may be
@@ -469,8 +480,7 @@ impl Turn<'_> {
     }
 
     fn accuse_authority(&mut self, record: &SignedRecord, fault: AuthorityFault) {
-        let authorities = &self.config.seats.authorities;
-        if let Some(authority) = authorities.signer(self.chain, record) {
+        if let Some(authority) = self.signer(record) {
             self.ask(AgentEffect::AuthorityAtFault {
                 authority: authority.key,
                 epoch: record.record.number,
@@ -522,7 +532,6 @@ fn before(number: Epoch) -> Epoch {
 fn unfenced(ballot: &Ballot) -> Promises {
     Promises {
         met: Some(ballot.start),
-        generation: 0,
-        promised: None,
+        ..Promises::default()
     }
 }

@@ -6,7 +6,7 @@ use axolotl_common::{PublicKey, Round};
 
 use super::{Current, Driver, Phase};
 use crate::{
-    amnesia::AmnesiaCheck,
+    amnesia::{AmnesiaCheck, Fitness},
     bodies::{Bodies, BodyState, ProposedIn},
     context::core::{Core, CoreInput},
     effect::{Effect, FatalError},
@@ -58,6 +58,8 @@ impl Driver {
             if theirs <= (current.start.height, current.committee.epoch()) {
                 return Ok(());
             }
+            self.credit
+                .spend(now, start.height.0 - current.start.height.0);
             // The evidence of an abandoned height is dropped with it.
             let evidence = current.core.take_evidence();
             self.out
@@ -193,6 +195,7 @@ impl Driver {
         if matches!(current.phase, Phase::Idle) {
             match self.pause() {
                 Duration::ZERO => self.start_or_rest()?,
+                _ if self.work && self.may_skip_pause() => self.start_if_idle()?,
                 pause => self.set_timer(TimerKind::NextBlock, Round(0), pause),
             }
         }
@@ -202,14 +205,26 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns the pause before the first round. Only the proposer shortens a batch timeout: the others start at its proposal,
-    /// so their timeouts never run while it still pauses.
+    /// Returns whether this node may shorten the pause. Only the proposer shortens a batch timeout: the others start at its
+    /// proposal, so their timeouts never run while it still pauses.
+    fn sets_pace(&self) -> bool {
+        self.config.timing.min_block_interval_ms == 0
+            && self.proposer_of(Round(0)) == Some(self.signer.me())
+    }
+
+    /// Returns whether work ends the pause at once. Without work the pause runs on, so empty blocks keep their interval.
+    pub(super) fn may_skip_pause(&self) -> bool {
+        self.sets_pace() && self.pace.is_light() && self.credit.covers_block(self.now)
+    }
+
+    /// Returns the pause before the first round.
     fn pause(&self) -> Duration {
-        let timing = &self.config.timing;
-        let longest = timeout(timing, TimerKind::NextBlock, Round(0));
-        let proposes = self.proposer_of(Round(0)) == Some(self.signer.me());
-        if proposes && timing.min_block_interval_ms == 0 {
-            longest.min(self.pace.until_batch(self.now))
+        let longest = timeout(&self.config.timing, TimerKind::NextBlock, Round(0));
+        if self.sets_pace() {
+            let limits = self.current.as_ref().and_then(|c| c.start.limits);
+            let gas_limit = limits.and_then(|limits| limits.fixed_fee_gas_limit);
+            let gas = self.pace.batch_gas(self.backlog, gas_limit);
+            longest.min(self.pace.until_batch(self.now, gas))
         } else {
             longest
         }
@@ -357,6 +372,16 @@ impl Driver {
         let me = self.signer.me();
         if from == me {
             return Ok(());
+        }
+        if *self.amnesia.fitness() == Fitness::Fit {
+            // Two processes that start together both pass the check. They are one peer to gossip, which returns no
+            // message to its sender, so neither need ever receive a vote of the other.
+            let unknown = vote.filter(|vote| {
+                vote.vote.validator == me
+                    && self.amnesia.is_above(self.last_vote.as_ref(), vote)
+                    && self.signer.verify_vote(vote)
+            });
+            return unknown.map_or(Ok(()), |vote| self.found_unfit(vote));
         }
         if let Some(vote) = &vote
             && (vote.vote.validator != me || !self.signer.verify_vote(vote))

@@ -229,7 +229,7 @@ impl Driver {
     }
 
     /// Stops signing: the log was rolled back or the key is in use elsewhere. The node follows from here on.
-    fn found_unfit(&mut self, vote: SignedVote) -> Result<(), FatalError> {
+    pub(super) fn found_unfit(&mut self, vote: SignedVote) -> Result<(), FatalError> {
         if self.is_unfit() {
             return Ok(());
         }

@@ -35,6 +35,7 @@ use crate::{
     bodies::{Bodies, BodyState},
     budget::BuildBudget,
     context::core::{Core, CoreEvent, CoreInput},
+    credit::BlockCredit,
     effect::{Effect, FatalError, in_one_turn},
     future::FutureMessages,
     input::{Config, HeightStart, Input, Now, TimerId, TimerKind},
@@ -145,10 +146,13 @@ pub struct Driver {
     ahead: Ahead,
     timers: BTreeSet<TimerId>,
     work: bool,
+    /// See [`Input::Backlog`].
+    backlog: usize,
     /// This node is about to stop.
     leaves: bool,
     budget: BuildBudget,
     pace: Pace,
+    credit: BlockCredit,
     /// The highest [`Config::max_block_bytes`] of any height so far.
     highest_block_limit: usize,
     /// Time of the present input.
@@ -168,6 +172,7 @@ impl Driver {
     /// Creates a driver that waits for its first height; see [`Self::replay`].
     pub fn new(config: Config) -> Self {
         let signer = Signer::new(config.chain, config.key.clone());
+        let batch_timeout = Duration::from_millis(config.timing.batch_timeout_ms.unwrap_or(0));
         Self {
             signer,
             summaries: Summaries::new(config.summary),
@@ -184,9 +189,11 @@ impl Driver {
             ahead: Ahead::default(),
             timers: BTreeSet::new(),
             work: false,
+            backlog: 0,
             leaves: false,
             budget: BuildBudget::new(&config.timing),
             pace: Pace::new(&config.timing),
+            credit: BlockCredit::new(batch_timeout),
             highest_block_limit: config.max_block_bytes,
             now: Now::ZERO,
             copies: 0,
@@ -239,11 +246,15 @@ impl Driver {
                 let waits = self
                     .timers
                     .contains(&self.timer_id(TimerKind::NextBlock, Round(0)));
-                if work && !waits {
+                if work && (!waits || self.may_skip_pause()) {
                     self.start_if_idle()
                 } else {
                     Ok(())
                 }
+            }
+            Input::Backlog(transactions) => {
+                self.backlog = transactions;
+                Ok(())
             }
             Input::Leave => self.leave(),
             Input::HighestVoteSeen { from, vote } => self.highest_vote_seen(now, from, vote),
@@ -420,6 +431,11 @@ impl Driver {
     /// Returns whether another node may have the seat of this validator, as far as this node sees.
     pub(crate) fn is_silent(&self, now: Now, validator: &PublicKey) -> bool {
         self.attendance.is_silent(now, validator)
+    }
+
+    /// See [`Attendance::is_voting`].
+    pub(crate) fn is_voting(&self, now: Now, validator: &PublicKey) -> bool {
+        self.attendance.is_voting(now, validator)
     }
 
     fn finish(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {

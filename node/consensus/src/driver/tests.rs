@@ -2,6 +2,7 @@
 
 mod floods;
 mod relaying;
+mod twins;
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -382,6 +383,7 @@ fn a_height_brings_its_own_limits() {
         min_block_interval_ms: 700,
         empty_block_interval_ms: 1_000,
         max_block_bytes: 2_000,
+        fixed_fee_gas_limit: None,
     });
     let next = HeightStart {
         limits,
@@ -414,6 +416,62 @@ fn only_the_proposer_shortens_a_batch_timeout() {
             after: ms(expected),
         };
         assert!(effects.contains(&pause), "{pause:?}: {effects:?}");
+    }
+}
+
+#[test]
+fn a_backlog_lengthens_the_pause_only_where_the_fee_is_fixed() {
+    let ms = Duration::from_millis;
+    for (fixed_fee_gas_limit, expected) in [(None, 40), (Some(20_000_000), 140)] {
+        let (mut driver, set) = at_height_five();
+        driver.config.timing.batch_timeout_ms = Some(250);
+        driver.pace.started(ms(0));
+        driver.pace.started(ms(100));
+        driver.pace.built(10, 10_000_000);
+        let mut next = start(6, &set, Some(key(1).public()));
+        next.limits = Some(crate::HeightLimits {
+            min_block_interval_ms: 0,
+            empty_block_interval_ms: 5_000,
+            max_block_bytes: 1_000,
+            fixed_fee_gas_limit,
+        });
+        driver.step(ms(110), Input::Backlog(5));
+        let effects = driver.step(ms(110), Input::Begin(next));
+        let pause = Effect::SetTimer {
+            id: driver.timer_id(TimerKind::NextBlock, Round(0)),
+            after: ms(expected),
+        };
+        assert!(effects.contains(&pause), "{pause:?}: {effects:?}");
+    }
+}
+
+#[test]
+fn a_leader_with_credit_skips_the_pause_at_light_load() {
+    for (case, min_interval_ms, leader, transactions, height, skips) in [
+        ("a script", 0, 1, 1, 6, true),
+        ("a fixed interval", 100, 1, 1, 6, false),
+        ("a follower", 0, 2, 1, 6, false),
+        ("concurrent load", 0, 1, 5, 6, false),
+        ("the last of the credit", 0, 1, 1, 124, true),
+        ("others spent the credit", 0, 1, 1, 125, false),
+    ] {
+        for is_work_first in [false, true] {
+            let (mut driver, set) = at_height_five();
+            driver.config.timing.batch_timeout_ms = Some(250);
+            driver.config.timing.min_block_interval_ms = min_interval_ms;
+            driver.credit = BlockCredit::new(Duration::from_millis(250));
+            driver.pace.built(transactions, 21_000);
+            let next = start(height, &set, Some(key(leader).public()));
+            driver.step(Now::ZERO, Input::Work(is_work_first));
+            driver.step(Now::ZERO, Input::Begin(next));
+            let pause = driver.timer_id(TimerKind::NextBlock, Round(0));
+            if !is_work_first {
+                assert!(driver.timers.contains(&pause), "{case}");
+                driver.step(Now::ZERO, Input::Work(true));
+            }
+            assert_eq!(driver.round().is_some(), skips, "{case}");
+            assert_eq!(driver.timers.contains(&pause), !skips, "{case}");
+        }
     }
 }
 

@@ -73,6 +73,8 @@ fn judge(
         generation,
         validators: &set(0, &[1, 2, 3, 4]),
         is_silent: &is_silent,
+        is_live: &|key| !is_silent(key),
+        fixed_administrators: false,
     };
     view.judge(signed, known).err().map(|fault| fault.code())
 }
@@ -225,7 +227,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
         (
             set(ParamsUpdate {
                 gas_limit: Some(30_000),
-                ..none
+                ..none.clone()
             }),
             early,
             None,
@@ -233,7 +235,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
         (
             set(ParamsUpdate {
                 block_reward: Some(Wei(1)),
-                ..none
+                ..none.clone()
             }),
             unapproved,
             unapproved,
@@ -241,7 +243,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
         (
             set(ParamsUpdate {
                 fee_recipient: account,
-                ..none
+                ..none.clone()
             }),
             unapproved,
             unapproved,
@@ -249,7 +251,7 @@ fn waiting_never_justifies_a_change_of_money_or_permissions() {
         (
             set(ParamsUpdate {
                 permissions_administrator: account,
-                ..none
+                ..none.clone()
             }),
             unapproved,
             unapproved,

@@ -119,6 +119,25 @@ fn a_lost_zone_is_replaced_elsewhere() {
 }
 
 #[test]
+fn a_zone_under_maintenance_goes_without_a_halt_or_a_replacement() {
+    for seed in 0..6 {
+        let tally = crate::outcome(fleets::maintained_zone(seed)).tally;
+        assert_eq!(tally.get("node added"), Some(&1), "seed {seed}: {tally:?}");
+    }
+}
+
+#[test]
+fn a_recovery_takes_the_seat_of_a_zone_under_maintenance() {
+    for seed in 0..2 {
+        let tally = crate::outcome(fleets::quorum_lost_during_maintenance(seed)).tally;
+        assert!(
+            tally.contains_key("recovery record"),
+            "seed {seed}: {tally:?}"
+        );
+    }
+}
+
+#[test]
 fn one_failure_is_given_one_replacement() {
     for seed in 0..8 {
         match run(fleets::one_stopped(seed)) {

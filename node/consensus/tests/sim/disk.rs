@@ -1,6 +1,7 @@
 //! The disk of a simulated node: a consensus log of which only the flushed part is guaranteed to survive a crash, and
 //! the durable block log.
 
+use axolotl_common::Mandate;
 use axolotl_common::{
     EpochRecord, VolumeId,
     recovery::{Ballot, Promises},
@@ -31,8 +32,8 @@ pub(crate) struct Disk {
     pub(crate) volume: VolumeId,
     /// Promises to registries.
     pub(crate) promises: Promises,
-    /// Highest generation of an authority whose directive arrived.
-    pub(crate) generation: u64,
+    /// The authority whose directive was accepted last.
+    pub(crate) mandate: Mandate,
     pub(crate) staged: Option<Staged>,
     /// The chain contradicts a record of the authority: this volume is kept, and never votes again.
     pub(crate) conflict: bool,
@@ -48,7 +49,7 @@ impl Disk {
             chain,
             volume,
             promises: Promises::default(),
-            generation: 0,
+            mandate: Mandate::default(),
             staged: None,
             conflict: false,
             is_full_copy: false,

@@ -1,6 +1,7 @@
 //! Faults around a registry that runs the nodes itself, drawn from a seed.
 
-use axolotl_registry_core::{instance::Origin, types::rules::Trust};
+use axolotl_common::FaultModel;
+use axolotl_registry_core::instance::Origin;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -275,6 +276,54 @@ pub(crate) fn larger_zone_of_three(seed: u64) -> Setup {
     lost_zone(seed, 4, 3, 0, 100 * SECOND)
 }
 
+/// A zone with two of four validators is switched off for maintenance: one of two or three zones, with or without a spare, and
+/// with or without a restart of the registry meanwhile.
+pub(crate) fn maintained_zone(seed: u64) -> Setup {
+    let fleet = Fleet {
+        max_nodes: 10,
+        origin: Origin::Registry,
+        is_watched: false,
+        zones: if seed % 3 == 2 { 2 } else { 3 },
+        spares: usize::from(seed % 3 == 1),
+    };
+    let mut events = vec![
+        (16 * SECOND, Fault::Fleet(FleetFault::BeginMaintenance(0))),
+        (
+            80 * SECOND,
+            Fault::Fleet(FleetFault::EndMaintenance {
+                after_recovery: false,
+            }),
+        ),
+    ];
+    if seed % 2 == 1 {
+        let at = (17 + seed * 5 % 30) * SECOND;
+        let again = LossFault::StartRegistry { slot: 0, store: 0 };
+        events.push((at, Fault::Loss(LossFault::KillRegistry(0))));
+        events.push((at + 2 * SECOND, Fault::Loss(again)));
+    }
+    setup(seed, 4, fleet, events, Vec::new(), 90 * SECOND)
+}
+
+/// While a zone is off with one of four validators, another validator is stopped.
+pub(crate) fn quorum_lost_during_maintenance(seed: u64) -> Setup {
+    let fleet = Fleet {
+        max_nodes: 10,
+        origin: Origin::Registry,
+        is_watched: false,
+        zones: 3,
+        spares: 0,
+    };
+    let end = FleetFault::EndMaintenance {
+        after_recovery: true,
+    };
+    let events = vec![
+        (16 * SECOND, Fault::Fleet(FleetFault::BeginMaintenance(0))),
+        (60 * SECOND, Fault::Fleet(FleetFault::Stop(1))),
+        (140 * SECOND, Fault::Fleet(end)),
+    ];
+    setup(seed, 4, fleet, events, Vec::new(), 150 * SECOND)
+}
+
 /// The number of validators goes up, down and up again.
 pub(crate) fn scaled_up_and_down(seed: u64) -> Setup {
     let events = vec![
@@ -414,7 +463,7 @@ pub(super) fn setup(
         loss: Some(Loss {
             traps,
             expect: Expect::Either,
-            trust: Trust::Crash,
+            trust: FaultModel::Crash,
             forced: false,
             lie: None,
         }),
@@ -423,6 +472,7 @@ pub(super) fn setup(
         confused: false,
         guarded: false,
         owned: false,
+        charter: None,
         copying: None,
         traced: false,
     }

@@ -1,6 +1,6 @@
 //! Runs that hold the registry to its readiness: `world/forecasts.rs` asks it before the loss.
 
-use axolotl_registry_core::types::rules::Trust;
+use axolotl_common::FaultModel;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -28,7 +28,7 @@ pub(crate) fn random_outage(seed: u64) -> Setup {
     lost.extend((n..n + spares).filter(|_| rng.random_bool(0.25)));
     let mut loss = plain(Vec::new(), Expect::Either);
     if rng.random_bool(0.2) {
-        loss.trust = Trust::Byzantine;
+        loss.trust = FaultModel::Byzantine;
     }
     let events = vec![(5 * SECOND, Fault::Loss(LossFault::LoseAsForecast(lost)))];
     let mut setup = setup(seed, (n, spares), 30 * SECOND, events, loss);

@@ -168,7 +168,7 @@ pub(crate) struct Chain {
     pub(crate) record: EpochRecord,
     pub(crate) previous: Option<Arc<ValidatorSet>>,
     /// The sets of all epochs so far.
-    pub(crate) sets: Sets,
+    pub(crate) sets: Arc<Sets>,
     /// The recovery record that the next block must carry.
     pub(crate) due: Option<Hash>,
     /// Records in force above the last block.
@@ -194,7 +194,7 @@ impl Chain {
             oldest: Height(1),
             rule,
             included: BTreeSet::new(),
-            sets: [(record.number, set.clone())].into(),
+            sets: Arc::new([(record.number, set.clone())].into()),
             set: Arc::new(set),
             record,
             previous: None,
@@ -351,7 +351,7 @@ impl Chain {
 
     fn govern(&mut self, record: EpochRecord) {
         let set = ValidatorSet::new(&chain_ref(), &record, self.rule);
-        self.sets = with_set(&self.sets, set.clone());
+        self.sets = Arc::new(with_set(&self.sets, set.clone()));
         self.previous = Some(std::mem::replace(&mut self.set, Arc::new(set)));
         self.record = record;
     }

@@ -1,11 +1,12 @@
 //! Faults of runs in which quorums are lost, drawn from a seed.
 
+use axolotl_common::FaultModel;
 use axolotl_common::QuorumRule;
-use axolotl_registry_core::types::rules::Trust;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
+    charters::Politics,
     failovers::ReplicaFault,
     faults::{Fault, Plan},
     net::{Micros, Script},
@@ -51,6 +52,8 @@ pub(crate) enum LossFault {
     AcceptLoss,
     /// Somebody uses the authority's key.
     Theft(Theft),
+    /// Owners or the operator act.
+    Politics(Politics),
 }
 
 /// Faults at a write of a registry, counted over all registries.
@@ -79,7 +82,7 @@ pub(crate) enum Expect {
 pub(crate) struct Loss {
     pub(crate) traps: Vec<Trap>,
     pub(crate) expect: Expect,
-    pub(crate) trust: Trust,
+    pub(crate) trust: FaultModel,
     /// The operator accepted a loss: blocks may be missing.
     pub(crate) forced: bool,
     /// The node that lies to registries, and its lie.
@@ -98,7 +101,7 @@ struct Draw {
     traps: Vec<Trap>,
     expect: Expect,
     forced: bool,
-    trust: Trust,
+    trust: FaultModel,
     lost_at: Micros,
     /// Number of the complication.
     complication: u32,
@@ -136,7 +139,7 @@ pub(crate) fn random_loss(seed: u64) -> Setup {
         traps: Vec::new(),
         expect: Expect::Either,
         forced: false,
-        trust: Trust::Crash,
+        trust: FaultModel::Crash,
         lost_at,
         complication: rng.random_range(0..13),
         rng,
@@ -494,7 +497,7 @@ impl Draw {
 
     fn trust_or_force(&mut self) {
         if self.is_safe() {
-            self.trust = Trust::Byzantine;
+            self.trust = FaultModel::Byzantine;
             let liars = QuorumRule::Byzantine.byzantine_faults(self.n);
             if self.stay.len() < self.fewest() + liars {
                 self.expect = Expect::Either;
@@ -589,6 +592,7 @@ pub(super) fn setup(
         confused: false,
         guarded: false,
         owned: false,
+        charter: None,
         copying: None,
         traced: false,
     }
@@ -598,7 +602,7 @@ pub(super) fn plain(traps: Vec<Trap>, expect: Expect) -> Loss {
     Loss {
         traps,
         expect,
-        trust: Trust::Crash,
+        trust: FaultModel::Crash,
         forced: false,
         lie: None,
     }

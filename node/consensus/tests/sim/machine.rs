@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axolotl_common::{Zone, recovery::Ballot};
+use axolotl_common::{Epoch, Zone, recovery::Ballot};
 use axolotl_registry_core::instance::{Crash, Exit, Origin};
 
 use super::{net::Micros, outages::Outage};
@@ -41,6 +41,10 @@ pub(crate) enum FleetFault {
     LoseZone(usize),
     /// The lost zone is back.
     ReturnZone,
+    /// An operator reserves a zone, and switches it off once the registry allows that.
+    BeginMaintenance(usize),
+    /// The operator switches that zone on, and ends its maintenance.
+    EndMaintenance { after_recovery: bool },
     /// The runtime stops answering, or answers again.
     Runtime { answers: bool },
     /// Changes are reported with at most this delay; some are never reported.
@@ -108,6 +112,9 @@ pub(crate) struct Machine {
     /// Zones of nodes, where there are zones, and the one that has no power.
     pub(crate) zones: BTreeMap<usize, Zone>,
     pub(crate) dark: Option<Zone>,
+    /// The zone that an operator waits to switch off, and the epoch in which that happened.
+    pub(crate) reserved: Option<usize>,
+    pub(crate) switched_off_in: Option<Epoch>,
     /// Since when nodes are frozen.
     pub(crate) frozen: BTreeMap<usize, Micros>,
     /// Nodes that were ever created, and those that the registry removed completely.

@@ -6,6 +6,7 @@
 
 pub(crate) mod budgets;
 pub(crate) mod byzantine;
+pub(crate) mod charters;
 pub(crate) mod disk;
 pub(crate) mod execution;
 pub(crate) mod failovers;
@@ -66,6 +67,7 @@ pub(crate) fn random_setup(seed: u64, n: usize, byzantine: usize) -> Setup {
         confused: false,
         guarded: false,
         owned: false,
+        charter: None,
         copying: None,
         traced: false,
     }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use axolotl_common::FaultModel;
 use axolotl_common::{
     genesis::{GenesisTemplate, Timing},
     recovery::Ballot,
@@ -14,10 +15,7 @@ use axolotl_registry_core::{
     ControlStream, Core, Rules, Sent, Settings, Timings,
     plan::Action,
     stored::{Stored, StoredGenesis},
-    types::{
-        observers::{LoadTarget, ObserverRules},
-        rules::Trust,
-    },
+    types::observers::{LoadTarget, ObserverRules},
 };
 
 use super::{
@@ -65,7 +63,7 @@ impl Store {
 }
 
 /// Returns the settings of a registry of `n` validators.
-pub(crate) fn settings(n: usize, trust: Trust, fleet: Option<Fleet>) -> Settings {
+pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Settings {
     Settings {
         rules: Rules {
             max_nodes: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),

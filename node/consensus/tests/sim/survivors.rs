@@ -1,7 +1,7 @@
 //! A survivor of a lost quorum that lies to the registry.
 
+use axolotl_common::FaultModel;
 use axolotl_common::{Hash, QuorumRule, membership::MAX_EPOCH_STEP, recovery::Statement};
-use axolotl_registry_core::types::rules::Trust;
 use rand::{Rng, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
@@ -51,8 +51,8 @@ impl Lie {
 pub(crate) fn lying_survivor(seed: u64) -> Setup {
     let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0011_ae55);
     let trust = match seed.is_multiple_of(2) {
-        true => Trust::Crash,
-        false => Trust::Byzantine,
+        true => FaultModel::Crash,
+        false => FaultModel::Byzantine,
     };
     let lies = [
         Lie::NoLock,
@@ -83,7 +83,9 @@ pub(crate) fn lying_survivor(seed: u64) -> Setup {
     ];
     // Where a lie is detected, there may be one survivor less than needed.
     let expect = match (trust, lie) {
-        (Trust::Byzantine, Lie::HigherHead | Lie::WeakCertificate | Lie::FarSeal) => Expect::Either,
+        (FaultModel::Byzantine, Lie::HigherHead | Lie::WeakCertificate | Lie::FarSeal) => {
+            Expect::Either
+        }
         _ => Expect::Blocks,
     };
     let mut loss = plain(Vec::new(), expect);

@@ -36,12 +36,13 @@ mod worker;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, OnceLock, PoisonError, atomic::AtomicU64},
+    sync::{Arc, OnceLock, PoisonError},
     time::{Duration, Instant},
 };
 
 use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, StateCopy};
+use axolotl_common::Mandate;
 use axolotl_common::{
     Approval, Epoch, Evidence, Hash, Height, KeyPair, PublicKey, Round, SignedRecord, VolumeId,
     membership::MAX_MEMBERS,
@@ -266,8 +267,8 @@ pub struct EngineParts {
     pub book: StatusBook,
     /// The data directory, which keeps the promises made in a recovery.
     pub data: Arc<DataDir>,
-    /// Generation of the authority whose directives this node has obeyed.
-    pub generation: Arc<AtomicU64>,
+    /// The authority whose directives the node has obeyed.
+    pub mandate: watch::Receiver<Mandate>,
     /// Metrics, which the caller registers.
     pub metrics: EngineMetrics,
 }
@@ -397,7 +398,9 @@ impl Engine {
     ) {
         let news = {
             let status = self.status.borrow();
-            status.asks_for_votes || seal.is_some_and(|seal| status.sealed < Some(seal.epoch))
+            status.asks_for_votes
+                || (status.voting && vote.is_some())
+                || seal.is_some_and(|seal| status.sealed < Some(seal.epoch))
         };
         if news {
             drop(
@@ -604,11 +607,13 @@ fn since(start: Instant) -> Duration {
 fn next_start(chain: &Chain) -> HeightStart {
     let head = chain.head();
     let params = chain.params_above(&head);
+    let is_fee_fixed = params.clamp_base_fee(u64::MAX) == params.base_fee_floor;
     HeightStart {
         limits: Some(axolotl_consensus::HeightLimits {
             min_block_interval_ms: params.min_block_interval_ms,
             empty_block_interval_ms: params.empty_block_interval_ms,
             max_block_bytes: axolotl_ledger::params::max_encoded_bytes(params.max_block_bytes),
+            fixed_fee_gas_limit: is_fee_fixed.then_some(params.gas_limit),
         }),
         height: head.height().next(),
         validators: Arc::clone(&head.validators),

@@ -8,11 +8,12 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter,
-    sync::{Arc, atomic::AtomicU64},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use axolotl_chain::{Chain, Head};
+use axolotl_common::Mandate;
 use axolotl_common::{
     Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS, registry_api::Directive,
 };
@@ -81,7 +82,7 @@ pub(super) struct Runner {
     /// The promises to registries.
     promises: Kept,
     /// Generation of the authority that this node obeys.
-    generation: Arc<AtomicU64>,
+    mandate: watch::Receiver<Mandate>,
     /// Long tasks of the agent: one at a time, and those that exceeded their time.
     tasks: JoinSet<Notice>,
     /// Callers that wait for the agent.
@@ -177,7 +178,7 @@ impl Runner {
             unfit: parts.unfit,
             data: parts.data,
             promises,
-            generation: parts.generation,
+            mandate: parts.mandate,
             tasks: JoinSet::new(),
             waiting: BTreeMap::new(),
             tickets: 0,
@@ -256,7 +257,7 @@ impl Runner {
         answers: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
     ) -> Result<(), EngineError> {
-        let lost = self.chain.logged_height();
+        let lost = self.log.height_to_regain(self.chain.logged_height());
         while self.chain.lacks_state() || self.chain.head().height() < lost {
             if !self.chain.lacks_state() {
                 tracing::warn!(head = %self.chain.head().height(), %lost, "blocks were damaged on disk; fetching them from peers before voting");
@@ -367,6 +368,8 @@ impl Runner {
                     status.last_decided = Some(Instant::now());
                 }
             });
+            let backlog = self.txpool.stats().executable;
+            self.input(Input::Backlog(backlog)).await?;
             self.input(Input::Begin(next_start(&self.chain))).await?;
             self.tell_begin();
             self.review_lead();

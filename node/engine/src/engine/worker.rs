@@ -432,8 +432,9 @@ impl Worker {
         self.rebase();
         let began = Instant::now();
         let known = self.executed.get(&B256::from(block.0));
-        let verdict = if known.is_some_and(|known| known.executed.bytes[..] == *bytes) {
-            Verdict::Valid
+        let verdict = if let Some(known) = known.filter(|known| known.executed.bytes[..] == *bytes)
+        {
+            self.verdict_on(&known.executed, limit)
         } else {
             match self.execute(bytes, limit) {
                 Ok(executed) if executed.hash.0 != block.0 => {
@@ -441,8 +442,11 @@ impl Worker {
                     Verdict::Invalid
                 }
                 Ok(executed) => {
-                    self.keep(executed, began, false);
-                    Verdict::Valid
+                    let verdict = self.verdict_on(&executed, limit);
+                    if verdict == Verdict::Valid {
+                        self.keep(executed, began, false);
+                    }
+                    verdict
                 }
                 Err(Refusal::State(error)) => return Err(error.into()),
                 Err(Refusal::UnknownFork(why)) => return Err(why.into()),
@@ -460,6 +464,16 @@ impl Worker {
             verdict,
         });
         Ok(())
+    }
+
+    /// Withholds the prevote from a valid block that may not fit into the block log. A block with a quorum passes: the estimate has a
+    /// margin, and validators may have locked the block under release 0.1.
+    fn verdict_on(&self, executed: &ExecutedBlock, limit: &CheckLimit) -> Verdict {
+        if limit.is_limited() && !executed.is_storable(self.chain.spec()) {
+            tracing::warn!(block = %executed.hash, "a proposed block has too many logs to be stored; not voting for it");
+            return Verdict::NotYet;
+        }
+        Verdict::Valid
     }
 
     fn keep(&mut self, executed: ExecutedBlock, began: Instant, is_own: bool) {

@@ -29,7 +29,7 @@ use super::{
 const INPUT_QUEUE: usize = 1_024;
 /// Requests of peers that are being served; further ones are declined, the peers ask elsewhere.
 const MAX_SERVING: usize = 4;
-/// Interval at which timeouts are checked.
+/// Interval at which timeouts are checked while blocks are missing.
 const TICK: Duration = Duration::from_millis(100);
 /// Time that sync has to end: some megabytes of a copied state are written within a second, and the node has other things to
 /// write.
@@ -166,7 +166,7 @@ pub struct SyncHandle {
 impl SyncHandle {
     /// Reports the height of a peer's chain and the lowest block that it holds, from its status.
     pub fn peer_height(&self, peer: PublicKey, height: Height, oldest: Height) {
-        // When the queue is full, the next status, a second later, repeats the heights.
+        // When the queue is full, the next status repeats the heights.
         let _ = self.inputs.try_send(Input::Claim(peer, height));
         let _ = self.inputs.try_send(Input::Oldest(peer, oldest));
     }
@@ -337,6 +337,8 @@ impl Runner {
     ) -> Result<(), SyncFatal> {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // A chain without a state counts as syncing before any peer has reported.
+        self.step(Input::Tick);
         loop {
             let input = tokio::select! {
                 biased;
@@ -361,7 +363,7 @@ impl Runner {
                 Ok(()) = committed.changed() => Input::Committed(*committed.borrow_and_update()),
                 Ok(()) = behind.changed() => Input::Behind(*behind.borrow_and_update()),
                 Some(input) = inputs.recv() => input,
-                _ = tick.tick() => Input::Tick,
+                _ = tick.tick(), if !self.state.is_at_rest() => Input::Tick,
             };
             self.step(input);
         }

@@ -223,6 +223,13 @@ impl State {
         actions
     }
 
+    /// Returns whether time alone changes nothing: no block is missing or under way.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let is_busy = self.active || self.copying || self.lacks_state || !self.ranges.is_empty();
+        let claims = self.peers.values().map(|peer| peer.claim);
+        !is_busy && claims.fold(self.hint.saturating_sub(1), u64::max) <= self.tip
+    }
+
     /// Progress of sync.
     pub(crate) fn status(&self, now: Duration) -> SyncStatus {
         SyncStatus {

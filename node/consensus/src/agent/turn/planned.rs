@@ -6,7 +6,7 @@ use super::Turn;
 use crate::{
     agent::{AgentEffect, DirectiveDone, DirectiveError, Judgement, Ticket},
     pending::{Kept, NotKept, PendingRecords, Standing, Waiting},
-    seats::SeatView,
+    seats::{Outlook, SeatView},
 };
 
 impl Turn<'_> {
@@ -28,12 +28,15 @@ impl Turn<'_> {
             params: &self.situation.params,
             fixed_params: &self.config.seats.fixed_params,
         };
+        let outlook = Outlook::from(self.situation);
         let view = SeatView {
             chain,
             rules: &self.config.seats,
-            generation: self.situation.obeyed_generation(),
+            generation: outlook.generation,
             validators,
             is_silent: &|key| driver.is_silent(now, key),
+            is_live: &|key| outlook.is_live(driver, now, validators, key),
+            fixed_administrators: outlook.fixed_administrators,
         };
         look(self.pending, &standing, &view)
     }

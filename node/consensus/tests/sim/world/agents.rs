@@ -66,7 +66,7 @@ impl World {
         Ok(())
     }
 
-    fn situation(&self, node: usize) -> Option<Situation> {
+    pub(super) fn situation(&self, node: usize) -> Option<Situation> {
         let running = self.nodes[node].running.as_ref()?;
         let disk = &self.nodes[node].disk;
         let (chain, staged) = (&disk.chain, disk.staged.as_ref());
@@ -78,8 +78,13 @@ impl World {
         let closed = closed.map(|(peer, at)| (key(*peer).public(), since(*at)));
         Some(Situation {
             promises: disk.promises,
-            generation: disk.generation,
-            final_generation: 0,
+            mandate: disk.mandate,
+            final_generation: chain
+                .set
+                .charter()
+                .map_or(0, |charter| charter.generation()),
+            sets: Arc::clone(&chain.sets),
+            fixed_administrators: false,
             head: StatedHead {
                 height: chain.height(),
                 hash: chain.head(),
@@ -182,6 +187,9 @@ impl World {
         }
         if answer.outcome == Ok(DirectiveDone::Dismissed) {
             self.after(0, Event::Fault(Fault::Loss(LossFault::Lose(vec![node]))));
+        }
+        if let (None, Some(said)) = (Reply::of(reply), &answer.recovery) {
+            self.splitter.hear(said);
         }
         let (Some(to), Some(said)) = (Reply::of(reply), answer.recovery.as_mut()) else {
             return Ok(());

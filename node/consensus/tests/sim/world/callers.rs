@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
     Height, KeyPair, NodeId, ProcessId, Versions, VolumeId,
+    params::PARAMS_VERSION,
     registry_api::{
         ControlAnswer, Heartbeat, Notice, RecoveryAnswer, RegisterRequest, Role, RuntimeInfo,
         VoteReport,
@@ -146,6 +147,8 @@ impl World {
             zone: None,
             versions: Versions {
                 owners: true,
+                charter: self.setup.charter.is_some(),
+                params: self.setup.charter.map_or(0, |_| PARAMS_VERSION),
                 ..Versions::default()
             },
         };
@@ -294,6 +297,7 @@ impl World {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            proposal: None,
             pool_epoch: None,
             state: None,
             data_lost: false,
@@ -346,6 +350,7 @@ impl World {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            proposal: None,
             pool_epoch: None,
             state: None,
             data_lost: self.machine.vanished.get(&node) == Some(&true),

@@ -103,6 +103,7 @@ impl World {
 
     /// Starts a pass, unless the last one is still running.
     pub(super) fn reconcile(&mut self, which: Reply) -> Result<(), Violation> {
+        self.follow_maintenance(which)?;
         self.report_changes(which);
         let Some(process) = self.process(which).filter(|process| !process.is_busy) else {
             return Ok(());
@@ -484,6 +485,10 @@ impl World {
             }
             FleetFault::LoseZone(zone) => self.lose_zone(zone),
             FleetFault::ReturnZone => self.return_zone()?,
+            FleetFault::BeginMaintenance(zone) => self.begin_maintenance(zone)?,
+            FleetFault::EndMaintenance { after_recovery } => {
+                self.end_maintenance(after_recovery)?;
+            }
             FleetFault::Runtime { answers } => self.machine.is_away = !answers,
             FleetFault::Late(late) => self.machine.late = late,
             FleetFault::Scale(target) => self.scale(target)?,
@@ -611,6 +616,7 @@ impl World {
                 .all(|node| self.machine.vanished.get(node) != Some(&true))
             && members.len() == state.membership.target()
             && members.iter().all(votes)
+            && state.maintenance.reservation().is_none()
             && self.has_observers(state)
             && self.has_spares(&members)
             && self.has_full_copies(members.len())

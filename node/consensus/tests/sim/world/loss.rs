@@ -138,6 +138,7 @@ impl World {
             LossFault::Planned => return self.plan_record(),
             LossFault::TakeOver(slot) => return self.take_over(slot),
             LossFault::AcceptLoss => return self.accept_loss(),
+            LossFault::Politics(what) => return self.politics(what),
             LossFault::Theft(theft) => self.steal(theft),
         }
         Ok(())

@@ -5,6 +5,7 @@ mod attendance;
 pub(crate) mod budgets;
 mod callers;
 mod chaos;
+mod charter;
 mod cluster;
 pub(crate) mod copies;
 pub(crate) mod costs;
@@ -18,6 +19,7 @@ mod forks;
 mod late_calls;
 mod lives;
 mod loss;
+mod maintenance;
 mod offers;
 mod outages;
 mod owners;
@@ -28,6 +30,7 @@ mod registries;
 mod removals;
 mod replicas;
 mod spares;
+mod split;
 mod sync;
 mod thief;
 pub(crate) mod turns;
@@ -41,6 +44,7 @@ use std::{
     time::Duration,
 };
 
+use axolotl_common::FaultModel;
 use axolotl_common::{
     CommitCertificate, Evidence, Hash, Height, PublicKey, SignedRecord,
     recovery::{Ballot, RegistryStart, SealNote},
@@ -264,6 +268,8 @@ pub(crate) struct Setup {
     pub(crate) guarded: bool,
     /// Whether the seats have owners: see [`super::owners`].
     pub(crate) owned: bool,
+    /// The fault model, if the seats have owners with a charter and no thief: see `charters.rs`.
+    pub(crate) charter: Option<FaultModel>,
     /// How nodes that are far behind take over the state of another one; `None` if they execute every block.
     pub(crate) copying: Option<Copying>,
     /// Whether a trace is kept.
@@ -344,6 +350,7 @@ pub(crate) struct World {
     machine: Machine,
     /// The registry considers nodes dead that it cannot reach.
     deluded: bool,
+    splitter: split::Splitter,
     writes: usize,
     traps: Vec<Trap>,
     judged: Judged,
@@ -403,6 +410,7 @@ impl World {
             down_since: BTreeMap::new(),
             net_changed: 0,
             deluded: false,
+            splitter: split::Splitter::default(),
             machine: Machine::default(),
             writes: 0,
             traps: setup

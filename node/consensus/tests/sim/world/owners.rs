@@ -1,7 +1,7 @@
 //! The owners of the seats, and what a thief with the authority's key and one owner's key tries; see `sim/owners.rs`.
 
 use axolotl_common::{
-    Approval, Decision, EpochRecord, KeyPair, Member, SignedRecord,
+    Approval, Decision, EpochRecord, FaultModel, KeyPair, Member, SignedRecord,
     owners::{Endorsement, OwnedSeat, Owner, OwnerName, Ownership, Revocation, Tenure},
     registry_api::Directive,
 };
@@ -26,15 +26,15 @@ const SPARES: [(usize, usize); 3] = [(SPARE, 0), (REVOKED, VICTIM), (6, 2)];
 /// Number of the ways in which [`annex`] alters a record.
 const WAYS: usize = 8;
 
-fn owner_key(owner: usize) -> KeyPair {
+pub(super) fn owner_key(owner: usize) -> KeyPair {
     key(220 + owner)
 }
 
-fn name(owner: usize) -> OwnerName {
+pub(super) fn name(owner: usize) -> OwnerName {
     format!("owner{owner}").parse().unwrap()
 }
 
-fn endorsement(node: usize, owner: usize) -> Endorsement {
+pub(super) fn endorsement(node: usize, owner: usize) -> Endorsement {
     Endorsement::new(&chain_ref(), &member(node), &owner_key(owner))
 }
 
@@ -43,14 +43,17 @@ fn seat(owner: usize, tenure: Tenure) -> OwnedSeat {
     OwnedSeat { owner, tenure }
 }
 
-fn owned_genesis(n: usize) -> EpochRecord {
+fn owned_genesis(n: usize, model: Option<FaultModel>) -> EpochRecord {
     let owner = |owner| Owner::new(name(owner), owner_key(owner).public());
     let mut ownership = Ownership {
         owners: (0..n).map(owner).collect(),
         seats: (0..n).map(|owner| seat(owner, Tenure::Held)).collect(),
+        charter: model.map(Into::into),
     };
     let revocation = Revocation::new(&chain_ref(), key(REVOKED).public(), &owner_key(VICTIM));
-    ownership.owners[VICTIM].revoked.push(revocation);
+    ownership.owners[VICTIM]
+        .revoked
+        .extend(model.is_none().then_some(revocation));
     EpochRecord {
         ownership: Some(Box::new(ownership)),
         ..genesis_record(n)
@@ -96,19 +99,25 @@ fn annex(record: &mut EpochRecord, way: usize) {
 impl World {
     /// Gives the genesis its owners, and the stores the endorsements, before anything runs.
     pub(super) fn found_owners(&mut self) {
-        if !self.setup.owned {
+        let (n, charter) = (self.setup.n, self.setup.charter);
+        if !self.setup.owned && charter.is_none() {
             return;
         }
-        let record = owned_genesis(self.setup.n);
+        let record = owned_genesis(n, charter);
         for node in &mut self.nodes {
             node.disk.chain = Chain::of(record.clone(), self.setup.plan.quorum);
         }
-        let endorsements =
-            SPARES.map(|(node, owner)| (key(node).public(), endorsement(node, owner)));
+        let spares: Vec<_> = match charter {
+            Some(_) => (n..self.nodes.len()).zip((0..n).rev()).collect(),
+            None => SPARES.into(),
+        };
+        let endorsements = spares
+            .into_iter()
+            .map(|(node, owner)| (key(node).public(), endorsement(node, owner)));
         for store in &mut self.stores {
             store.stored.genesis.as_mut().unwrap().record =
                 record.clone().sign(&chain_ref(), &authority());
-            store.stored.endorsements.endorsed = endorsements.into();
+            store.stored.endorsements.endorsed = endorsements.clone().collect();
         }
     }
 

@@ -16,7 +16,7 @@ use axolotl_common::{
 use axolotl_registry_core::{Core, Effect, Moment, Outcome, plan::SeatChange, stored::Write};
 use rand::Rng;
 
-use super::{Event, World, callers::stranger};
+use super::{Event, World, callers::stranger, charter::appointee};
 use crate::sim::{
     faults::Fault,
     invariants::Violation,
@@ -57,6 +57,9 @@ impl World {
         let trust = self.setup.loss.as_ref().map(|loss| loss.trust);
         let mut settings = settings(self.setup.n, trust.unwrap_or_default(), self.setup.fleet);
         settings.appointment = self.appointment(slot);
+        if settings.appointment.is_some() && self.setup.charter.is_some() {
+            settings.authority = appointee().into();
+        }
         settings.rules.takes_lease = self.setup.plan.leased;
         let stored = self.stores[store].stored.clone();
         let at = Moment {

@@ -12,7 +12,11 @@ use axolotl_common::{
 use axolotl_consensus::seats::SeatRules;
 use rand::seq::IndexedRandom;
 
-use super::{Event, World};
+use super::{
+    Event, World,
+    charter::{appoint, appointee},
+    owners::owner_key,
+};
 use crate::sim::{
     byzantine::ActorKind,
     faults::Fault,
@@ -83,9 +87,13 @@ impl World {
         }
     }
 
-    /// Returns the appointment of the registry in a slot. It has no approvals and names the first key again: all runs share one
-    /// genesis, which cannot verify appointments.
+    /// Returns the appointment of the registry in a slot. That of offline keys has no approvals and names the first key again: all
+    /// runs share one genesis, which lacks them.
     pub(super) fn appointment(&self, slot: usize) -> Option<Box<Appointment>> {
+        if self.setup.charter.is_some() {
+            return (slot == SUCCESSOR)
+                .then(|| Box::new(appoint(&appointee(), (1..self.setup.n).map(owner_key))));
+        }
         let appointment = || Appointment {
             generation: 1,
             key: authority().public(),
@@ -101,12 +109,17 @@ impl World {
         from: Reply,
         mut order: Directive,
     ) -> Option<Directive> {
+        if self.setup.charter.is_some() {
+            return self
+                .obeys(node, self.appointment(from.slot).as_deref())
+                .then_some(order);
+        }
         if let Directive::EpochRecord { record } = &mut order {
             record.appointment = None;
         }
         self.alter_draft(&mut order);
         let generation = self.appointment(from.slot).map_or(0, |own| own.generation);
-        let met = &mut self.nodes[node].disk.generation;
+        let met = &mut self.nodes[node].disk.mandate.generation;
         *met = generation.max(*met);
         (*met == generation).then_some(order)
     }
@@ -284,7 +297,8 @@ impl World {
         }
         let mut running = self.nodes.iter().filter(|node| node.running.is_some());
         // No planned record of the simulator carries an appointment: see `admitted`.
-        if signed.record.kind == RecordKind::Planned && running.all(|node| node.disk.generation > 0)
+        if signed.record.kind == RecordKind::Planned
+            && running.all(|node| node.disk.mandate.generation > 0)
         {
             let what = format!("epoch {} is signed by a replaced key", signed.record.number);
             self.broken("authority", what)?;

@@ -60,9 +60,7 @@ impl World {
             return Ok(());
         };
         self.check_forecast()?;
-        let sets = self.nodes.iter().map(|node| &node.disk.chain.set);
-        let set = sets.max_by_key(|set| set.epoch());
-        let set = set.expect("there are nodes");
+        let set = self.latest_validators();
         let mut held = BTreeMap::<&Zone, usize>::new();
         for node in set.members().iter().map(number_of) {
             *held.entry(&self.machine.zones[&node]).or_default() += 1;
@@ -73,10 +71,14 @@ impl World {
             let what = format!("without {dark}, validators are placed so: {held:?}");
             return self.broken("zones", what);
         }
+        self.thaw_all();
+        Ok(())
+    }
+
+    pub(super) fn thaw_all(&mut self) {
         self.machine.frozen.clear();
         self.net.cut.clear();
         self.net.unheard.clear();
         self.net_changed = self.now;
-        Ok(())
     }
 }

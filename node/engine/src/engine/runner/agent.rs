@@ -1,6 +1,6 @@
 //! The runner's side of the agent: provides its inputs, and performs its effects.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use alloy_primitives::Bytes;
 use axolotl_common::{
@@ -79,11 +79,11 @@ impl Runner {
             take_over,
             reply,
         } = introduction;
-        let (before, generation) = (self.promises.get(), self.generation.load(Ordering::Relaxed));
+        let before = self.promises.get();
         let met = self
             .validator
             .agent_config()
-            .meet(before, generation, &starts, take_over);
+            .meet(&self.situation(), &starts, take_over);
         if let Ok(promises) = met
             && promises != before
         {
@@ -142,6 +142,7 @@ impl Runner {
 
     fn situation(&self) -> Situation {
         let (head, staged) = (self.chain.head(), self.chain.staged());
+        let mandate = *self.mandate.borrow();
         let decided = self.status.borrow().last_decided;
         let known = self.network.peers();
         let peers = known.iter().filter_map(|peer| {
@@ -158,7 +159,7 @@ impl Runner {
         let closed = closed.filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
         Situation {
             promises: self.promises.get(),
-            generation: self.generation.load(Ordering::Relaxed),
+            mandate,
             final_generation: head.generation,
             head: StatedHead {
                 height: head.height(),
@@ -167,6 +168,7 @@ impl Runner {
                 governing: head.validators.epoch(),
             },
             validators: Arc::clone(&head.validators),
+            sets: self.chain.sets(),
             newest: self.chain.newest_record(),
             staged: staged.as_ref().map(|staged| StagedDraft {
                 ballot: staged.ballot,
@@ -178,6 +180,7 @@ impl Runner {
             // A store that fails ends the process elsewhere.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
+            fixed_administrators: self.chain.has_fixed_administrators(),
             peers: peers.collect(),
             closed: closed.collect(),
             running: since(self.start),

@@ -474,3 +474,25 @@ async fn two_records_of_one_number_are_reported() {
     let validators = &bench.runner.chain.head().validators;
     assert_eq!(validators.record_hash(), in_force, "the first one stays");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consensus_does_not_start_at_a_height_whose_votes_were_dropped() {
+    let mut bench = Bench::new().await;
+    let block = vec![7; 300 << 10];
+    for height in 1..=70 {
+        bench
+            .runner
+            .log
+            .append(OLD, Height(height), &block)
+            .unwrap();
+    }
+    bench.runner.log.sync().unwrap();
+    let (_introduce, mut introductions) = tokio::sync::mpsc::channel(1);
+    let (_done, mut answers) = tokio::sync::mpsc::channel(1);
+    let shutdown = tokio_util::sync::CancellationToken::new();
+    tokio::select! {
+        biased;
+        _ = bench.runner.regain(&mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
+        () = std::future::ready(()) => {}
+    }
+}

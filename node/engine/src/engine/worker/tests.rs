@@ -337,3 +337,60 @@ fn a_preview_does_not_bypass_the_clock() {
     world.preview(0);
     assert!(world.worker.executed.is_empty());
 }
+
+#[test]
+fn a_block_that_cannot_be_stored_gets_no_prevote_without_a_quorum() {
+    let mut world = world();
+    let mut old = world.worker.chain.spec().genesis.value().clone();
+    old["axolotl"] = serde_json::json!({ "validators": old["axolotl"]["validators"] });
+    old["gasLimit"] = 1_000_000_000.into();
+    let (spec, diff) =
+        ChainSpec::of_existing_chain(GenesisDocument::from_value(old).unwrap()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    world.worker.chain = Chain::open(
+        dir.path(),
+        spec,
+        diff,
+        StorageOptions::default(),
+        &mut |_| {},
+    )
+    .unwrap();
+    world.build(Height(1)).unwrap();
+    let Ok(Done::Built { block, bytes, .. }) = world.answers.try_recv() else {
+        panic!("no block was built");
+    };
+    // The room for receipts, less 96 bytes for one receipt and 32 for the frame of its log.
+    let most = 62_914_466 - 96 - 32;
+    let limited = Some(Instant::now() + Duration::from_secs(60));
+    for (data, deadline, expected) in [
+        (most, limited, Verdict::Valid),
+        (most + 1, limited, Verdict::NotYet),
+        (most + 1, None, Verdict::Valid),
+    ] {
+        let log =
+            alloy_primitives::Log::new_unchecked(Address::ZERO, Vec::new(), vec![0u8; data].into());
+        let kept = world.worker.executed.values_mut().next().unwrap();
+        kept.executed.receipts = vec![axolotl_ledger::Receipt {
+            tx_type: 0u8.try_into().unwrap(),
+            success: true,
+            gas_used: 0,
+            cumulative_gas_used: 0,
+            logs: vec![log],
+            contract_address: None,
+            effective_gas_price: 0,
+            failure: None,
+        }];
+        let limit = CheckLimit {
+            control: Arc::default(),
+            deadline,
+        };
+        world
+            .worker
+            .check((Height(1), Round(0)), block, &bytes, &limit)
+            .unwrap();
+        let Ok(Done::Checked { verdict, .. }) = world.answers.try_recv() else {
+            panic!("the block was not checked");
+        };
+        assert_eq!(verdict, expected, "{data}");
+    }
+}

@@ -597,3 +597,21 @@ fn a_node_without_a_state_copies_one_however_young_the_chain_is_and_fetches_no_b
     let actions = state.step(ms(4_100), Input::Tick);
     assert_eq!(request(&actions[0]).2, 1, "{actions:?}");
 }
+
+#[test]
+fn sync_rests_only_while_no_block_is_missing() {
+    let mut state = State::new(Height(5));
+    for (input, rests) in [
+        (Input::Claim(peer(1), Height(5)), true),
+        (Input::Claim(peer(1), Height(6)), false),
+        (Input::Committed(Height(6)), true),
+        (Input::Behind(Height(8)), false),
+        (Input::Committed(Height(7)), true),
+    ] {
+        state.step(ms(0), input);
+        assert_eq!(state.is_at_rest(), rests, "{state:?}");
+    }
+    let (mut state, id) = asked(10);
+    state.step(ms(1), Input::Failed(id));
+    assert!(!state.is_at_rest(), "the pause of the only peer must end");
+}

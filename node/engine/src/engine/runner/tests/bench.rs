@@ -217,7 +217,7 @@ impl Bench {
             incarnation: data.incarnation(),
             book: Arc::clone(&book),
             data,
-            generation: Arc::default(),
+            mandate: tokio::sync::watch::channel(axolotl_common::Mandate::default()).1,
             metrics: Default::default(),
         };
         let (runner, status) = Runner::new(parts, jobs).unwrap();

@@ -1,0 +1,29 @@
+use super::*;
+
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// Spends the whole credit, and returns its blocks.
+fn drain(credit: &mut BlockCredit, now: Now) -> u32 {
+    let mut blocks = 0;
+    while credit.covers_block(now) {
+        credit.spend(now, 1);
+        blocks += 1;
+    }
+    blocks
+}
+
+#[test]
+fn the_credit_refills_by_one_block_a_pause_up_to_its_size() {
+    let mut credit = BlockCredit::new(PAUSE);
+    for (ms, blocks) in [(0, 120), (249, 0), (250, 1), (10_250, 40), (900_000, 120)] {
+        let now = Duration::from_millis(ms);
+        assert_eq!(drain(&mut credit, now), blocks, "at {ms} ms");
+    }
+}
+
+#[test]
+fn blocks_beyond_the_credit_leave_no_debt() {
+    let mut credit = BlockCredit::new(PAUSE);
+    credit.spend(Now::ZERO, u64::MAX);
+    assert_eq!(drain(&mut credit, PAUSE), 1);
+}

@@ -1,0 +1,54 @@
+//! Chains with a batch timeout, whose leaders skip the pause on credit.
+
+use axolotl_common::genesis::DEFAULT_BATCH_TIMEOUT_MS;
+
+use crate::{
+    holds, outcome,
+    sim::{
+        random_setup, steady_setup,
+        world::{Setup, costs::Costs},
+    },
+};
+
+fn paced(mut setup: Setup) -> Setup {
+    setup.plan.pacing.timing.batch_timeout_ms = Some(DEFAULT_BATCH_TIMEOUT_MS);
+    setup
+}
+
+/// Ten transactions a second, and another leader every five blocks.
+fn light_load(seconds: u64) -> Setup {
+    let mut setup = paced(steady_setup(0, 4));
+    setup.turns.term = 5;
+    setup.plan.heal_at = seconds * 1_000_000;
+    setup.plan.transaction_every = 100_000;
+    setup.plan.execution = 200;
+    setup.plan.costs = Some(Costs {
+        message: 100,
+        overhead: 0,
+        delay: (100, 300),
+    });
+    setup
+}
+
+#[test]
+fn a_short_burst_waits_for_no_pause() {
+    let mut outcome = outcome(light_load(10));
+    let finality = &mut outcome.meter.finality;
+    finality.sort_unstable();
+    assert!(finality[finality.len() * 9 / 10] < 50_000, "{finality:?}");
+    assert_eq!(outcome.late_rounds, 0);
+}
+
+#[test]
+fn changing_leaders_share_one_credit() {
+    let outcome = outcome(light_load(60));
+    // The credit and four a second, and the few with which a run ends. A block for each transaction would be 600.
+    let blocks = outcome.height.0;
+    assert!((320..=390).contains(&blocks), "{blocks}");
+    assert_eq!(outcome.late_rounds, 0);
+}
+
+#[test]
+fn random_faults_hold_with_a_batch_timeout() {
+    holds(20, |seed| paced(random_setup(seed, 4, 1)));
+}
