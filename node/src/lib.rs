@@ -31,5 +31,6 @@ mod release;
 mod resources;
 mod scrub;
 mod tasks;
+mod ticks;
 mod traces;
 mod vote_paths;

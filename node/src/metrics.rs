@@ -20,7 +20,7 @@ use axolotl_consensus::ProposalFault;
 use axolotl_engine::engine::EngineMetrics;
 use axolotl_metrics::{Catalog, Declaration, declarations, spans::Spans};
 use axolotl_rpc::RpcMetrics;
-use axolotl_service::{proc_fs, tls::Expiry};
+use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
 use axolotl_txpool::PoolCounters;
 use prometheus_client::{
     encoding::text::encode,
@@ -330,6 +330,7 @@ pub fn declared() -> Vec<Declaration> {
         RpcMetrics::default().declare(catalog);
         Spans::default().declare(catalog);
         Expiry::default().declare(catalog);
+        TokenMetrics::default().declare(catalog);
     })
 }
 

@@ -6,6 +6,8 @@ use std::{
 };
 
 use axolotl_chain::Chain;
+use axolotl_common::proposal::Motion;
+use axolotl_common::registry_api::ProposalReport;
 use axolotl_common::{
     Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
     registry_api::{CatchUp, ChangeReport, LatencyReport, NodeSelfStatus, Notice, VoteReport},
@@ -122,6 +124,28 @@ impl Node {
             votes: self.vote_reports(),
             latencies: self.latency_reports(),
         }
+    }
+
+    /// Returns the planned records that wait for a block.
+    pub(crate) fn waiting(&self) -> Vec<WaitingChange> {
+        self.engine.status().borrow().changes.clone()
+    }
+
+    /// Returns the proposal among them.
+    pub(crate) fn proposal(&self) -> Option<ProposalReport> {
+        let validators = &self.chain.head().validators;
+        let change = self
+            .waiting()
+            .into_iter()
+            .rfind(|change| Motion::of(validators, &change.signed.record).is_some())?;
+        let ChangeReport {
+            record, waits_for, ..
+        } = self.report(&change);
+        Some(ProposalReport {
+            record,
+            approvals: change.signed.approvals.clone(),
+            waits_for,
+        })
     }
 
     fn report(&self, change: &WaitingChange) -> ChangeReport {

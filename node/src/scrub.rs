@@ -30,9 +30,10 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Fails once a reader has met damage in the state store. From then on the store serves only what it has cached, and a
 /// quiet chain may need nothing else for a long time: the node would look healthy while calls fail.
 pub(crate) async fn watch_store(chain: Chain) -> anyhow::Result<()> {
+    let mut tick = crate::ticks::every(WATCH_INTERVAL);
     loop {
+        tick.tick().await;
         chain.check_store()?;
-        tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }
 

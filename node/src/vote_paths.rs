@@ -14,7 +14,7 @@ use axolotl_network::{
 };
 use borsh::BorshDeserialize;
 
-use crate::node::Node;
+use crate::{node::Node, ticks};
 use axolotl_engine::engine::Arrival;
 
 /// Interval of the checks.
@@ -25,12 +25,15 @@ const BEHIND_BLOCKS: u64 = 5;
 /// Runs until the node ends.
 pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
     let mut paths = VotePaths::new(u64::from_le_bytes(random_bytes()));
-    let mut tick = tokio::time::interval(INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut tick = ticks::every(INTERVAL);
     loop {
         tick.tick().await;
-        for step in paths.step(Instant::now(), &view(&node)) {
+        let (now, view) = (Instant::now(), view(&node));
+        for step in paths.step(now, &view) {
             perform(&node, step);
+        }
+        if paths.needs_statuses(now, &view) {
+            node.network.ask_statuses();
         }
     }
 }

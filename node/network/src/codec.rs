@@ -134,6 +134,9 @@ pub(crate) struct WireStatus {
     version: String,
     vote: Option<ByteBuf>,
     seal: Option<ByteBuf>,
+    /// The sender starts an exchange when its status changes, and has no other connection to the receiver's key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) pushes: bool,
 }
 
 impl From<PeerStatus> for WireStatus {
@@ -158,6 +161,7 @@ impl From<PeerStatus> for WireStatus {
                 .highest_vote_of_you
                 .map(|vote| ByteBuf::from(vote.to_vec())),
             seal: status.seal_of_you.map(|seal| ByteBuf::from(seal.to_vec())),
+            pushes: false,
         }
     }
 }

@@ -60,12 +60,25 @@ impl Service {
             }
             return;
         }
-        let status = WireStatus::from((self.parts.status)(&peer));
+        let status = self.own_status(&peer);
         let id = self
             .behaviour()
             .status
             .send_request(&peer_id(&peer), Incoming::Good(status));
         self.statuses.insert(id, (peer, reply));
+    }
+
+    /// Returns this node's status for a peer, and records it as sent.
+    fn own_status(&mut self, peer: &PublicKey) -> WireStatus {
+        let status = (self.parts.status)(peer);
+        let mut wire = WireStatus::from(status.clone());
+        wire.pushes = self.parts.peers.can_push(peer);
+        // The older status in an open request may arrive after this one.
+        let may_overtake = self.statuses.values().any(|(asked, _)| asked == peer);
+        if !wire.pushes || !may_overtake {
+            self.parts.peers.status_sent(peer, status);
+        }
+        wire
     }
 
     pub(super) fn send_transactions(&mut self, to: PublicKey, batch: Vec<Bytes>) {
@@ -88,6 +101,7 @@ impl Service {
         peer: PublicKey,
         wire: WireStatus,
     ) -> Result<PeerStatus, RequestError> {
+        let pushes = wire.pushes;
         let status = PeerStatus::try_from(wire).map_err(|error| {
             self.charge(&peer, Fault::Garbage);
             RequestError::from(error)
@@ -102,10 +116,11 @@ impl Service {
             .as_secs();
         self.parts.peers.status(now, now_s, &peer, status.clone());
         self.announce_changes(now);
-        self.parts.events.offer(NetworkEvent::StatusOf {
+        let is_taken = self.parts.events.offer(NetworkEvent::StatusOf {
             peer,
             status: status.clone(),
         });
+        self.parts.peers.set_pushes(&peer, pushes && is_taken);
         Ok(status)
     }
 
@@ -124,7 +139,7 @@ impl Service {
                     };
                     // The answer is sent first, so that a peer of another chain learns why it is
                     // disconnected.
-                    let own = WireStatus::from((self.parts.status)(&from));
+                    let own = self.own_status(&from);
                     let _ = self.behaviour().status.send_response(channel, own);
                     let _ = self.take_status(now, from, request);
                 }

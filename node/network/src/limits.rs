@@ -90,8 +90,10 @@ pub const MAX_VOTE_BYTES: usize = 1 << 10;
 pub const MAX_SEAL_BYTES: usize = 128;
 /// A status request fails after this.
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
-/// The status of a peer is exchanged this often.
+/// The status of a peer is exchanged this often, unless both sides know that it is unchanged.
 pub const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+/// An unchanged status is exchanged again after this time, in case a full queue of the node dropped it.
+pub const STATUS_TTL: Duration = Duration::from_secs(10);
 /// Time for which the accepting side of a connection waits for the dialling side's status before it
 /// asks.
 pub const STATUS_DELAY: Duration = Duration::from_millis(300);
@@ -127,7 +129,7 @@ pub const PONG_FRESH: Duration = Duration::from_secs(5);
 pub const PONG_BEFORE_CLOSE: Duration = Duration::from_secs(3);
 const _: () = assert!(PONG_BEFORE_CLOSE.as_millis() < UNACKNOWLEDGED_TIMEOUT.as_millis());
 
-/// Interval at which the service checks its timers.
+/// Shortest interval at which the service checks its timers; it holds while a peer is missing.
 pub const TICK: Duration = Duration::from_millis(100);
 /// Dials without a growing back-off after a peer closed the connection before it sent its status:
 /// it has most likely not admitted this node yet.

@@ -17,7 +17,7 @@ use super::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
         FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS, MAX_DIALS_PER_TICK,
         PONG_BEFORE_CLOSE, PONG_FRESH, PONG_OVERDUE, RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S,
-        REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL, TRANSACTION_BYTES_PER_S,
+        REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL, STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S,
         TRANSACTION_MESSAGES_PER_S,
     },
     score::{Fault, Rate, Score},
@@ -49,6 +49,10 @@ struct Peer {
     status: Option<(PeerStatus, Instant)>,
     status_due: Instant,
     status_open: bool,
+    /// This node's last status to the peer, if it came with the promise to push changes.
+    sent: Option<PeerStatus>,
+    /// Whether the peer made that promise, and nothing has called for an exchange since.
+    pushes: bool,
     /// Whether its subscription to consensus gossip has arrived.
     subscribed: bool,
     /// Whether the node was notified that the peer is connected.
@@ -83,6 +87,8 @@ impl Peer {
             status: None,
             status_due: now,
             status_open: false,
+            sent: None,
+            pushes: false,
             subscribed: false,
             announced: false,
             dialling: false,
@@ -116,6 +122,15 @@ impl Peer {
             }
         }
         all
+    }
+
+    /// Returns whether an exchange would bring neither side anything new.
+    fn is_up_to_date(&self, now: Instant, own: impl FnOnce() -> PeerStatus) -> bool {
+        let (Some(sent), Some((status, at))) = (&self.sent, &self.status) else {
+            return false;
+        };
+        // Sync relies on repeated claims while one side is behind.
+        self.pushes && status.height == sent.height && now < *at + STATUS_TTL && own() == *sent
     }
 
     fn alive(&self, now: Instant) -> bool {
@@ -324,6 +339,7 @@ impl Peers {
                 peer.rtt = None;
                 peer.last_pong = None;
                 peer.status = None;
+                peer.sent = None;
                 peer.subscribed = false;
                 back_off(peer, now, jitter);
             }
@@ -433,11 +449,19 @@ impl Peers {
         }
     }
 
-    /// Returns the peers with which the status is to be exchanged now.
-    pub(crate) fn statuses(&mut self, now: Instant) -> Vec<PublicKey> {
+    /// Returns the peers with which the status is to be exchanged now. `own` returns this node's status for a peer.
+    pub(crate) fn statuses(
+        &mut self,
+        now: Instant,
+        own: impl Fn(&PublicKey) -> PeerStatus,
+    ) -> Vec<PublicKey> {
         let mut due = Vec::new();
         for (key, peer) in &mut self.map {
-            if !peer.connections.is_empty() && !peer.status_open && peer.status_due <= now {
+            if !peer.connections.is_empty()
+                && !peer.status_open
+                && peer.status_due <= now
+                && !peer.is_up_to_date(now, || own(key))
+            {
                 peer.status_open = true;
                 due.push(*key);
             }
@@ -445,10 +469,39 @@ impl Peers {
         due
     }
 
+    /// Returns whether this node can promise to push changes to a peer. Two connections may lead to two processes with one
+    /// key, and a push reaches only one: each must keep asking, to find the votes of the other.
+    pub(crate) fn can_push(&self, key: &PublicKey) -> bool {
+        self.map
+            .get(key)
+            .is_some_and(|peer| peer.connections.len() == 1)
+    }
+
+    /// Returns whether a peer holds a promise to push that this node can no longer keep.
+    pub(crate) fn must_withdraw_push(&self, key: &PublicKey) -> bool {
+        !self.can_push(key) && self.map.get(key).is_some_and(|peer| peer.sent.is_some())
+    }
+
+    /// Records the status that this node sends to a peer.
+    pub(crate) fn status_sent(&mut self, key: &PublicKey, status: PeerStatus) {
+        let sent = self.can_push(key).then_some(status);
+        if let Some(peer) = self.map.get_mut(key) {
+            peer.sent = sent;
+        }
+    }
+
+    /// Records whether the last status of a peer holds until the peer pushes another.
+    pub(crate) fn set_pushes(&mut self, key: &PublicKey, pushes: bool) {
+        if let Some(peer) = self.map.get_mut(key) {
+            peer.pushes = pushes;
+        }
+    }
+
     /// Schedules an immediate status exchange with all peers.
     pub(crate) fn ask_all(&mut self, now: Instant) {
         for peer in self.map.values_mut() {
             peer.status_due = peer.status_due.min(now);
+            peer.pushes = false;
         }
     }
 
@@ -458,6 +511,9 @@ impl Peers {
         if let Some(peer) = self.map.get_mut(key) {
             peer.status_open = false;
             peer.status_due = peer.status_due.max(now + STATUS_DELAY);
+            // The next check may be due sooner.
+            self.changed = true;
+            peer.pushes = false;
         }
     }
 
@@ -475,6 +531,28 @@ impl Peers {
             peer.last_connected_s = now_s;
             self.changed = true;
         }
+    }
+
+    /// Returns when the timers are to be checked next, after a check at `last`. That is within [`STATUS_INTERVAL`], since this
+    /// node's status changes without notice.
+    pub(crate) fn next_check(&self, last: Instant) -> Instant {
+        let mut next = last + STATUS_INTERVAL;
+        for (key, peer) in &self.map {
+            if peer.status_open || (peer.allowed && peer.connections.is_empty()) {
+                return last + TICK;
+            }
+            let overdue = peer.connections.iter().map(|(_, at)| *at + PONG_OVERDUE);
+            let stale = peer.last_pong.map(|at| at + PONG_FRESH);
+            // Both sides are due at the same time. One waits, so that their requests do not cross.
+            let lag = if self.own > *key {
+                TICK
+            } else {
+                Duration::ZERO
+            };
+            let status = (peer.status_due > last).then_some(peer.status_due + lag);
+            next = overdue.chain(stale).chain(status).fold(next, Instant::min);
+        }
+        next.max(last + TICK)
     }
 
     /// Returns the peers that were connected or disconnected since the last call.

@@ -1,6 +1,6 @@
 //! The task that owns the swarm.
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Instant};
+use std::{collections::HashMap, path::PathBuf, pin::pin, sync::Arc, time::Instant};
 
 use axolotl_common::{ChainRef, PublicKey};
 use futures::StreamExt;
@@ -15,7 +15,7 @@ use libp2p::{
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::MissedTickBehavior,
+    time::sleep_until,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -30,7 +30,7 @@ use super::{
     identity::{is_loopback, peer_id, public_key},
     limits::{
         BOOK_INTERVAL, MAX_RECORD_MESSAGE_BYTES, MAX_TRANSACTIONS_MESSAGE_BYTES,
-        MAX_TRANSACTIONS_PER_MESSAGE, TICK,
+        MAX_TRANSACTIONS_PER_MESSAGE,
     },
     metrics::Metrics,
     peers::{Change, Peers, Traffic},
@@ -99,8 +99,8 @@ impl Service {
 
     /// Runs until [`super::Network::shutdown`], or until no handle is left.
     pub(crate) async fn run(mut self) {
-        let mut tick = tokio::time::interval(TICK);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut checked = Instant::now();
+        let mut timer = pin!(sleep_until(checked.into()));
         let shutdown = self.parts.shutdown.clone();
         loop {
             // Fair on purpose: a burst of commands must not keep arrived messages waiting, nor the
@@ -113,12 +113,21 @@ impl Service {
                 },
                 Some(command) = self.parts.transactions.recv() => self.on_command(command),
                 event = self.parts.swarm.select_next_some() => self.on_event(event),
-                _ = tick.tick() => self.on_tick(Instant::now()),
+                () = &mut timer => {
+                    checked = Instant::now();
+                    self.on_tick(checked);
+                    timer.as_mut().reset(self.parts.peers.next_check(checked).into());
+                }
             }
             while let Ok(verdict) = self.parts.verdicts.try_recv() {
                 self.on_command(verdict);
             }
-            self.publish_peers();
+            // A reset would put off a check that is due, again and again under a flood of changes.
+            if self.publish_peers() && Instant::now() < timer.deadline().into_std() {
+                timer
+                    .as_mut()
+                    .reset(self.parts.peers.next_check(checked).into());
+            }
         }
         if let Some(path) = &self.parts.book
             && let Err(error) = self.parts.peers.book().write(path)
@@ -266,7 +275,7 @@ impl Service {
     }
 
     fn ask_due_statuses(&mut self, now: Instant) {
-        for peer in self.parts.peers.statuses(now) {
+        for peer in self.parts.peers.statuses(now, &*self.parts.status) {
             self.request_status(peer, None);
         }
     }
@@ -307,10 +316,13 @@ impl Service {
         }
     }
 
-    fn publish_peers(&mut self) {
-        if let Some(infos) = self.parts.peers.take_infos(Instant::now()) {
-            self.parts.peers_sender.send_replace(Arc::new(infos));
-        }
+    /// Returns whether the peers have changed.
+    fn publish_peers(&mut self) -> bool {
+        let Some(infos) = self.parts.peers.take_infos(Instant::now()) else {
+            return false;
+        };
+        self.parts.peers_sender.send_replace(Arc::new(infos));
+        true
     }
 
     fn publish_addresses(&self) {
@@ -329,6 +341,7 @@ impl Service {
                 peer_id,
                 connection_id,
                 endpoint,
+                num_established,
                 ..
             } => {
                 if let Some(key) = public_key(&peer_id) {
@@ -338,6 +351,12 @@ impl Service {
                     self.parts
                         .peers
                         .connected(now, &key, connection_id, dialled);
+                    if self.parts.peers.must_withdraw_push(&key) {
+                        // Consecutive requests take the connections in turn.
+                        for _ in 0..num_established.get() {
+                            self.request_status(key, None);
+                        }
+                    }
                     self.ask_due_statuses(now);
                 }
             }

@@ -186,6 +186,23 @@ impl VotePaths {
         }
         steps
     }
+
+    /// Returns whether only a newer status can show that a vote did not arrive. The caller must ask for one: the status of a
+    /// peer that receives nothing does not change, and so is not pushed.
+    pub fn needs_statuses(&self, now: Instant, view: &View) -> bool {
+        view.others
+            .iter()
+            .filter(|seen| seen.connected)
+            .any(|seen| {
+                let wanted = self.paths.get(&seen.key).and_then(|path| path.wanted);
+                wanted
+                    .zip(seen.holds)
+                    .is_some_and(|((_, signed), (status_at, _))| {
+                        let due = signed + ANNOUNCE_AFTER;
+                        status_at < due && due <= now
+                    })
+            })
+    }
 }
 
 impl Path {

@@ -1,11 +1,12 @@
 //! Admission of peers: members of the epoch and of earlier ones, nodes on the authority's signed list,
-//! and those that the configuration names. Unsigned sources add addresses, never keys.
+//! and those that the configuration names. Unsigned sources add addresses, never keys. A key that the owners or the
+//! registry have barred is refused, unless it is a member of the epoch or of a staged draft.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::Chain;
-use axolotl_common::{PublicKey, registry_api::PeerEntry};
+use axolotl_common::{Member, PublicKey, ValidatorSet, recovery::Sets, registry_api::PeerEntry};
 use axolotl_network::{Network, limits::MAX_ALLOWED_PEERS};
 use tokio::sync::watch;
 
@@ -73,12 +74,19 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
                 former.pop_last();
             }
             let members = validators.members().iter().map(|member| member.public_key);
-            let list = allow_list(
+            let registered = admission.registered.borrow_and_update().clone();
+            let mut list = allow_list(
                 &members.collect::<Vec<_>>(),
                 &admission.configured,
-                &admission.registered.borrow_and_update(),
+                &registered,
                 &former,
             );
+            let staged = admission.chain.staged();
+            let drafted = staged
+                .as_ref()
+                .map_or(&[][..], |staged| &staged.draft.members);
+            let sets = admission.chain.sets();
+            list.retain(|key, _| !is_barred(key, &validators, &sets, drafted, &registered));
             admission.network.set_allowed(list).await;
         }
         tokio::select! {
@@ -91,6 +99,28 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
             () = tokio::time::sleep(INTERVAL) => dirty = true,
         }
     }
+}
+
+/// Returns whether a key is refused. `sets` are those of the last epochs.
+fn is_barred(
+    key: &PublicKey,
+    validators: &ValidatorSet,
+    sets: &Sets,
+    drafted: &[Member],
+    registered: &Registered,
+) -> bool {
+    let is_needed =
+        validators.contains(key) || drafted.iter().any(|member| member.public_key == *key);
+    let holder = || {
+        sets.values()
+            .rev()
+            .find_map(|set| Some(&set.seat(key)?.owner))
+    };
+    !is_needed
+        && (registered.barred.contains(key)
+            || validators
+                .ownership()
+                .is_some_and(|owned| owned.bars(key, holder())))
 }
 
 /// Returns the keys to admit with their addresses, best first. When there are more than the network accepts,

@@ -3,12 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Context;
+use axolotl_common::Mandate;
 use axolotl_engine::{
     engine::{Engine, EngineError, EngineParts, StatusBook},
     sync::{self, Copier, SyncHandle, Trust},
     transactions::{self, Readmission, Transactions},
 };
 use axolotl_network::{Network, NetworkConfig};
+use tokio::sync::watch;
 use tokio::{
     sync::{Semaphore, oneshot},
     time::timeout,
@@ -77,10 +79,10 @@ impl Consensus {
             volume: data.volume_id(),
             book,
             data: Arc::clone(data),
-            generation: storage
-                .authority
-                .as_ref()
-                .map_or_else(Arc::default, ObeyedAuthority::watch),
+            mandate: storage.authority.as_ref().map_or_else(
+                || watch::channel(Mandate::default()).1,
+                ObeyedAuthority::watch,
+            ),
             metrics: meters.engine.clone(),
         };
         let voting = CancellationToken::new();

@@ -12,7 +12,7 @@ use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
 use tokio::sync::{Semaphore, watch};
 
-use crate::{admin::Readiness, node::Node, release};
+use crate::{admin::Readiness, node::Node, release, ticks};
 use axolotl_engine::{
     engine::{Engine, StatusBook},
     sync::{Applier, ApplyError, BlockSource, SyncHandle, serve_snapshot},
@@ -191,7 +191,7 @@ pub(super) async fn readiness(
     node: Arc<Node>,
     readiness: watch::Sender<Readiness>,
 ) -> anyhow::Result<()> {
-    let mut tick = tokio::time::interval(INTERVAL);
+    let mut tick = ticks::every(INTERVAL);
     let mut pool = node.pool_epoch.subscribe();
     loop {
         tokio::select! {

@@ -12,7 +12,7 @@ use axolotl_settings::Faults;
 use axolotl_storage::{
     DataDir,
     files::remove_if_there,
-    genesis_file::{GenesisFileError, GenesisHead, read_genesis},
+    genesis_file::{GenesisFileError, GenesisHead, read_genesis, read_new_genesis},
 };
 use tokio::{
     sync::watch,
@@ -199,9 +199,21 @@ async fn from_file(config: &Config, data: &DataDir, path: &Path) -> anyhow::Resu
         // Checked before it is stored: an invalid document would block its corrected version.
         ChainSpec::with_state_root(head.document.clone(), head.state_root)
             .map_err(|e| fault(&e))?;
+        if head.document.is_legacy() && starts_chain(data, &head.document) {
+            block_in_place(|| read_new_genesis(path, data.path())).map_err(|e| fault(&e.why))?;
+        }
         block_in_place(|| data.take_genesis(path, &head))?;
     }
     Ok(head)
+}
+
+/// Returns whether this is the first start of a validator of block 0. Any other node joins a chain that those have started.
+fn starts_chain(data: &DataDir, document: &GenesisDocument) -> bool {
+    let first = &document.axolotl().validators;
+    !DataDir::has_genesis_in(data.path())
+        && first
+            .iter()
+            .any(|member| member.volume_id == data.volume_id())
 }
 
 /// A genesis other than the pinned one is a fault of the configuration.

@@ -9,7 +9,7 @@ use axolotl_storage::DataDir;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
-use super::server_runtime;
+use super::{holdings, server_runtime};
 use crate::{
     admin::{self, Readiness, Starting},
     config::Config,
@@ -105,6 +105,7 @@ impl Listeners {
         let running = self.running.subscribe();
         let running = move || running.borrow().clone();
         let sampled = running.clone();
+        let chain = running.clone();
         let status: admin::StatusSource = Arc::new(move || Some(running()?.node.status()));
         let metrics: admin::MetricsSource = Arc::new(move || {
             sampled().map_or_else(String::new, |Running { node, metrics }| {
@@ -122,6 +123,7 @@ impl Listeners {
         // The user of the control socket needs no token.
         let (own, public) = (routes(None), routes(config.read_token.clone()));
         let own = own.merge(drain::route(self.registry.as_ref(), status));
+        let own = own.merge(holdings::route(move || Some(chain()?.node.chain.clone())));
         let control = control_socket::serve(data.path().to_owned(), own, shutdown.clone());
         self.tasks.spawn(async {
             control.await;

@@ -34,6 +34,9 @@ impl Meters {
         engine.declare(&mut catalog);
         rpc.declare(&mut catalog);
         spans.declare(&mut catalog);
+        if let Some(tokens) = &config.rpc_access.token {
+            tokens.metrics().declare(&mut catalog);
+        }
         if let Some(tls) = &config.rpc_tls {
             tls.expiry().declare(&mut catalog);
         }

@@ -15,6 +15,7 @@ mod admission;
 mod consensus;
 mod events;
 mod genesis;
+mod holdings;
 mod listeners;
 mod meters;
 mod rpc_node;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axolotl_common::{
-    Appointment, Approval, Hash, Height, PublicKey, registry_api::NodeSelfStatus,
+    Appointment, Approval, Hash, Height, PublicKey, SignedRecord, registry_api::NodeSelfStatus,
 };
 use axolotl_engine::transactions::Transactions;
 use axolotl_ledger::Tx;
@@ -33,6 +33,14 @@ impl NodeHandle for RpcNode {
 
     fn lacks_history(&self) -> bool {
         self.node.lacks_history()
+    }
+
+    fn waiting_records(&self) -> Vec<Arc<SignedRecord>> {
+        self.node
+            .waiting()
+            .into_iter()
+            .map(|change| change.signed)
+            .collect()
     }
 
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool {

@@ -3,12 +3,21 @@
 //! A runtime polls its tasks in turn. On a shared one, each vote would wait behind every busy connection, however short a
 //! single request is (decision 29).
 
-use std::io;
+use std::{io, num::NonZero, thread};
 
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Runtime},
 };
+
+/// Most threads that serve JSON-RPC: as many as may run the EVM for it.
+const MAX_RPC_THREADS: usize = 8;
+
+/// Returns the number of threads for JSON-RPC. A flood of requests leaves half of the cores to the chain.
+pub(super) fn rpc_threads() -> usize {
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    (cores / 2).clamp(1, MAX_RPC_THREADS)
+}
 
 /// Stops a runtime on drop without waiting for it, which a task must not do.
 struct ShutdownGuard(Option<Runtime>);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use anyhow::Context;
 use axolotl_engine::engine::HANDOVER_TIMEOUT;
 use axolotl_rpc::RpcContext;
-use tokio::{net::TcpListener, runtime::Handle, sync::watch, time::timeout};
+use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -159,12 +159,8 @@ impl Services {
         };
         let tls = config.rpc_tls.clone();
         let serve = |listener| axolotl_rpc::serve(listener, tls, context, shutdown);
-        let server = server_runtime::run(
-            "json-rpc",
-            Handle::current().metrics().num_workers(),
-            listener,
-            serve,
-        );
+        let server =
+            server_runtime::run("json-rpc", server_runtime::rpc_threads(), listener, serve);
         let serving = self.answered.clone().drop_guard();
         self.tasks.spawn(async {
             let outcome = server.await.context("JSON-RPC failed");

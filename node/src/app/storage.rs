@@ -71,7 +71,7 @@ impl Storage {
         }
         readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));
         let (txpool, readmission) = open_pool(config, data, &chain).await?;
-        let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.generation)
+        let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.mandate)
             .map(|authority| authority.following(chain.subscribe()));
         let storage = Self {
             data: Arc::clone(data),

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use axolotl_rpc::RpcLimits;
 use axolotl_service::{
-    rpc_access::{AllowedMethods, RpcAccess},
+    rpc_access::{AllowedMethods, RpcAccess, TokenFile},
     tls::ServerTls,
 };
 use axolotl_settings::{
@@ -39,8 +39,10 @@ pub(super) struct RpcArgs {
     /// Maximum block range of a log query; if unset, limited only by RPC_TIMEOUT.
     #[arg(long, env = "RPC_MAX_LOG_BLOCKS", value_parser = value::at_least(1_u64))]
     rpc_max_log_blocks: Option<u64>,
-    /// File with the token that JSON-RPC clients must send as `Authorization: Bearer …`; if unset, no token is
-    /// required. A gateway in front of this node needs the same file.
+    /// File with the token that JSON-RPC clients must send as `Authorization: Bearer …`, or with lines of
+    /// `NAME SECRET METHODS`; if unset, no token is required. Reloaded without a restart. A gateway in front of this node
+    /// needs the same file.
+    // Not `Input::Reloaded`: a container has a copy, and `stale_settings` must report that it keeps a revoked token.
     #[arg(long, env = "RPC_TOKEN_FILE", add = Input::File, add = Security)]
     rpc_token_file: Option<PathBuf>,
     /// File with the secret for Engine API style JSON Web Tokens (HS256, 32 bytes in hex), which JSON-RPC then also
@@ -66,7 +68,11 @@ impl RpcArgs {
     /// Reads who may call, and what.
     pub(super) fn access(&self, faults: &mut Faults) -> RpcAccess {
         RpcAccess {
-            token: faults.content("RPC_TOKEN_FILE", self.rpc_token_file.as_deref()),
+            token: faults.load(
+                "RPC_TOKEN_FILE",
+                self.rpc_token_file.as_deref(),
+                TokenFile::open,
+            ),
             jwt: faults.content("RPC_JWT_SECRET_FILE", self.rpc_jwt_secret_file.as_deref()),
             methods: self.rpc_methods.clone(),
         }

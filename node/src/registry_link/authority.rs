@@ -1,47 +1,45 @@
 //! The authority that this node obeys.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::Arc;
 
 use axolotl_chain::Head;
 use axolotl_common::{
-    Appointment, Authorities, Authority, ChainRef, PublicKey,
+    Appointment, Authorities, Authority, ChainRef, Mandate, PublicKey,
     genesis::GenesisDocument,
-    registry_api::{Problem, RegisterRequest},
+    membership::follow_owners,
+    registry_api::{Directive, Problem, RegisterRequest, SignedDirective},
 };
 use tokio::sync::watch;
 
 use super::CallError;
 
 /// The authority that this node obeys: that of the highest generation that it has met, in a directive or in a record
-/// of its chain. Clones share the generation.
+/// of its chain. Clones share the mandate.
 #[derive(Clone, Debug)]
 pub struct ObeyedAuthority {
     chain: ChainRef,
     authorities: Authorities,
     /// Of the directives.
-    generation: Arc<AtomicU64>,
+    mandate: watch::Sender<Mandate>,
     /// Of the records: a node that missed the directives, or joined later, meets the authority there. The chain keeps it
     /// durably.
     heads: Option<watch::Receiver<Arc<Head>>>,
 }
 
 impl ObeyedAuthority {
-    /// Returns the authority of a chain for a node that has met this generation; `None` when the genesis names none.
-    pub fn of(genesis: &GenesisDocument, generation: u64) -> Option<Self> {
+    /// Returns the authority of a chain for a node that has accepted this mandate; `None` when the genesis names none.
+    pub fn of(genesis: &GenesisDocument, mandate: Mandate) -> Option<Self> {
         let authorities = genesis.axolotl().authorities();
-        Self::new(genesis.chain(), authorities, generation)
+        Self::new(genesis.chain(), authorities, mandate)
     }
 
     /// See [`Self::of`].
-    pub fn new(chain: ChainRef, authorities: Authorities, generation: u64) -> Option<Self> {
+    pub fn new(chain: ChainRef, authorities: Authorities, mandate: Mandate) -> Option<Self> {
         authorities.first?;
         Some(Self {
             chain,
             authorities,
-            generation: Arc::new(AtomicU64::new(generation)),
+            mandate: watch::Sender::new(mandate),
             heads: None,
         })
     }
@@ -57,31 +55,99 @@ impl ObeyedAuthority {
         &self.chain
     }
 
-    /// Returns the generation that this node has met.
+    fn head(&self) -> Option<Arc<Head>> {
+        Some(Arc::clone(&self.heads.as_ref()?.borrow()))
+    }
+
+    /// Returns the lowest generation that this node obeys.
     pub fn generation(&self) -> u64 {
-        let heads = self.heads.as_ref();
-        let of_records = heads.map_or(0, |heads| heads.borrow().generation);
-        self.generation.load(Ordering::Relaxed).max(of_records)
+        let mandate = *self.mandate.borrow();
+        self.head().map_or(mandate.generation, |head| {
+            let certified = head
+                .certificate
+                .as_ref()
+                .map(|certificate| certificate.epoch);
+            mandate
+                .lowest_obeyed(&head.validators, certified)
+                .max(head.generation)
+        })
     }
 
-    /// Returns the generation of the directives as it changes.
-    pub fn watch(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.generation)
+    /// Returns the mandate of the directives as it changes.
+    pub fn watch(&self) -> watch::Receiver<Mandate> {
+        self.mandate.subscribe()
     }
 
-    /// Obeys no authority of a lower generation any more. The generation must be durable before.
-    pub fn raise(&self, generation: u64) {
-        self.generation.fetch_max(generation, Ordering::Relaxed);
+    /// Obeys no authority of a lower generation while this mandate holds. It must be durable before.
+    pub fn accept(&self, mandate: Mandate) {
+        self.mandate.send_replace(mandate);
     }
 
     /// Returns the authority that an appointment names, or that of the genesis without one; `None` when this node does
     /// not obey it.
     pub fn appointed(&self, appointment: Option<&Appointment>) -> Option<Authority> {
+        Some(self.mandated(appointment)?.0)
+    }
+
+    /// As [`Self::appointed`], with the authority's mandate.
+    pub(super) fn mandated(
+        &self,
+        appointment: Option<&Appointment>,
+    ) -> Option<(Authority, Mandate)> {
         if appointment.is_some_and(Appointment::is_padded) {
             return None;
         }
-        let authority = self.authorities.appointed(&self.chain, appointment)?;
-        (authority.generation >= self.generation()).then_some(authority)
+        let head = self.head();
+        let owners = head.as_ref().and_then(|head| head.validators.ownership());
+        let authority = self
+            .authorities
+            .appointed(&self.chain, owners, appointment)?;
+        let permanent = Mandate {
+            generation: authority.generation,
+            unanchored: None,
+        };
+        let mandate = head.map_or(permanent, |head| Mandate::of(authority, &head.validators));
+        (authority.generation >= self.generation()).then_some((authority, mandate))
+    }
+
+    /// Returns the authority of a directive, if owners whom this node has yet to sync appointed it. It may name peers to sync from,
+    /// and nothing else: those owners' record may never have become final.
+    pub(super) fn appointed_ahead(&self, directive: &SignedDirective) -> Option<Authority> {
+        let head = self
+            .head()
+            .filter(|_| matches!(directive.directive, Directive::Peers { .. }))?;
+        let appointment = directive
+            .appointment
+            .as_deref()
+            .filter(|appointment| !appointment.is_padded())?;
+        let mut owners = follow_owners(
+            &self.chain,
+            &self.authorities,
+            &head.validators,
+            &directive.owner_changes,
+        )
+        .into_iter();
+        let authority = owners.find_map(|owners| {
+            self.authorities
+                .appointed(&self.chain, Some(owners), Some(appointment))
+        })?;
+        (authority.generation >= head.generation).then_some(authority)
+    }
+
+    /// Waits until a new epoch, or its first block, makes this node obey an authority.
+    pub(super) async fn comes_to_obey(&self, appointment: Option<&Appointment>) {
+        let (mut heads, mut judged) = (self.heads.clone(), None);
+        while let Some(heads) = &mut heads {
+            let epoch = heads.borrow_and_update().validators.epoch();
+            let standing = (epoch, self.generation());
+            if judged.replace(standing) != Some(standing) && self.appointed(appointment).is_some() {
+                return;
+            }
+            if heads.changed().await.is_err() {
+                break;
+            }
+        }
+        std::future::pending::<()>().await;
     }
 
     /// Returns whether the offline keys protect this node from the authority: it is a validator, and the genesis names some.

@@ -11,9 +11,9 @@
 use std::{io, time::Duration};
 
 use axolotl_common::{
-    PublicKey, json,
+    Mandate, PublicKey, json,
     recovery::MAX_COUNTER_STEP,
-    registry_api::{MAX_PEERS_DIRECTIVE_BYTES, SignedDirective},
+    registry_api::{MAX_OWNER_CHANGES_BYTES, MAX_PEERS_DIRECTIVE_BYTES, SignedDirective},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use futures::{StreamExt, TryStreamExt};
@@ -30,7 +30,7 @@ use super::{Backoff, CallError, ObeyedAuthority, RegistryClient};
 pub const STREAM_SILENCE: Duration = Duration::from_secs(15);
 /// Longest line, bytes: a directive with every peer of a large network.
 const MAX_LINE_BYTES: usize = 4 << 20;
-const _: () = assert!(MAX_PEERS_DIRECTIVE_BYTES < MAX_LINE_BYTES);
+const _: () = assert!(MAX_PEERS_DIRECTIVE_BYTES + 4 * MAX_OWNER_CHANGES_BYTES < MAX_LINE_BYTES);
 
 /// Why a directive is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,8 +44,10 @@ pub enum DirectiveFault {
     /// For another node.
     #[error("it is for {0}")]
     Addressee(PublicKey),
-    /// The offline keys have not approved the appointment of its authority, or have appointed another one since.
-    #[error("the offline keys have appointed another authority, of generation {obeyed}")]
+    /// Its authority is not appointed, or another one has been appointed since.
+    #[error(
+        "its authority is replaced, or not appointed by the owners and offline keys that this node knows; it obeys generation {obeyed}"
+    )]
     Replaced {
         /// Generation of the authority that this node obeys.
         obeyed: u64,
@@ -87,8 +89,8 @@ impl From<serde_json::Error> for DirectiveFault {
 pub struct LastDirective {
     /// Its number.
     pub number: u64,
-    /// Generation of the authority that signed it: no lower one is obeyed any more.
-    pub generation: u64,
+    /// The authority that signed it: no lower generation is obeyed any more.
+    pub mandate: Mandate,
 }
 
 /// The node's data for checking a directive.
@@ -108,7 +110,7 @@ impl DirectiveContext {
     /// # Errors
     /// When the directive must not be executed.
     pub fn check(&self, directive: &SignedDirective) -> Result<LastDirective, DirectiveFault> {
-        let generation = self.check_origin(directive)?;
+        let mandate = self.check_origin(directive)?;
         let (got, last) = (directive.number, self.last);
         if got <= last {
             return Err(DirectiveFault::Number { got, last });
@@ -118,16 +120,16 @@ impl DirectiveContext {
         }
         Ok(LastDirective {
             number: got,
-            generation,
+            mandate,
         })
     }
 
     /// Checks that the authority of this chain issued the directive for this node, regardless of
-    /// its number. Returns the generation of that authority.
+    /// its number. Returns the mandate to keep.
     ///
     /// # Errors
     /// When it did not.
-    pub fn check_origin(&self, directive: &SignedDirective) -> Result<u64, DirectiveFault> {
+    pub fn check_origin(&self, directive: &SignedDirective) -> Result<Mandate, DirectiveFault> {
         if directive.to != self.key {
             return Err(DirectiveFault::Addressee(directive.to));
         }
@@ -135,10 +137,19 @@ impl DirectiveContext {
             return Err(DirectiveFault::Chain(directive.chain_id));
         }
         let obeyed = self.authority.generation();
-        let authority = self.authority.appointed(directive.appointment.as_deref());
-        let authority = authority.ok_or(DirectiveFault::Replaced { obeyed })?;
+        let ahead = || {
+            Some((
+                self.authority.appointed_ahead(directive)?,
+                *self.authority.watch().borrow(),
+            ))
+        };
+        let found = self
+            .authority
+            .mandated(directive.appointment.as_deref())
+            .or_else(ahead);
+        let (authority, mandate) = found.ok_or(DirectiveFault::Replaced { obeyed })?;
         match directive.verify(&authority.key) {
-            true => Ok(authority.generation),
+            true => Ok(mandate),
             false => Err(DirectiveFault::Signature),
         }
     }
@@ -190,7 +201,7 @@ pub async fn run(
 
 enum Ended {
     Stream(StreamEnd),
-    /// Other calls found the stream's replica unavailable, and reached another one.
+    /// Other calls reached another replica, or the node has come to obey this registry and needs its directives again.
     Switched,
     NobodyListens,
 }
@@ -226,11 +237,17 @@ async fn read_stream(
     };
     let bytes = response.bytes_stream().map_err(io::Error::other);
     let mut lines = lines(StreamReader::new(bytes));
+    // A directive that was refused for its authority, which a node that is behind cannot verify.
+    let mut unobeyed: Option<SignedDirective> = None;
     loop {
+        let appointment = unobeyed
+            .as_ref()
+            .and_then(|directive| directive.appointment.as_deref());
         let next = tokio::select! {
             biased;
             next = tokio::time::timeout(STREAM_SILENCE, lines.next()) => next,
             () = client.urls().switched_from(url) => return Ok(Ended::Switched),
+            () = context.authority.comes_to_obey(appointment), if unobeyed.is_some() => return Ok(Ended::Switched),
         };
         let line = match next {
             Err(_) => return Ok(Ended::Stream(StreamEnd::Silent)),
@@ -247,12 +264,15 @@ async fn read_stream(
             Ok((directive, last)) => {
                 persist(last)?;
                 context.last = last.number;
-                context.authority.raise(last.generation);
+                context.authority.accept(last.mandate);
                 if directives.send(directive).await.is_err() {
                     return Ok(Ended::NobodyListens);
                 }
             }
             Err(error) => {
+                if matches!(error, DirectiveFault::Replaced { .. }) {
+                    unobeyed = json::from_slice(line.as_bytes()).ok();
+                }
                 tracing::warn!(%error, "rejected a directive from the registry: {error}");
             }
         }
@@ -295,7 +315,15 @@ mod tests {
                 threshold: 2,
             }),
         };
-        let authority = ObeyedAuthority::new(CHAIN, authorities, generation).unwrap();
+        let authority = ObeyedAuthority::new(
+            CHAIN,
+            authorities,
+            Mandate {
+                generation,
+                unanchored: None,
+            },
+        )
+        .unwrap();
         DirectiveContext {
             key,
             authority,
@@ -381,7 +409,7 @@ mod tests {
         for (generation, key, appointment, expected) in table {
             let context = context(me, 0, generation);
             let checked = context.check(&directive(key, appointment.clone()));
-            let obeyed = checked.map(|last| last.generation);
+            let obeyed = checked.map(|last| last.mandate.generation);
             assert_eq!(obeyed, expected, "{generation}, {appointment:?}");
         }
     }

@@ -64,7 +64,9 @@ impl Servant {
             let number = signed.number;
             // A record of another authority may have become final while the directive waited.
             let appointment = signed.appointment.as_deref();
-            if self.authority.appointed(appointment).is_none() {
+            if self.authority.appointed(appointment).is_none()
+                && self.authority.appointed_ahead(&signed).is_none()
+            {
                 tracing::warn!(number, "rejected a directive from a replaced authority");
                 continue;
             }
@@ -82,7 +84,11 @@ impl Servant {
                     }
                     (Err(why), None)
                 }
-                None if matches!(signed.directive, Directive::Peers { .. }) => {
+                None if matches!(
+                    signed.directive,
+                    Directive::Peers { .. } | Directive::Bar { .. }
+                ) =>
+                {
                     // Votes do not wait for the disk.
                     let admitted = block_in_place(|| self.peers.admit(&signed));
                     admitted.context("the list of registered nodes could not be stored")?;
@@ -124,7 +130,7 @@ impl Servant {
         }
         match directive {
             // Lists of peers were applied before.
-            Directive::Peers { .. } => {}
+            Directive::Peers { .. } | Directive::Bar { .. } => {}
             Directive::Probe => self.prompt.notify_one(),
             Directive::KeepHistory => self.node.history.request(HistoryRequest::Keep),
             Directive::Prune { below, copies } => {
@@ -161,7 +167,7 @@ impl Servant {
     async fn successor(&self, epoch: Epoch) -> Option<SignedRecord> {
         let chain = self.node.chain.clone();
         match tokio::task::spawn_blocking(move || chain.successor(epoch)).await {
-            Ok(Ok(successor)) => successor,
+            Ok(Ok(successor)) => successor.map(|change| change.signed),
             Ok(Err(error)) => {
                 tracing::warn!(%epoch, %error, "the record that succeeded an epoch cannot be read");
                 None

@@ -9,10 +9,13 @@
 //!
 //! Unsigned answers ([`PeerList::hint`]) only add addresses of keys that are admitted anyway.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use axolotl_common::{
-    PublicKey,
+    Appointment, PublicKey,
     registry_api::{
         Directive, MAX_LISTED_PEERS, MAX_PEER_ADDRESS_BYTES, MAX_PEER_ADDRESSES, PeerEntry,
         SignedDirective,
@@ -26,6 +29,8 @@ use super::control::{DirectiveContext, DirectiveFault};
 
 /// Name of the small record with the newest signed list.
 const RECORD: &str = "peers";
+/// The same for the list of barred keys.
+const BARS_RECORD: &str = "bars";
 /// Unsigned addresses that count for one key. A node has one or two; a forged answer must not crowd out the others
 /// of the eight that libp2p dials at a time.
 const MAX_HINTED_ADDRESSES: usize = 2;
@@ -40,6 +45,8 @@ pub(crate) struct Registered {
     pub(crate) admitted: Addresses,
     /// Unsigned addresses of the newest answer. They do not admit their keys.
     pub(crate) hints: Addresses,
+    /// Keys that the registry has barred.
+    pub(crate) barred: BTreeSet<PublicKey>,
 }
 
 /// Why the stored list is not used.
@@ -61,7 +68,7 @@ impl PeerList {
     /// Starts with the stored list. `origin` determines whose list is valid. Without `origin`, as when no
     /// registry is set, the stored list is ignored, because nothing would ever replace it.
     pub(crate) fn open(data: Arc<DataDir>, origin: Option<&DirectiveContext>) -> Self {
-        let kept = match origin.map(|origin| kept(&data, origin)) {
+        let kept = |record| match origin.map(|origin| kept(&data, record, origin)) {
             Some(Ok(kept)) => kept,
             None => None,
             Some(Err(error)) => {
@@ -73,7 +80,12 @@ impl PeerList {
             }
         };
         let registered = Registered {
-            admitted: kept.map(|signed| admitted(&signed)).unwrap_or_default(),
+            barred: kept(BARS_RECORD)
+                .map(|signed| barred(&signed))
+                .unwrap_or_default(),
+            admitted: kept(RECORD)
+                .map(|signed| admitted(&signed))
+                .unwrap_or_default(),
             hints: Addresses::new(),
         };
         Self {
@@ -87,24 +99,43 @@ impl PeerList {
         self.registered.subscribe()
     }
 
-    /// Replaces the list of peers by one whose signature and number were checked; the new list is durable
+    /// Replaces the list of peers or bars by one whose signature and number were checked; the new list is durable
     /// before it takes effect. Other directives change nothing.
     ///
     /// # Errors
     /// When it cannot be written.
     pub(crate) fn admit(&self, signed: &SignedDirective) -> Result<(), DataDirError> {
-        if !matches!(signed.directive, Directive::Peers { .. }) {
-            return Ok(());
-        }
-        let admitted = admitted(signed);
-        // Each new stream begins with the list: the same one is not written again.
-        if self.registered.borrow().admitted == admitted {
+        let mut next = self.registered.borrow().clone();
+        let record = match signed.directive {
+            Directive::Peers { .. } => {
+                next.admitted = admitted(signed);
+                RECORD
+            }
+            Directive::Bar { .. } => {
+                next.barred = barred(signed);
+                BARS_RECORD
+            }
+            _ => return Ok(()),
+        };
+        // Each new stream begins with the lists: the same one is not written again, unless another authority signed it.
+        let signer = signed.appointment.as_deref().map(Appointment::authority);
+        let stored = self
+            .data
+            .record(record)
+            .ok()
+            .flatten()
+            .and_then(|bytes| serde_json::from_slice::<SignedDirective>(&bytes).ok());
+        let is_same_signer = stored.is_none_or(|stored| {
+            stored.appointment.as_deref().map(Appointment::authority) == signer
+        });
+        if *self.registered.borrow() == next && is_same_signer {
             return Ok(());
         }
         let json = serde_json::to_vec(signed).expect("it was read from JSON");
-        self.data.write_record(RECORD, &json)?;
-        self.registered
-            .send_modify(|registered| registered.admitted = admitted);
+        self.data.write_record(record, &json)?;
+        self.registered.send_modify(|registered| {
+            (registered.admitted, registered.barred) = (next.admitted, next.barred);
+        });
         Ok(())
     }
 
@@ -129,8 +160,12 @@ impl PeerList {
 }
 
 /// Returns the stored list, if there is one and the authority signed it for this node.
-fn kept(data: &DataDir, origin: &DirectiveContext) -> Result<Option<SignedDirective>, KeptError> {
-    let Some(bytes) = data.record(RECORD)? else {
+fn kept(
+    data: &DataDir,
+    record: &str,
+    origin: &DirectiveContext,
+) -> Result<Option<SignedDirective>, KeptError> {
+    let Some(bytes) = data.record(record)? else {
         return Ok(None);
     };
     let signed: SignedDirective = serde_json::from_slice(&bytes).map_err(DirectiveFault::from)?;
@@ -156,6 +191,13 @@ fn admitted(signed: &SignedDirective) -> Addresses {
         admitted.entry(entry.public_key).or_insert(addresses);
     }
     admitted
+}
+
+fn barred(signed: &SignedDirective) -> BTreeSet<PublicKey> {
+    match &signed.directive {
+        Directive::Bar { keys } => keys.iter().take(MAX_LISTED_PEERS).copied().collect(),
+        _ => BTreeSet::new(),
+    }
 }
 
 /// Addresses that are not too long.

@@ -21,7 +21,7 @@ use super::{
     directives::{DIRECTIVE_RECORD, Servant},
     peers::PeerList,
 };
-use crate::{node::Node, tasks::Tasks};
+use crate::{node::Node, tasks::Tasks, ticks};
 
 /// Updates and directives that may wait; further updates are dropped, further directives wait in the
 /// stream.
@@ -156,6 +156,7 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let params = node.chain.params().ok().filter(|params| *params != first);
     Heartbeat {
         params: params.map(Box::new),
+        proposal: node.proposal().map(Box::new),
         base_fee: head.header.base_fee_per_gas,
         pool_epoch: Some(pool_epoch),
         state: Some(StateReport {
@@ -205,6 +206,8 @@ struct Reported {
     silent: Vec<PublicKey>,
     /// Validators that contradicted themselves.
     misbehaving: Vec<PublicKey>,
+    /// Number of approvals of the proposal, and the code of what it waits for.
+    proposal: Option<(usize, Option<String>)>,
 }
 
 impl Reported {
@@ -226,6 +229,9 @@ impl Reported {
                 .map(|report| report.validator)
                 .collect(),
             misbehaving: status.misbehaving,
+            proposal: node
+                .proposal()
+                .map(|report| (report.approvals.len(), report.waits_for.map(|why| why.code))),
         }
     }
 }
@@ -237,7 +243,8 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
     let mut pool = node.pool_epoch.subscribe();
     let mut reported = Reported::of(&node);
     // Missing votes do not trigger the channels above.
-    let mut look = tokio::time::interval(SILENCE_LOOK);
+    let mut look = ticks::every(SILENCE_LOOK);
+    let mut checked = tokio::time::Instant::now();
     loop {
         tokio::select! {
             _ = look.tick() => {}
@@ -246,6 +253,11 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
             changed = pool.changed() => changed.context("the node stopped")?,
             changed = peers.changed() => changed.context("the network stopped")?,
         }
+        // The engine's status changes with every round and height: the pause limits the checks.
+        if let Some(pause) = CHANGES_PAUSE.checked_sub(checked.elapsed()) {
+            tokio::time::sleep(pause).await;
+        }
+        checked = tokio::time::Instant::now();
         engine.borrow_and_update();
         sync.borrow_and_update();
         peers.borrow_and_update();
@@ -254,8 +266,6 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
             reported = now;
             prompt.notify_one();
         }
-        // The engine's status changes with every round and height: the pause limits the checks.
-        tokio::time::sleep(CHANGES_PAUSE).await;
     }
 }
 
@@ -307,8 +317,9 @@ async fn watch_blocks(
     limit: Duration,
 ) -> anyhow::Result<()> {
     let mut reported: Option<tokio::time::Instant> = None;
+    let mut tick = ticks::every(WATCH_INTERVAL);
     loop {
-        tokio::time::sleep(WATCH_INTERVAL).await;
+        tick.tick().await;
         let engine = node.engine.status().borrow().clone();
         // A round that slow executions extend, in each of its three steps, is no failure, nor is the pause between blocks.
         let limit = limit + 3 * engine.stretch + node.block_pause();

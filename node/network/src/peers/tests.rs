@@ -136,18 +136,25 @@ fn statuses_are_exchanged_once_a_second_whichever_side_begins() {
     peers.set_allowed(start, &list(&[(1, &[]), (2, &[])]));
     peers.connected(start, &key(1), connection(1), Some(A.parse().unwrap()));
     peers.connected(start, &key(2), connection(2), None);
-    assert_eq!(peers.statuses(start), [key(1)], "the dialling side begins");
-    assert!(peers.statuses(start).is_empty());
+    assert_eq!(
+        peers.statuses(start, |_| status()),
+        [key(1)],
+        "the dialling side begins"
+    );
+    assert!(peers.statuses(start, |_| status()).is_empty());
     peers.status(start, 5, &key(1), status());
     peers.status_closed(start, &key(1));
-    assert_eq!(peers.statuses(start + STATUS_DELAY), [key(2)]);
+    assert_eq!(peers.statuses(start + STATUS_DELAY, |_| status()), [key(2)]);
     peers.status_closed(start + STATUS_DELAY, &key(2));
     assert_eq!(
-        peers.statuses(start + STATUS_DELAY * 2),
+        peers.statuses(start + STATUS_DELAY * 2, |_| status()),
         [key(2)],
         "again after a failure"
     );
-    assert_eq!(peers.statuses(start + STATUS_INTERVAL), [key(1)]);
+    assert_eq!(
+        peers.statuses(start + STATUS_INTERVAL, |_| status()),
+        [key(1)]
+    );
 }
 
 #[test]
@@ -263,4 +270,63 @@ fn only_a_working_connection_that_its_peer_closes_is_evidence_of_an_exit() {
     one_of_two.closed_by_peer(second, &key(1), connection(1));
     one_of_two.take_overdue(late);
     assert_eq!(after_redial(&mut one_of_two), None);
+}
+
+/// Returns peers of which the only one has just exchanged statuses, and pushes changes.
+fn resting(now: Instant) -> Peers {
+    let mut peers = peers(now);
+    peers.set_allowed(now, &list(&[(1, &[A])]));
+    peers.connected(now, &key(1), connection(1), None);
+    peers.status_sent(&key(1), status());
+    peers.status(now, 5, &key(1), status());
+    peers.set_pushes(&key(1), true);
+    peers
+}
+
+#[test]
+fn an_exchange_is_skipped_only_while_it_would_bring_nothing() {
+    let start = Instant::now();
+    let due = start + STATUS_INTERVAL;
+    let asks_after = |event: &dyn Fn(&mut Peers)| {
+        let mut peers = resting(start);
+        event(&mut peers);
+        !peers.statuses(due, |_| status()).is_empty()
+    };
+    assert!(!asks_after(&|_| {}));
+    assert!(asks_after(&|peers| peers.set_pushes(&key(1), false)));
+    assert!(asks_after(&|peers| peers.ask_all(start)));
+    assert!(asks_after(&|peers| peers.status_closed(start, &key(1))));
+    let ahead = PeerStatus {
+        height: Height(1),
+        ..status()
+    };
+    assert!(asks_after(&|peers| peers.status(
+        start,
+        5,
+        &key(1),
+        ahead.clone()
+    )));
+
+    let voted = PeerStatus {
+        highest_vote_of_you: Some(vec![1_u8].into()),
+        ..status()
+    };
+    assert_eq!(resting(start).statuses(due, |_| voted.clone()), [key(1)]);
+    assert_eq!(
+        resting(start).statuses(start + STATUS_TTL, |_| status()),
+        [key(1)]
+    );
+}
+
+#[test]
+fn timers_are_checked_at_their_deadlines_and_every_tick_while_a_peer_is_missing() {
+    let start = Instant::now();
+    let mut peers = resting(start);
+    let due = start + STATUS_INTERVAL;
+    assert!((due..=due + TICK).contains(&peers.next_check(start + 5 * TICK)));
+    assert_eq!(peers.next_check(due), due + STATUS_INTERVAL);
+    let overdue = start + PONG_OVERDUE;
+    assert_eq!(peers.next_check(overdue - 3 * TICK), overdue);
+    peers.disconnected(due, &key(1), connection(1));
+    assert_eq!(peers.next_check(due), due + TICK);
 }

@@ -354,3 +354,36 @@ async fn further_peers_are_found_through_the_first() {
     c.network.set_allowed(list).await;
     c.expect_connected(&[a.key(), b.key()]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_status_is_pushed_and_reaches_both_processes_of_one_key() {
+    let (hub, first, twin) = (
+        Node::start(1).await,
+        Node::start(2).await,
+        Node::start(2).await,
+    );
+    hub.network
+        .set_allowed([(first.key(), Vec::new())].into())
+        .await;
+    for (height, nodes) in [(2, vec![&first]), (3, vec![&first, &twin])] {
+        // Only nodes at one height skip exchanges.
+        for node in [&hub, &first, &twin] {
+            *node.height.lock().unwrap() = height;
+        }
+        for node in &nodes {
+            node.allow(&[&hub]).await;
+            node.until("status", |peers| shows(peers, height)).await;
+        }
+        let changed = std::time::Instant::now();
+        *hub.height.lock().unwrap() = 50;
+        for node in &nodes {
+            node.until("change", |peers| shows(peers, 50)).await;
+        }
+        assert!(changed.elapsed() < limits::STATUS_TTL - 2 * limits::STATUS_INTERVAL);
+    }
+}
+
+fn shows(peers: &[PeerInfo], height: u64) -> bool {
+    let mut statuses = peers.iter().filter_map(|peer| peer.status.as_ref());
+    statuses.any(|status| status.height == Height(height))
+}

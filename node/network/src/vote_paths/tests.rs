@@ -236,3 +236,18 @@ fn the_jitter_is_each_nodes_own_and_bounded() {
     assert!(times.iter().all(|at| (10..=15).contains(at)), "{times:?}");
     assert!(times.iter().any(|at| *at != times[0]), "{times:?}");
 }
+
+#[test]
+fn a_status_is_asked_for_when_it_can_show_a_lost_vote() {
+    let mut world = World::new(2, 2);
+    let (start, due) = (world.start, world.start + ANNOUNCE_AFTER);
+    assert_eq!(world.paths.step(start, &world.view), []);
+    assert!(!world.paths.needs_statuses(due, &world.view));
+    world.view.signed = Some((place(2), start));
+    assert_eq!(world.paths.step(start, &world.view), []);
+    assert!(!world.paths.needs_statuses(start, &world.view));
+    assert!(world.paths.needs_statuses(due, &world.view));
+    world.peer(2).holds = Some((due, Some(place(1))));
+    assert_eq!(world.paths.step(due, &world.view), [Step::Announce(key(2))]);
+    assert!(!world.paths.needs_statuses(due, &world.view));
+}

@@ -24,6 +24,7 @@ fn entry(seed: u8, addresses: &[&str]) -> PeerEntry {
 #[test]
 fn keys_come_from_members_settings_and_signed_lists_and_from_nothing_else() {
     let registered = Registered {
+        barred: BTreeSet::new(),
         admitted: addresses(&[(1, &["signed1"]), (3, &["signed3"])]),
         hints: addresses(&[
             (1, &["hint1", "signed1"]),
@@ -45,6 +46,7 @@ fn keys_come_from_members_settings_and_signed_lists_and_from_nothing_else() {
     ]);
     assert_eq!(list, expected);
     let only_hints = Registered {
+        barred: BTreeSet::new(),
         admitted: Addresses::new(),
         ..registered
     };
@@ -60,6 +62,7 @@ fn registered_keys_displace_neither_members_nor_settings() {
         PublicKey(key)
     };
     let registered = Registered {
+        barred: BTreeSet::new(),
         admitted: (0..MAX_ALLOWED_PEERS)
             .map(|i| (numbered(i), Vec::new()))
             .collect(),
@@ -80,4 +83,35 @@ fn registered_keys_displace_neither_members_nor_settings() {
     assert!(list.contains_key(&member) && list.contains_key(&configured.public_key));
     assert!(!list.contains_key(&former));
     assert!(!list.contains_key(&numbered(MAX_ALLOWED_PEERS - 2)));
+}
+
+#[test]
+fn no_bar_applies_to_a_validator_or_a_drafted_node() {
+    use axolotl_common::{ChainId, ChainRef, EpochRecord, Hash, NodeId, QuorumRule, VolumeId};
+    let [seated, drafted, other] = [1, 2, 3].map(|k| Member {
+        node_id: NodeId::numbered(k.into()),
+        public_key: PublicKey([k; 32]),
+        volume_id: VolumeId([k; 16]),
+    });
+    let registered = Registered {
+        barred: [&seated, &drafted, &other]
+            .map(|node| node.public_key)
+            .into(),
+        ..Registered::default()
+    };
+    let chain = ChainRef {
+        id: ChainId(1),
+        genesis: Hash([1; 32]),
+    };
+    let validators = ValidatorSet::new(
+        &chain,
+        &EpochRecord::genesis(&chain, vec![seated]),
+        QuorumRule::Byzantine,
+    );
+    let drafted = [drafted];
+    let barred = registered
+        .barred
+        .iter()
+        .filter(|key| is_barred(key, &validators, &Sets::new(), &drafted, &registered));
+    assert!(barred.eq([&other.public_key]));
 }

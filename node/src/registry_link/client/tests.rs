@@ -230,7 +230,8 @@ fn context() -> DirectiveContext {
     };
     DirectiveContext {
         key: me().public(),
-        authority: ObeyedAuthority::new(chain, authorities, 0).unwrap(),
+        authority: ObeyedAuthority::new(chain, authorities, axolotl_common::Mandate::default())
+            .unwrap(),
         last: 5,
     }
 }
@@ -294,6 +295,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            proposal: None,
             pool_epoch: None,
             state: None,
             data_lost: false,
@@ -365,6 +367,7 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            proposal: None,
             pool_epoch: None,
             state: None,
             data_lost: false,

@@ -50,7 +50,8 @@ impl Directory {
         };
         DirectiveContext {
             key: self.data.key().public(),
-            authority: ObeyedAuthority::new(chain, authorities, 0).unwrap(),
+            authority: ObeyedAuthority::new(chain, authorities, axolotl_common::Mandate::default())
+                .unwrap(),
             last: 0,
         }
     }
