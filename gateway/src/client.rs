@@ -11,18 +11,22 @@ use axolotl_common::{
     Epoch, Hash, Height,
     head_mark::{HEAD_HEADER, HeadMark},
     json,
-    registry_api::StatusResponse,
+    registry_api::NodeList,
 };
-use axolotl_jsonrpc::error::ErrorKind;
+use axolotl_jsonrpc::{error::ErrorKind, merged::MERGED_HEADER};
 use axolotl_service::{
-    bearer::BearerToken,
     http_client::{self, ServerFault, Trust, read_body},
+    prefer::{MINIMAL, PREFER_HEADER},
     registry_urls::{RegistryUrls, Retry, SendError},
     request_id::{REQUEST_ID_HEADER, RequestId},
+    rpc_access::TokenFile,
     user_file,
 };
 use bytes::Bytes;
-use reqwest::{RequestBuilder, Response, StatusCode, header::CONTENT_TYPE};
+use reqwest::{
+    RequestBuilder, Response, StatusCode,
+    header::{CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH},
+};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
@@ -43,7 +47,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Largest status, bytes: that of a registry has some 2 KB for each of 1,024 nodes.
 const MAX_STATUS_BYTES: usize = 4 << 20;
 
-/// The parts of a node's status that count here.
+/// The parts of a node's status that count here. A node's minimal answer has no others.
 #[derive(Deserialize)]
 struct NodeStatus {
     peer_id: String,
@@ -101,9 +105,20 @@ impl StatusError {
     }
 }
 
-/// Asks a node for its status.
-async fn status<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, StatusError> {
-    read_status(request.timeout(STATUS_TIMEOUT).send().await?).await
+/// Asks a node for its status, and how many batches of merged reads it executes at one time.
+async fn status(request: RequestBuilder) -> Result<(NodeStatus, usize), StatusError> {
+    let request = request.header(MERGED_HEADER, "1").timeout(STATUS_TIMEOUT);
+    let response = request.header(PREFER_HEADER, MINIMAL).send().await?;
+    let lanes = response.headers().get(MERGED_HEADER);
+    let lanes: Option<usize> = lanes.and_then(|value| value.to_str().ok()?.parse().ok());
+    let answer: Answer = read_status(response).await?;
+    Ok((answer.result, lanes.unwrap_or(0)))
+}
+
+/// Returns the text of a batch.
+fn batch_of(calls: &[Bytes]) -> Bytes {
+    let members = calls.join(&b',');
+    Bytes::from([b"[", &members[..], b"]"].concat())
 }
 
 /// Reads the status of the registry or a node.
@@ -114,6 +129,9 @@ async fn read_status<T: DeserializeOwned>(response: Response) -> Result<T, Statu
     let body = read_body(response, MAX_STATUS_BYTES).await?;
     Ok(json::from_slice(&body.ok_or(StatusError::TooLarge)?)?)
 }
+
+/// The registry's last node list with its entity tag. Earlier releases send no tag.
+pub(crate) type CachedList = Option<(HeaderValue, NodeList)>;
 
 /// What a node says of itself.
 pub(crate) enum Probe {
@@ -135,7 +153,7 @@ pub(crate) enum Probe {
 #[derive(Debug)]
 pub(crate) struct Client {
     http: reqwest::Client,
-    node_token: Option<BearerToken>,
+    node_token: Option<TokenFile>,
     /// Set from disk, or by the first node that answers.
     genesis: OnceLock<Hash>,
     chain_id: OnceLock<u64>,
@@ -144,7 +162,7 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(
         trust: Trust,
-        node_token: Option<BearerToken>,
+        node_token: Option<TokenFile>,
         genesis: Option<Hash>,
     ) -> reqwest::Result<Self> {
         let http = http_client::trusting(trust)
@@ -179,19 +197,30 @@ impl Client {
             .post(address)
             .header(CONTENT_TYPE, "application/json")
             .body(body);
-        match &self.node_token {
+        match self.node_token.as_ref().and_then(TokenFile::outgoing) {
             Some(token) => request.bearer_auth(token.reveal()),
             None => request,
         }
     }
 
     /// Calls one node, which answers once it has reached `seen`.
-    pub(crate) async fn call(
+    pub(crate) fn call(
         &self,
         node: &Arc<Node>,
         body: &Bytes,
         seen: &HeadMark,
         id: Option<&RequestId>,
+    ) -> impl Future<Output = Result<Reply, Silence>> {
+        self.exchange(node, body, seen, id, false)
+    }
+
+    async fn exchange(
+        &self,
+        node: &Arc<Node>,
+        body: &Bytes,
+        seen: &HeadMark,
+        id: Option<&RequestId>,
+        is_merged: bool,
     ) -> Result<Reply, Silence> {
         let address = node.address().ok_or(Silence::Lost)?;
         let _calling = node.begin_call();
@@ -200,6 +229,9 @@ impl Client {
             .header(HEAD_HEADER, seen.to_string());
         if let Some(id) = id {
             request = request.header(REQUEST_ID_HEADER, id.as_str());
+        }
+        if is_merged {
+            request = request.header(MERGED_HEADER, "1");
         }
         let answer = async { Reply::read(request.send().await?).await };
         let reply = tokio::select! {
@@ -223,8 +255,7 @@ impl Client {
         id: Option<&RequestId>,
     ) -> Vec<Result<Reply, Silence>> {
         if calls.len() > 1 {
-            let members = calls.join(&b',');
-            let batch = Bytes::from([b"[", &members[..], b"]"].concat());
+            let batch = batch_of(calls);
             let reply = match self.call(node, &batch, seen, id).await {
                 Ok(reply) => reply.prefetch().await,
                 Err(silence) => return calls.iter().map(|_| Err(silence.clone())).collect(),
@@ -246,13 +277,32 @@ impl Client {
         outcomes
     }
 
+    /// As [`Self::call_all`] for merged reads, some of which the node may defer.
+    pub(crate) async fn call_merged(
+        &self,
+        node: &Arc<Node>,
+        calls: &[Bytes],
+        seen: &HeadMark,
+        id: Option<&RequestId>,
+    ) -> Vec<Result<Reply, Silence>> {
+        let reply = match self.exchange(node, &batch_of(calls), seen, id, true).await {
+            Ok(reply) => reply.prefetch().await,
+            Err(silence) => return calls.iter().map(|_| Err(silence.clone())).collect(),
+        };
+        if let Some(replies) = reply.split().filter(|all| all.len() == calls.len()) {
+            return replies.into_iter().map(Ok).collect();
+        }
+        let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
+        calls.iter().map(failed).collect()
+    }
+
     /// Asks a node for its status.
     pub(crate) async fn probe(&self, node: &Node) -> Probe {
         let mut outcome = Probe::Unavailable;
         for address in &node.place.urls {
             let body = request("1", "axolotl_status", &serde_json::json!([]));
-            let status = match status(self.post(address, body)).await {
-                Ok(Answer { result }) => result,
+            let (status, lanes) = match status(self.post(address, body)).await {
+                Ok(answer) => answer,
                 Err(error) => {
                     outcome = Probe::Failed(error);
                     continue;
@@ -272,6 +322,7 @@ impl Client {
             if let Some(id) = status.chain_id {
                 self.chain_id.get_or_init(|| id);
             }
+            node.lanes.set_open(lanes);
             node.set_oldest(status.oldest_block);
             return Probe::Synced {
                 address: address.clone(),
@@ -288,13 +339,19 @@ impl Client {
         &self,
         urls: &RegistryUrls,
         token_file: Option<&Path>,
-    ) -> Result<StatusResponse, StatusError> {
+        cached: &mut CachedList,
+    ) -> Result<NodeList, StatusError> {
         // Read each time: a registry that starts beside the gateway may not have made the file yet.
         let token = token_file.map(user_file::read);
         let token = token.transpose()?;
         let request = |url: &str| {
             let request = self.http.get(format!("{url}/status"));
-            let request = request.timeout(STATUS_TIMEOUT);
+            let mut request = request
+                .header(PREFER_HEADER, MINIMAL)
+                .timeout(STATUS_TIMEOUT);
+            if let Some((tag, _)) = &*cached {
+                request = request.header(IF_NONE_MATCH, tag.clone());
+            }
             match &token {
                 Some(token) => request.bearer_auth(token.trim()),
                 None => request,
@@ -305,6 +362,14 @@ impl Client {
         if status.is_server_error() {
             return Err(StatusError::Failed { url, status });
         }
-        read_status(response).await
+        if status == StatusCode::NOT_MODIFIED
+            && let Some((_, list)) = &*cached
+        {
+            return Ok(list.clone());
+        }
+        let tag = response.headers().get(ETAG).cloned();
+        let list: NodeList = read_status(response).await?;
+        *cached = tag.map(|tag| (tag, list.clone()));
+        Ok(list)
     }
 }

@@ -2,17 +2,16 @@
 
 use std::{
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
-    bearer::BearerToken,
     http_client::Trust,
     origins::Origins,
     registry_urls::RegistryUrls,
-    rpc_access::{AllowedMethods, RpcAccess},
+    rpc_access::{AllowedMethods, RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -76,9 +75,10 @@ pub struct GatewayArgs {
     /// `none`. Browser wallets are always allowed.
     #[arg(long, env = "RPC_CORS", default_value = "local", value_name = "ORIGINS", add = Security)]
     pub rpc_cors: Origins,
-    /// File with the token that clients must send as `Authorization: Bearer …`; if unset, no token is required.
+    /// File with the token that clients must send as `Authorization: Bearer …`, or with lines of `NAME SECRET METHODS`; if
+    /// unset, no token is required. Reloaded without a restart.
     #[arg(long = "token-file", env = "GATEWAY_TOKEN_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = Input::Reloaded, add = Security, add = NonEmpty)]
     pub token: Option<PathBuf>,
     /// File with the secret for JSON Web Tokens (HS256, 32 bytes in hex), which the gateway then also accepts.
     #[arg(
@@ -97,7 +97,7 @@ pub struct GatewayArgs {
     )]
     #[arg(add = Security)]
     pub methods: AllowedMethods,
-    /// File with the nodes' JSON-RPC token.
+    /// File with the nodes' JSON-RPC token; of several, the first that allows `*` is sent. Reloaded without a restart.
     #[arg(long = "node-token-file", env = "RPC_TOKEN_FILE", value_name = "FILE")]
     #[arg(add = Input::File, add = Security, add = NonEmpty)]
     pub node_token: Option<PathBuf>,
@@ -163,7 +163,7 @@ pub struct Config {
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) rpc_cors: Origins,
     pub(crate) access: RpcAccess,
-    pub(crate) node_token: Option<BearerToken>,
+    pub(crate) node_token: Option<TokenFile>,
     /// Read at each use: the registry may create it later.
     pub(crate) read_token_file: Option<PathBuf>,
     pub(crate) receipt_delay: Duration,
@@ -172,6 +172,17 @@ pub struct Config {
     pub(crate) trust: Trust,
     pub(crate) log_format: LogFormat,
     pub(crate) log: String,
+}
+
+/// Reads the nodes' token file, and checks that the gateway can work with the token that it would send.
+fn node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
+    let file = faults.load("RPC_TOKEN_FILE", Some(path), TokenFile::open)?;
+    let grant = file.grant(file.outgoing()?.reveal())?;
+    if !(grant.allows("eth_") && grant.allows("axolotl_status")) {
+        let why = "the gateway needs eth_ and axolotl_status; add a line `gateway SECRET *`";
+        faults.invalid("RPC_TOKEN_FILE", path.display(), why);
+    }
+    Some(file)
 }
 
 impl Service for GatewayArgs {
@@ -201,11 +212,11 @@ impl Service for GatewayArgs {
             data_dir: self.data_dir,
             rpc_cors: self.rpc_cors,
             access: RpcAccess {
-                token: faults.content("GATEWAY_TOKEN_FILE", self.token.as_deref()),
+                token: faults.load("GATEWAY_TOKEN_FILE", self.token.as_deref(), TokenFile::open),
                 jwt: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
                 methods: self.methods,
             },
-            node_token: faults.content("RPC_TOKEN_FILE", self.node_token.as_deref()),
+            node_token: self.node_token.and_then(|path| node_token(&path, faults)),
             read_token_file: self.read_token_file,
             receipt_delay: self.receipt_delay,
             dev_accounts: self.dev_accounts,

@@ -14,6 +14,7 @@ use axolotl_jsonrpc::{
     envelope::unknown_method,
     error::ErrorKind,
     filters::Filters,
+    merged::is_cheap,
     subscriptions::{MAX_LAG, Subscriber, Subscriptions, unsubscribe},
     websocket::{PING_INTERVAL, SocketConfig, SocketServer},
 };
@@ -23,7 +24,7 @@ use axolotl_service::{
     },
     origins::Origins,
     request_id::RequestId,
-    rpc_access::RpcAccess,
+    rpc_access::{Grant, RpcAccess},
 };
 use bytes::Bytes;
 use futures::StreamExt;
@@ -37,6 +38,7 @@ use crate::{
     client::Client,
     config::{Config, DevAccounts},
     dev::{Accounts, Signer},
+    outbox,
     pending::{PendingFeed, PoolFilter},
     receipts::Receipts,
     relay::{Relay, Route},
@@ -72,6 +74,7 @@ pub(crate) struct Caller {
     /// The connection's subscriptions, where there can be any.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) may_cache_nonces: bool,
+    pub(crate) grant: Grant,
 }
 
 /// Everything that requests share.
@@ -199,12 +202,18 @@ impl Gateway {
 
     async fn answer_body(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
         let calls = Calls::read(&body);
+        for call in calls.as_slice() {
+            if !matches!(call.kind, Kind::Invalid(_)) {
+                let is_allowed = self.access.allows(&caller.grant, &call.method);
+                caller.grant.count(is_allowed);
+            }
+        }
         if caller.may_cache_nonces {
             self.receipts.note_nonce_reads(calls.as_slice());
         }
         match calls {
             // A node may find a method in it.
-            Calls::Unreadable if !self.access.methods.is_all() => {
+            Calls::Unreadable if !(self.access.methods.is_all() && caller.grant.allows_all()) => {
                 Reply::error(None, ErrorKind::InvalidRequest, "invalid request")
             }
             Calls::Unreadable => self.relay.relay(&body, &Route::Read, &seen).await,
@@ -215,7 +224,7 @@ impl Gateway {
                 let (has_accounts, is_notified) =
                     (self.signer().is_some(), caller.subscriber.is_some());
                 let is_plain = |call: &Call| {
-                    self.access.methods.allow(&call.method)
+                    self.access.allows(&caller.grant, &call.method)
                         && call.kind.is_plain(is_recent, has_accounts, is_notified)
                 };
                 if calls.iter().all(is_plain) {
@@ -236,7 +245,9 @@ impl Gateway {
                     1
                 };
                 let gateway = self.clone();
-                let runs = batch::runs(calls, |call| self.access.methods.allow(&call.method));
+                let runs = batch::runs(calls, |call| {
+                    self.access.allows(&caller.grant, &call.method)
+                });
                 let replies = futures::stream::iter(runs).map(move |run| {
                     let (gateway, caller) = (gateway.clone(), caller.clone());
                     async move { gateway.answer_run(&run, &caller, seen).await }
@@ -254,6 +265,14 @@ impl Gateway {
         let seen = self.newest(Some(seen));
         match run {
             [call] => vec![self.answer_one(call, caller, seen).await],
+            // A batch runs while its answer is read, so its token may have changed since it was split.
+            [first, ..] if !caller.grant.allows(&first.method) => {
+                let refuse = |call: &Call| {
+                    let id = call.id.as_deref();
+                    Reply::refused(id, &not_allowed(call)).addressed_to(id)
+                };
+                run.iter().map(refuse).collect()
+            }
             _ => Box::pin(batch::send(&self.relay, run, &seen)).await,
         }
     }
@@ -272,10 +291,10 @@ impl Gateway {
         caller: &Caller,
         seen: HeadMark,
     ) -> Result<Reply, Refused> {
-        if !matches!(call.kind, Kind::Invalid(_)) && !self.access.methods.allow(&call.method) {
-            return Err(unknown_method(&call.method)
-                .because("method_not_allowed")
-                .into());
+        if !matches!(call.kind, Kind::Invalid(_))
+            && !self.access.allows(&caller.grant, &call.method)
+        {
+            return Err(not_allowed(call));
         }
         let (relay, id, subscriber) = (&self.relay, call.id.as_deref(), caller.subscriber.as_ref());
         let chain = RemoteChain {
@@ -286,6 +305,9 @@ impl Gateway {
         let node_of = |sender: Option<Address>| sender.map_or(Route::Pool, Route::Account);
         // The large futures of rare calls are boxed, so that they are not part of every other one.
         let route = match &call.kind {
+            Kind::Read if is_cheap(&call.method) && outbox::fits(id, &call.text) => {
+                Route::CheapRead
+            }
             Kind::Read | Kind::History => Route::Read,
             Kind::ByAddress => Route::ByAddress,
             Kind::Once => Route::Once,
@@ -320,4 +342,10 @@ impl Gateway {
         };
         Ok(relay.relay(&call.text, &route, &seen).await)
     }
+}
+
+fn not_allowed(call: &Call) -> Refused {
+    unknown_method(&call.method)
+        .because("method_not_allowed")
+        .into()
 }

@@ -8,9 +8,12 @@ use axolotl_common::{
     json,
 };
 use axolotl_jsonrpc::error::RpcError;
-use axolotl_service::http_server::{
-    Body, BodyError, Connection,
-    websocket::{is_requested, upgrade},
+use axolotl_service::{
+    http_server::{
+        Body, BodyError, Connection,
+        websocket::{is_requested, upgrade},
+    },
+    rpc_access::Grant,
 };
 use axum::{
     Extension, Json, Router,
@@ -34,6 +37,8 @@ use crate::{
 
 /// Largest request to the faucet, bytes: it names one address.
 const MAX_FAUCET_BYTES: usize = 1 << 10;
+/// What a token must allow to use the faucet: both spend from the development accounts.
+const FAUCET_METHOD: &str = "eth_sendTransaction";
 /// Time for which a browser may cache the answer to a preflight.
 const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
 /// Response to a GET, for people who open the address in a browser.
@@ -101,8 +106,8 @@ fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> 
     }
 }
 
-/// Refuses a request that may not use the gateway.
-fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<(), (StatusCode, RpcError)> {
+/// Returns the rights of a request, or refuses one that may not use the gateway.
+fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<Grant, (StatusCode, RpcError)> {
     check_origin(gateway, headers).map_err(|refusal| (StatusCode::FORBIDDEN, refusal))?;
     let admitted = gateway.access.admit(headers, SystemTime::now());
     admitted.map_err(|why| {
@@ -137,9 +142,10 @@ async fn greet(
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
         return GREETING.into_response();
     };
-    if let Err((status, why)) = admit(&gateway, request.headers()) {
-        return refuse(status, why);
-    }
+    let grant = match admit(&gateway, request.headers()) {
+        Ok(grant) => grant,
+        Err((status, why)) => return refuse(status, why),
+    };
     let Some(place) = gateway.websockets.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the gateway, in total or from your address; use HTTP, or \
              another gateway";
@@ -153,6 +159,7 @@ async fn greet(
     let socket = Socket {
         gateway,
         client: connection.address(),
+        grant,
         seen,
     };
     upgrade(
@@ -193,9 +200,10 @@ async fn answer(
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
-    if let Err((status, why)) = admit(&gateway, request.headers()) {
-        return refuse(status, why);
-    }
+    let grant = match admit(&gateway, request.headers()) {
+        Ok(grant) => grant,
+        Err((status, why)) => return refuse(status, why),
+    };
     let by_client = seen(request.headers());
     let newest = gateway.newest(by_client);
     let may_cache_nonces = nonce_cache::may_cache(request.headers());
@@ -208,6 +216,7 @@ async fn answer(
         client: connection.as_ref().map(|connection| connection.address()),
         subscriber: None,
         may_cache_nonces,
+        grant,
     };
     let _busy = connection.map(|Extension(connection)| connection.busy());
     // The bytes stay charged until the last node that is asked has them.
@@ -268,7 +277,15 @@ pub(crate) fn beneficiary(body: &[u8]) -> Result<Address, serde_json::Error> {
 async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
     let given = async {
         let numeric = |(status, why): (StatusCode, RpcError)| (status.as_u16(), why.message);
-        admit(&gateway, request.headers()).map_err(numeric)?;
+        let grant = admit(&gateway, request.headers()).map_err(numeric)?;
+        let is_allowed = grant.allows(FAUCET_METHOD);
+        grant.count(is_allowed);
+        if !is_allowed {
+            return Err((
+                403,
+                format!("the faucet needs a token that allows {FAUCET_METHOD}"),
+            ));
+        }
         let body = read_body(&gateway, request, MAX_FAUCET_BYTES)
             .await
             .map_err(numeric)?;

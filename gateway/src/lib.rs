@@ -8,7 +8,7 @@
 //! submit, batch, receipts, nonce_cache      sends and their receipts
 //! dev, source, blocks, pending              signer, and the sources of `axolotl_jsonrpc`
 //! relay                                     routing and failover
-//! client, outbox                            requests to one node; concurrent sends share one
+//! client, outbox, merging                   requests to one node; concurrent sends, or cheap reads, share one
 //! nodes, sent, pin                          what is known of nodes, transactions and chain
 //! ```
 //!
@@ -39,6 +39,7 @@ mod dev;
 pub mod fuzzing;
 mod gateway;
 mod http;
+mod merging;
 mod metrics;
 mod nodes;
 mod nonce_cache;

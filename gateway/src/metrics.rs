@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_metrics::{CALL_BUCKETS, Catalog, Declaration, declarations};
-use axolotl_service::{proc_fs, tls::Expiry};
+use axolotl_service::{proc_fs, rpc_access::TokenMetrics, tls::Expiry};
 use prometheus_client::{
     encoding::text::encode,
     metrics::{counter::Counter, gauge::Gauge, histogram::Histogram},
@@ -142,6 +142,12 @@ impl Metrics {
         expiry.declare(&mut Catalog::new(&mut registry));
     }
 
+    /// Adds the metrics of the clients' tokens.
+    pub(crate) fn add_tokens(&self, tokens: &TokenMetrics) {
+        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        tokens.declare(&mut Catalog::new(&mut registry));
+    }
+
     /// Returns the text form with current values.
     pub(crate) fn text(&self, nodes: &Nodes) -> String {
         self.nodes.set(nodes.count() as u64);
@@ -159,6 +165,7 @@ pub fn declared_metrics() -> Vec<Declaration> {
     declarations(|catalog| {
         Series::default().declare(catalog);
         Expiry::default().declare(catalog);
+        TokenMetrics::default().declare(catalog);
     })
 }
 

@@ -15,7 +15,7 @@ use axolotl_jsonrpc::subscriptions::MAX_LAG;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use crate::outbox::Outbox;
+use crate::{merging::ReadLanes, outbox::Outbox};
 
 /// Most nodes: as many as a chain may have validators, and as many observers.
 pub(crate) const MAX_NODES: usize = 256;
@@ -42,6 +42,7 @@ pub(crate) struct Place {
 pub(crate) struct Node {
     pub(crate) place: Place,
     pub(crate) outbox: Arc<Outbox>,
+    pub(crate) lanes: ReadLanes,
     /// Address at which the node answers and has caught up; `None` while it does not.
     address: watch::Sender<Option<Arc<str>>>,
     head: Mutex<HeadMark>,
@@ -60,6 +61,7 @@ impl Node {
         Arc::new(Self {
             place,
             outbox: Arc::default(),
+            lanes: ReadLanes::closed(),
             address: watch::Sender::new(None),
             head: Mutex::default(),
             oldest: AtomicU64::new(0),

@@ -1,6 +1,6 @@
-//! Merges the transactions that clients send to one node at the same time into one request.
+//! Merges the transactions, or the reads, that clients send to one node at the same time into one request.
 //!
-//! A request costs gateway and node more than a transaction in it. A send to an idle node leaves at once, and sends that
+//! A request costs gateway and node more than a call in it. A send to an idle node leaves at once, and sends that
 //! arrive meanwhile share the next request. The calls of one send stay together and in order.
 
 use std::{
@@ -10,6 +10,7 @@ use std::{
 };
 
 use axolotl_common::head_mark::HeadMark;
+use axolotl_jsonrpc::merged::{MAX_CALL_BYTES, MAX_READS};
 use bytes::Bytes;
 use tokio::{
     sync::oneshot,
@@ -22,11 +23,11 @@ use crate::reply::{Reply, Silence};
 pub(crate) const MAX_CALLS: usize = 128;
 /// Longest id of such a call, bytes: the answer repeats it.
 const MAX_ID_BYTES: usize = 64;
-/// Longest such call, bytes: its copy in the request is charged to no budget.
-const MAX_CALL_BYTES: usize = 4 << 10;
 /// Longest wait for the request before, and the time for which sends gather after a shared request. A client that waits
 /// for each answer never causes one.
 const GATHER_INTERVAL: Duration = Duration::from_millis(10);
+/// Longest wait of reads for the request before: the time that a node gives one.
+const READ_TURN_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// Returns whether a call may share a request with others. A notification may not: answers are matched by position.
 pub(crate) fn fits(id: Option<&str>, text: &[u8]) -> bool {
@@ -46,9 +47,36 @@ struct Gathered {
     sends: Vec<(usize, oneshot::Sender<Outcomes>)>,
 }
 
+/// What an outbox carries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum OutboxKind {
+    /// These wait for a block anyway, so they gather for [`GATHER_INTERVAL`] under load.
+    #[default]
+    Transactions,
+    /// These leave as soon as the request before is answered.
+    Reads,
+}
+
+impl OutboxKind {
+    fn max_calls(self) -> usize {
+        match self {
+            Self::Transactions => MAX_CALLS,
+            Self::Reads => MAX_READS,
+        }
+    }
+
+    fn turn_timeout(self) -> Duration {
+        match self {
+            Self::Transactions => GATHER_INTERVAL,
+            Self::Reads => READ_TURN_TIMEOUT,
+        }
+    }
+}
+
 /// The sends that wait for one node. The budget for bodies bounds them.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
+    kind: OutboxKind,
     /// Held by the request under way.
     turn: tokio::sync::Mutex<()>,
     /// Oldest first, with one task for each.
@@ -56,6 +84,13 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    pub(crate) fn for_reads() -> Arc<Self> {
+        Arc::new(Self {
+            kind: OutboxKind::Reads,
+            ..Self::default()
+        })
+    }
+
     fn waiting(&self) -> MutexGuard<'_, VecDeque<Gathered>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -70,14 +105,15 @@ impl Outbox {
     where
         F: Future<Output = Outcomes> + Send + 'static,
     {
-        let is_first = self.waiting().is_empty();
+        // Reads come here only under load, when others are about to follow.
+        let is_first = self.kind == OutboxKind::Transactions && self.waiting().is_empty();
         if is_first && let Ok(_turn) = self.turn.try_lock() {
             return request(calls, seen).await;
         }
         let (count, (answer, outcomes)) = (calls.len(), oneshot::channel());
         {
             let mut waiting = self.waiting();
-            let has_room = |last: &Gathered| last.calls.len() + count <= MAX_CALLS;
+            let has_room = |last: &Gathered| last.calls.len() + count <= self.kind.max_calls();
             if !waiting.back().is_some_and(has_room) {
                 waiting.push_back(Gathered::default());
                 // A task of its own: this client may hang up.
@@ -97,8 +133,12 @@ impl Outbox {
     where
         F: Future<Output = Outcomes>,
     {
+        if self.kind == OutboxKind::Reads {
+            // Lets the reads join that have arrived on other connections.
+            tokio::task::yield_now().await;
+        }
         // A slow request, or a connection that hangs, must not hold up the others.
-        let turn = timeout(GATHER_INTERVAL, self.turn.lock()).await;
+        let turn = timeout(self.kind.turn_timeout(), self.turn.lock()).await;
         let oldest = self.waiting().pop_front();
         let Gathered { calls, seen, sends } = oldest.expect("each task has a request");
         let (next, is_shared) = (Instant::now() + GATHER_INTERVAL, sends.len() > 1);
@@ -107,7 +147,7 @@ impl Outbox {
             // Its client may be gone.
             let _ = answer.send(outcomes.by_ref().take(count).collect());
         }
-        if is_shared && turn.is_ok() {
+        if self.kind == OutboxKind::Transactions && is_shared && turn.is_ok() {
             sleep_until(next).await;
         }
     }

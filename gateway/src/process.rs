@@ -68,6 +68,13 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     if let Some(tls) = &tls {
         gateway.relay.metrics.add_expiry(tls.expiry());
     }
+    if let Some(tokens) = &config.access.token {
+        gateway.relay.metrics.add_tokens(tokens.metrics());
+        tokio::spawn(tokens.clone().keep_current());
+    }
+    if let Some(tokens) = &config.node_token {
+        tokio::spawn(tokens.clone().keep_current());
+    }
     let stop = gateway.closing.clone();
     tokio::spawn(log_files::rotate_own());
     let server = HttpServer {

@@ -9,8 +9,9 @@ use std::{
 
 use alloy_primitives::Address;
 use axolotl_common::head_mark::HeadMark;
-use axolotl_jsonrpc::reasons::{
-    BLOCK_NOT_HELD, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE, STATE_NOT_HELD,
+use axolotl_jsonrpc::{
+    merged::DEFERRED,
+    reasons::{BLOCK_NOT_HELD, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE, STATE_NOT_HELD},
 };
 use axolotl_service::request_id::RequestId;
 use axum::http::StatusCode;
@@ -22,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     call::request,
     client::{Client, Probe},
+    merging::ReadCount,
     metrics::Metrics,
     nodes::{Node, Nodes, sort_by_oldest},
     reply::{Refused, Reply, Silence},
@@ -44,6 +46,8 @@ const HAND_ON_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum Route {
     /// Any, one after the other.
     Read,
+    /// The same for a read that may share a request with others.
+    CheapRead,
     /// The same for several reads in one body.
     Batch,
     /// Those that keep the index of transactions by address.
@@ -76,6 +80,7 @@ pub(crate) struct Upstream {
     pub(crate) client: Client,
     pub(crate) nodes: Nodes,
     pub(crate) metrics: Metrics,
+    cheap_reads: ReadCount,
     sent: Mutex<SentTable>,
     /// Held while the transactions of a failed node are handed to others; a question for a nonce waits for that.
     rescue: tokio::sync::Mutex<()>,
@@ -105,6 +110,7 @@ impl Relay {
             client,
             nodes: Nodes::default(),
             metrics: Metrics::default(),
+            cheap_reads: ReadCount::default(),
             sent: Mutex::default(),
             rescue: tokio::sync::Mutex::default(),
             catching_up: tokio::sync::Mutex::default(),
@@ -139,7 +145,7 @@ impl Relay {
             // An answer at a head that does not count: the client's next read could be older.
             let mut ahead: Option<(Reply, Arc<Node>)> = None;
             let nodes = match route {
-                Route::Read | Route::Once => self.nodes.for_reads(seen),
+                Route::Read | Route::CheapRead | Route::Once => self.nodes.for_reads(seen),
                 Route::ByAddress => self.nodes.for_histories(seen),
                 Route::Pool => self.nodes.for_pool(seen),
                 Route::Batch => self.nodes.for_batches(seen),
@@ -172,7 +178,7 @@ impl Relay {
                             || may_be_elsewhere(&reply, route, &node, nodes.as_slice()) =>
                     {
                         may_have_arrived |= is_unconfirmed(&reply);
-                        if matches!(route, Route::Read | Route::Pool) {
+                        if matches!(route, Route::Read | Route::CheapRead | Route::Pool) {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
                         // A node that is behind says less than any other, and one without the index less than one with it.
@@ -272,10 +278,47 @@ impl Relay {
             Route::Send {
                 may_share: true, ..
             } => self.send(node, vec![body.clone()], seen).await.remove(0),
+            Route::CheapRead => Box::pin(self.read(node, body, seen)).await,
             _ => self.call(node, body, seen).await,
         };
         *may_have_arrived |= reply.as_ref().is_err_and(Silence::may_have_arrived);
         reply
+    }
+
+    /// Sends a cheap read to one node; under load, together with those of other clients.
+    async fn read(
+        &self,
+        node: &Arc<Node>,
+        call: &Bytes,
+        seen: &HeadMark,
+    ) -> Result<Reply, Silence> {
+        let read = self.cheap_reads.begin();
+        // The request names one head for all. Others are not to wait for one that only this client knows, and a mark of
+        // no chain would replace theirs.
+        let may_merge = read.is_one_of_many
+            && self.nodes.shown().reaches(seen)
+            && self
+                .client
+                .genesis()
+                .is_some_and(|genesis| seen.is_of(&genesis));
+        if may_merge && let Some(outbox) = node.lanes.choose() {
+            let (relay, target) = (self.clone(), Arc::clone(node));
+            let request = move |calls: Vec<Bytes>, seen: HeadMark| {
+                Box::pin(async move {
+                    let id = relay.request.as_ref();
+                    relay.client.call_merged(&target, &calls, &seen, id).await
+                })
+            };
+            let outcome = outbox
+                .send(vec![call.clone()], *seen, request)
+                .await
+                .remove(0);
+            if !is_deferred(&outcome) {
+                return outcome;
+            }
+            node.lanes.note_deferred();
+        }
+        self.call(node, call, seen).await
     }
 
     /// Sends transactions of these senders to one node, without failover. Returns the outcome of each; none if the node
@@ -424,6 +467,14 @@ impl Relay {
     }
 }
 
+/// Whether a merged read has to be sent again alone. A refusal of the whole batch may be due to another client's call.
+fn is_deferred(outcome: &Result<Reply, Silence>) -> bool {
+    match outcome {
+        Ok(reply) => reply.text() == Some(DEFERRED),
+        Err(silence) => matches!(silence, Silence::Unreadable),
+    }
+}
+
 /// Whether the node has not got to the head that the client has seen, or is busy.
 fn is_behind(reply: &Reply) -> bool {
     reply.status == StatusCode::SERVICE_UNAVAILABLE
@@ -437,7 +488,7 @@ fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
         Route::ByAddress | Route::Batch => {
             has_more_pool || (node.holds_all() && !other.holds_all())
         }
-        Route::Read | Route::Once | Route::Send { .. } => false,
+        Route::Read | Route::CheapRead | Route::Once | Route::Send { .. } => false,
     }
 }
 
@@ -456,7 +507,9 @@ fn is_left_to_others(reply: &Reply, route: &Route) -> bool {
     let reasons: &[&str] = match route {
         Route::Send { .. } => return is_send_left_to_others(reply),
         Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
-        Route::Read | Route::Pool | Route::Account(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
+        Route::Read | Route::CheapRead | Route::Pool | Route::Account(_) => {
+            &[BLOCK_NOT_HELD, STATE_NOT_HELD]
+        }
         Route::Batch | Route::Once => return is_behind(reply),
     };
     is_behind(reply) || is_refused_for(reply, reasons)
@@ -470,7 +523,7 @@ fn is_refused_for(reply: &Reply, reasons: &[&str]) -> bool {
 /// Whether the node found nothing, lacks old blocks, and another one has the whole chain: a node that has dropped a block
 /// knows nothing of its transactions any more.
 fn may_be_elsewhere(reply: &Reply, route: &Route, node: &Node, others: &[Arc<Node>]) -> bool {
-    matches!(route, Route::Read | Route::Pool)
+    matches!(route, Route::Read | Route::CheapRead | Route::Pool)
         && !node.holds_all()
         && reply.is_null()
         && others.iter().any(|other| other.holds_all())

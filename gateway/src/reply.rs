@@ -19,7 +19,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json, value::RawValue};
 
 /// Answers up to this size are read to their end before they are passed on, so that a node may still fail meanwhile;
@@ -150,6 +150,15 @@ struct ListMembers<'a> {
     result: Option<Vec<&'a RawValue>>,
     #[serde(default)]
     error: Option<Refused>,
+}
+
+/// Returns whether an answer begins as nodes write a result, so that the rest need not be searched for an error.
+fn begins_with_result(answer: &[u8]) -> bool {
+    let Some(rest) = answer.strip_prefix(br#"{"jsonrpc":"2.0","id":"#) else {
+        return false;
+    };
+    let mut id = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+    matches!(id.next(), Some(Ok(_))) && rest[id.byte_offset()..].starts_with(br#","result":"#)
 }
 
 /// Returns the items of a node's answer as they were sent; `None` where it is no list.
@@ -437,7 +446,8 @@ impl Reply {
 
     /// Returns the error in the answer, if there is one. No node sends a large one to a call that is looked at.
     pub(crate) fn refusal(&self) -> Option<Refused> {
-        json::from_slice::<Members<'_>>(self.text()?).ok()?.error
+        let text = self.text().filter(|text| !begins_with_result(text))?;
+        json::from_slice::<Members<'_>>(text).ok()?.error
     }
 
     /// Returns the result in a small answer as it was sent; `None` where it is `null`.
@@ -467,3 +477,6 @@ impl IntoResponse for Reply {
         response
     }
 }
+
+#[cfg(test)]
+mod tests;

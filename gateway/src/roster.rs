@@ -5,7 +5,7 @@
 
 use axolotl_common::{
     Hash,
-    registry_api::{Role, StatusResponse},
+    registry_api::{NodeList, Role},
 };
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 pub(crate) fn update(
     known: &mut Vec<Place>,
     pinned: Option<Hash>,
-    status: &StatusResponse,
+    status: &NodeList,
     answers: impl Fn(&Place) -> bool,
 ) -> Option<Warning> {
     match (pinned, status.genesis_hash) {
@@ -51,7 +51,7 @@ pub(crate) fn update(
 
 /// Returns the approved nodes. Anybody with the join token could register an address, collect the nodes' token there and
 /// forge answers.
-fn approved(status: &StatusResponse) -> Vec<Place> {
+fn approved(status: &NodeList) -> Vec<Place> {
     let callable = status
         .nodes
         .values()

@@ -3,6 +3,7 @@
 mod batches;
 mod heads;
 mod hostile;
+mod merged;
 mod one_node;
 mod receipts;
 mod registry;
@@ -19,6 +20,7 @@ use axolotl_common::{
     Epoch, Hash, Height,
     head_mark::{HEAD_HEADER, HeadMark},
 };
+use axolotl_jsonrpc::merged::MERGED_HEADER;
 use axolotl_service::{
     http_client::Trust,
     http_server::{self, ConnectionLimits, Connections, HttpServer},
@@ -77,6 +79,8 @@ struct Chain {
     batches: Vec<usize>,
     /// Refuses every batch as too large.
     refuses_batches: bool,
+    /// Knows merged reads, and defers each `eth_call` among them.
+    merges: bool,
     /// Has set this transaction aside.
     set_aside: Option<B256>,
 }
@@ -149,7 +153,9 @@ async fn answer_body(
     Json(body): Json<Value>,
 ) -> Response {
     let Value::Array(calls) = body else {
-        return answer(&chain, &headers, &body);
+        let merges = chain.lock().unwrap().merges;
+        let lanes = merges.then_some([(MERGED_HEADER, "1")]);
+        return (lanes, answer(&chain, &headers, &body)).into_response();
     };
     chain.lock().unwrap().batches.push(calls.len());
     if chain.lock().unwrap().refuses_batches {
@@ -158,6 +164,10 @@ async fn answer_body(
     }
     let mut answers: Vec<Value> = Vec::new();
     for call in calls {
+        if headers.contains_key(MERGED_HEADER) && call["method"] == "eth_call" {
+            answers.push(Value::Null);
+            continue;
+        }
         let one = answer(&chain, &headers, &call);
         if !one.status().is_success() {
             return one;
@@ -201,6 +211,7 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
             json!(id.and_then(|id| id.to_str().ok()))
         }
         "eth_gasPrice" | "eth_maxPriorityFeePerGas" => json!("0x1"),
+        "eth_getBalance" => params[0].clone(),
         "eth_estimateGas" => json!("0x5208"),
         "eth_getTransactionCount" => json!(format!("{:#x}", chain.pool.len())),
         "eth_sendRawTransaction" => {

@@ -11,7 +11,7 @@ use futures::future::{OptionFuture, join, join_all};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
-    client::Probe,
+    client::{CachedList, Probe},
     config::Config,
     gateway::Gateway,
     nodes::{Node, Place},
@@ -42,6 +42,7 @@ pub(crate) struct Watch {
     named: Vec<Place>,
     /// Nodes from the registry; they stay while it is down.
     listed: Vec<Place>,
+    cached: CachedList,
     saved: Option<Pin>,
     /// Nodes that the registry does not count as healthy either: it reports those.
     down: Vec<String>,
@@ -72,6 +73,7 @@ impl Watch {
             certificate,
             named: named.collect(),
             listed: listed.map(|pin| pin.nodes.clone()).unwrap_or_default(),
+            cached: None,
             saved,
             down: Vec::new(),
             conditions: Vec::new(),
@@ -114,7 +116,7 @@ impl Watch {
         let status = self.registry.as_ref().map(|urls| {
             relay
                 .client
-                .registry_status(urls, self.token_file.as_deref())
+                .registry_status(urls, self.token_file.as_deref(), &mut self.cached)
         });
         let (mut warnings, status) = join(probes, OptionFuture::from(status)).await;
         match status {

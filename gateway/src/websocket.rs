@@ -11,7 +11,10 @@ use axolotl_jsonrpc::{
     subscriptions::Subscriber,
     websocket::{Backend, Message},
 };
-use axolotl_service::http_server::websocket::{CloseCode, End};
+use axolotl_service::{
+    http_server::websocket::{CloseCode, End},
+    rpc_access::Grant,
+};
 use bytes::Bytes;
 use futures::{
     StreamExt, TryStreamExt,
@@ -30,17 +33,23 @@ use crate::{
 pub(crate) struct Socket {
     pub(crate) gateway: Gateway,
     pub(crate) client: IpAddr,
+    pub(crate) grant: Grant,
     /// The head that the client has seen elsewhere.
     pub(crate) seen: Option<HeadMark>,
 }
 
 impl Backend for Socket {
+    fn grant(&self) -> &Grant {
+        &self.grant
+    }
+
     async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<Message> {
         let caller = Caller {
             client: Some(self.client),
             subscriber: Some(subscriber),
             // The handshake does not tell ethers from viem.
             may_cache_nonces: true,
+            grant: self.grant.clone(),
         };
         let seen = self.gateway.newest(self.seen);
         let reply = self.gateway.answer(body, caller, seen).await;

@@ -36,11 +36,12 @@ fn outcome(answer: &Value) -> Value {
 
 /// Sends one call as a client that has seen this head, and returns its outcome. The gateway is called directly, so that
 /// joined calls all arrive before the first is answered.
-async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Value {
+pub(super) async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Value {
     let caller = Caller {
         client: None,
         subscriber: None,
         may_cache_nonces: false,
+        grant: Default::default(),
     };
     let body = call.to_string().into();
     let reply = client.gateway.answer(body, caller, seen).await;
@@ -50,7 +51,7 @@ async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Value {
 }
 
 /// Sends each call as another client, all at once.
-async fn concurrently(client: &Client, calls: &[Value]) -> Value {
+pub(super) async fn concurrently(client: &Client, calls: &[Value]) -> Value {
     let seen = client.gateway.newest(None);
     let sends = calls.iter().map(|call| send_at(client, call, seen));
     join_all(sends).await.into()

@@ -1,5 +1,6 @@
 //! Which of the registry's nodes the gateway calls.
 
+use axolotl_service::registry_urls::RegistryUrls;
 use axum::routing::get;
 
 use super::*;
@@ -121,4 +122,24 @@ async fn another_chain_at_a_known_address_answers_no_client() {
             .eq(["node_of_other_chain", "pin_not_saved"])
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_node_list_that_is_not_modified_is_taken_from_the_cache() {
+    let node = Node::start(5);
+    let status = status(json!({ "node1": listed("node1", &node, true) }));
+    let tagged = async move |headers: HeaderMap| match headers.get("if-none-match") {
+        Some(tag) if tag == "\"1\"" => Err(StatusCode::NOT_MODIFIED),
+        _ => Ok(([("etag", "\"1\"")], Json(status))),
+    };
+    let (registry, _, _) = serve(Router::new().route("/status", get(tagged)));
+    let urls: RegistryUrls = format!("http://{registry}").parse().unwrap();
+    let client = Client::with(&[&node], |_| {}).await;
+    let (client, mut cached) = (&client.gateway.relay.client, None);
+    let first = client.registry_status(&urls, None, &mut cached).await;
+    assert_eq!(first.unwrap().nodes.len(), 1);
+    // Marks the cached list.
+    cached.as_mut().unwrap().1.genesis_hash = None;
+    let second = client.registry_status(&urls, None, &mut cached).await;
+    assert_eq!(second.unwrap().genesis_hash, None);
 }

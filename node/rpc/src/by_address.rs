@@ -11,8 +11,8 @@ use serde::Deserialize;
 use super::{
     Answer, Rpc,
     call::RpcCall,
-    convert,
     error::RpcError,
+    eth::blocks::mined_at,
     params::{AddressParam, Count, HashParam, Params},
 };
 
@@ -108,18 +108,14 @@ impl Request {
         let mut is_first = true;
         for (Height(height), index) in found.places {
             rpc.call_deadline.check()?;
-            // A block that was dropped meanwhile is the end of what this node has.
-            let Some(stored) = rpc.block_at(height)? else {
-                break;
-            };
-            let Some(tx) = stored.block.transactions.get(index) else {
+            let Some(tx) = mined_at(rpc, height, index)? else {
                 continue;
             };
             if !is_first {
                 answer.push(b",")?;
             }
             is_first = false;
-            answer.push_json(&convert::mined(&stored, index, tx))?;
+            answer.push_json(&tx)?;
         }
         answer.push(b"]}")?;
         Ok(answer)

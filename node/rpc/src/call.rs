@@ -5,7 +5,7 @@ use std::{ops::Deref, sync::Arc, time::Duration};
 pub(super) use axolotl_jsonrpc::deadline::CallDeadline;
 use axolotl_jsonrpc::subscriptions::Subscriber;
 use axolotl_ledger::TimeLimit;
-use axolotl_service::{panics, request_id::RequestId};
+use axolotl_service::{panics, request_id::RequestId, rpc_access::Grant};
 
 use super::{
     Answer, Rpc,
@@ -24,6 +24,10 @@ pub(super) struct Caller {
     pub(super) subscriber: Option<Subscriber>,
     /// The request, or the one with which a WebSocket began.
     pub(super) request: Option<RequestId>,
+    /// The rights of its token.
+    pub(super) grant: Grant,
+    /// Whether the request asks for short answers.
+    pub(super) is_minimal: bool,
 }
 
 /// One call. Handlers reach the chain, the pool and the limits through it.
@@ -35,6 +39,8 @@ pub(super) struct RpcCall {
     /// Deadline of the handler: searches check it between blocks, answers while they are written,
     /// calls of the EVM between expensive instructions.
     pub(super) call_deadline: CallDeadline,
+    /// Whether the call is on a blocking thread already, and so runs its work at once.
+    has_place: bool,
 }
 
 impl Deref for RpcCall {
@@ -62,6 +68,19 @@ impl RpcCall {
             rpc: Arc::clone(rpc),
             caller,
             call_deadline,
+            has_place: false,
+        }
+    }
+
+    /// Returns a call that runs within the work of this one, on its thread, for at most this long.
+    pub(super) fn nested(&self, most: Duration) -> Self {
+        Self {
+            has_place: true,
+            ..Self::new(
+                &self.rpc,
+                self.caller.clone(),
+                self.call_deadline.within(most),
+            )
         }
     }
 
@@ -126,7 +145,11 @@ impl RpcCall {
     }
 
     /// Runs work that only reads the chain. Clients choose its code, state and header freely, so a panic fails the call alone.
-    async fn run_contained<T, F>(&self, places: &Arc<Places>, work: F) -> Result<T, RpcError>
+    pub(super) async fn run_contained<T, F>(
+        &self,
+        places: &Arc<Places>,
+        work: F,
+    ) -> Result<T, RpcError>
     where
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
@@ -142,6 +165,9 @@ impl RpcCall {
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
+        if self.has_place {
+            return work(self);
+        }
         let place = places.take(self.caller.client).await;
         let (call, span) = (self.clone(), tracing::Span::current());
         // Boxed, or tokio's task code is compiled again for each method.

@@ -3,7 +3,7 @@
 use alloy_consensus::{Header, ReceiptEnvelope, Transaction as _, transaction::Recovered};
 use alloy_primitives::{B256, Bytes, U256};
 use alloy_rpc_types_eth::{Block, BlockTransactions, Header as RpcHeader, Log, Transaction};
-use axolotl_chain::StoredBlock;
+use axolotl_chain::{BlockReader, LogPlace, StoredBlock};
 use axolotl_ledger::{Receipt, Tx, block::ethereum_size, failures::Failure};
 use serde::{Serialize, Serializer};
 
@@ -51,11 +51,15 @@ pub(super) fn block(stored: &StoredBlock, full: bool) -> Block {
 
 /// A transaction of a block.
 pub(super) fn mined(stored: &StoredBlock, index: usize, tx: &Tx) -> Transaction {
-    let header = &stored.block.header;
+    mined_in(&stored.block.header, stored.hash, index, tx)
+}
+
+/// As [`mined`], given the header and the hash of the block.
+pub(super) fn mined_in(header: &Header, hash: B256, index: usize, tx: &Tx) -> Transaction {
     let price = tx.envelope().effective_gas_price(header.base_fee_per_gas);
     Transaction {
         inner: Recovered::new_unchecked(tx.envelope().clone(), tx.sender()),
-        block_hash: Some(stored.hash),
+        block_hash: Some(hash),
         block_number: Some(header.number),
         transaction_index: Some(index as u64),
         effective_gas_price: Some(price),
@@ -95,12 +99,12 @@ struct Place {
 }
 
 impl Place {
-    fn new(header: &Header, block_hash: B256, index: usize, tx: &Tx) -> Self {
+    fn new(header: &Header, block_hash: B256, index: usize, transaction_hash: B256) -> Self {
         Self {
             block_hash,
             block_number: header.number,
             block_timestamp: header.timestamp,
-            transaction_hash: tx.hash(),
+            transaction_hash,
             transaction_index: index as u64,
         }
     }
@@ -117,6 +121,42 @@ impl Place {
             removed: false,
         }
     }
+
+    fn receipt(self, tx: &Tx, receipt: &Receipt, first_log: u64) -> TransactionReceipt {
+        let mut log_index = first_log;
+        let inner: ReceiptEnvelope<Log> = receipt.envelope().map_logs(|log| {
+            let log = self.log(log_index, log);
+            log_index += 1;
+            log
+        });
+        self.around(tx, receipt, inner)
+    }
+
+    fn around<T>(self, tx: &Tx, receipt: &Receipt, inner: T) -> TransactionReceipt<T> {
+        let standard = alloy_rpc_types_eth::TransactionReceipt {
+            inner,
+            transaction_hash: self.transaction_hash,
+            transaction_index: Some(self.transaction_index),
+            block_hash: Some(self.block_hash),
+            block_number: Some(self.block_number),
+            gas_used: receipt.gas_used,
+            effective_gas_price: receipt.effective_gas_price,
+            blob_gas_used: None,
+            blob_gas_price: None,
+            from: tx.sender(),
+            to: tx.envelope().to(),
+            contract_address: receipt.contract_address,
+        };
+        let revert_reason = receipt
+            .failure
+            .as_ref()
+            .and_then(Failure::data)
+            .map(Bytes::copy_from_slice);
+        TransactionReceipt {
+            standard,
+            revert_reason,
+        }
+    }
 }
 
 /// Ethereum's receipt, with Besu's `revertReason`.
@@ -129,11 +169,15 @@ pub(super) struct TransactionReceipt<T = ReceiptEnvelope<Log>> {
     revert_reason: Option<Bytes>,
 }
 
-/// The receipt of the transaction at `index`; `None` when there is none there.
-pub(super) fn receipt(stored: &StoredBlock, index: usize) -> Option<TransactionReceipt> {
-    let before = stored.receipts.get(..index)?;
-    let first_log = before.iter().map(|receipt| receipt.logs.len() as u64).sum();
-    one_receipt(stored, index, first_log)
+/// The receipt of the transaction at `index`; `first_log` counts the logs of the earlier transactions of the block.
+pub(super) fn receipt(
+    block: &BlockReader,
+    index: usize,
+    tx: &Tx,
+    receipt: &Receipt,
+    first_log: u64,
+) -> TransactionReceipt {
+    Place::new(block.header(), block.hash(), index, tx.hash()).receipt(tx, receipt, first_log)
 }
 
 /// All receipts of a block. They are made one by one while they are written: a block may hold some
@@ -153,7 +197,7 @@ impl Serialize for Receipts<'_> {
     }
 }
 
-/// As [`receipt`]; `first_log` counts the logs of the earlier transactions of the block.
+/// As [`receipt`], of a decoded block; `None` when there is none at `index`.
 pub(super) fn one_receipt(
     stored: &StoredBlock,
     index: usize,
@@ -161,14 +205,8 @@ pub(super) fn one_receipt(
 ) -> Option<TransactionReceipt> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let place = Place::new(&stored.block.header, stored.hash, index, tx);
-    let mut log_index = first_log;
-    let inner: ReceiptEnvelope<Log> = receipt.envelope().map_logs(|log| {
-        let log = place.log(log_index, log);
-        log_index += 1;
-        log
-    });
-    receipt_around(stored, index, inner)
+    let place = Place::new(&stored.block.header, stored.hash, index, tx.hash());
+    Some(place.receipt(tx, receipt, first_log))
 }
 
 /// Adds what the block says about a transaction to the consensus part of its receipt.
@@ -179,29 +217,19 @@ pub(super) fn receipt_around<T>(
 ) -> Option<TransactionReceipt<T>> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let standard = alloy_rpc_types_eth::TransactionReceipt {
-        inner,
-        transaction_hash: tx.hash(),
-        transaction_index: Some(index as u64),
-        block_hash: Some(stored.hash),
-        block_number: Some(stored.block.header.number),
-        gas_used: receipt.gas_used,
-        effective_gas_price: receipt.effective_gas_price,
-        blob_gas_used: None,
-        blob_gas_price: None,
-        from: tx.sender(),
-        to: tx.envelope().to(),
-        contract_address: receipt.contract_address,
-    };
-    let revert_reason = receipt
-        .failure
-        .as_ref()
-        .and_then(Failure::data)
-        .map(Bytes::copy_from_slice);
-    Some(TransactionReceipt {
-        standard,
-        revert_reason,
-    })
+    let place = Place::new(&stored.block.header, stored.hash, index, tx.hash());
+    Some(place.around(tx, receipt, inner))
+}
+
+/// One log of a block.
+pub(super) fn log(block: &BlockReader, at: LogPlace, log: &alloy_primitives::Log) -> Log {
+    Place::new(
+        block.header(),
+        block.hash(),
+        at.transaction_index,
+        at.transaction_hash,
+    )
+    .log(at.log_index, log.clone())
 }
 
 /// The logs of a block that `wanted` picks, in order.
@@ -215,7 +243,7 @@ pub(super) fn logs<'a>(
         .transactions
         .iter()
         .enumerate()
-        .map(|(index, tx)| Place::new(header, stored.hash, index, tx));
+        .map(|(index, tx)| Place::new(header, stored.hash, index, tx.hash()));
     places
         .zip(stored.receipts.iter())
         .flat_map(|(place, receipt): (Place, &Receipt)| {

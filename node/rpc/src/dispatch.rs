@@ -7,6 +7,7 @@
 
 use alloy_primitives::{B256, U64, U256};
 use axolotl_chain::Order;
+use axolotl_common::Epoch;
 use axolotl_jsonrpc::{
     log_query::LogQuery,
     methods::{FilterCall, routing},
@@ -24,6 +25,7 @@ use super::{
     otterscan::{self, history::Search, origins},
     own,
     params::{AddressParam, BlockParam, Count, Data, HashParam, Params, Quantity},
+    records,
 };
 
 /// Executes one call.
@@ -46,7 +48,7 @@ async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "net_listening" => |rpc| rpc.json(&true),
         "net_peerCount" => own::peer_count,
         "rpc_modules" => own::modules,
-        "axolotl_status" => own::status,
+
         "axolotl_getMembership" => own::membership,
         "ots_getApiLevel" => |rpc| rpc.json(&otterscan::API_LEVEL),
         "txpool_status" => pool::status,
@@ -82,6 +84,19 @@ async fn plain(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
 async fn node(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     match method {
         "web3_sha3" => own::sha3(rpc, params),
+        "axolotl_status" => {
+            params.at_most(1)?;
+            match params.optional(0)? {
+                Some(true) => rpc.heavy(records::status).await,
+                _ => own::status(rpc),
+            }
+        }
+        "axolotl_getEpochRecords" => {
+            params.at_most(1)?;
+            let Count(after) = params.optional(0)?.unwrap_or(Count(0));
+            rpc.heavy(move |rpc| records::history(rpc, Epoch(after)))
+                .await
+        }
         "axolotl_approveChange" => own::approve_change(rpc, params),
         "axolotl_getCommitCertificate" => {
             params.at_most(1)?;

@@ -9,13 +9,16 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_common::registry_api::SNAPSHOT_PATH;
+use axolotl_common::registry_api::{BLOCKS_PATH, SNAPSHOT_PATH};
+use axolotl_jsonrpc::merged::MERGED_HEADER;
 use axolotl_service::{
     http_server::{
         Body, BodyError, Connection, HttpServer,
         websocket::{is_requested, upgrade},
     },
+    prefer::prefers_minimal,
     request_id::RequestId,
+    rpc_access::Grant,
     tls::ServerTls,
 };
 use axum::{
@@ -38,13 +41,14 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 use super::{
     Answer, Rpc, RpcContext,
     answers::AnswerBuffer,
+    block_stream,
     call::{CallDeadline, Caller, RpcCall},
     dispatch,
     envelope::{self, Body as Calls, Call},
     error::RpcError,
     eth::send,
     groups::MAX_JOBS,
-    heads,
+    heads, merged,
     params::Params,
     response, snapshot,
     websocket::Socket,
@@ -78,6 +82,7 @@ fn routes(rpc: Arc<Rpc>) -> Router {
         ))
         .layer(cors)
         .route(SNAPSHOT_PATH, get(snapshot::stream))
+        .route(BLOCKS_PATH, get(block_stream::stream))
         .with_state(rpc)
 }
 
@@ -100,11 +105,21 @@ pub fn serve(
         write_timeout: rpc.limits().write_timeout,
     };
     tracing::info!(%address, tls = tls.is_some(), "JSON-RPC is listening");
+    let tokens = rpc.context.access.token.clone();
     let routes = routes(rpc);
-    Ok(match tls {
+    let serving = match tls {
         Some(tls) => server.serve_tls(listener, tls, routes, shutdown),
         None => server.serve(listener, routes, shutdown),
-    })
+    };
+    let Some(tokens) = tokens else {
+        return Ok(serving);
+    };
+    Ok(Box::pin(async move {
+        tokio::select! {
+            () = serving => {}
+            () = tokens.keep_current() => {}
+        }
+    }))
 }
 
 /// The answer to a web page that may not use the node; `None` for everybody else.
@@ -119,19 +134,22 @@ fn strange_page(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
     Some(refuse(StatusCode::FORBIDDEN, error))
 }
 
-/// The answer to a request that may not use the node; `None` for one that may.
-fn refused(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
+/// Returns the rights of a request, or the answer to one that may not use the node.
+fn admit(rpc: &Rpc, headers: &HeaderMap) -> Result<Grant, Box<Response>> {
     if let Some(refusal) = strange_page(rpc, headers) {
-        return Some(refusal);
+        return Err(Box::new(refusal));
     }
-    let why = rpc.context.access.admit(headers, SystemTime::now()).err()?;
+    let why = match rpc.context.access.admit(headers, SystemTime::now()) {
+        Ok(grant) => return Ok(grant),
+        Err(why) => why,
+    };
     let error = RpcError::invalid_request(why.to_string()).because(why.code());
     let mut refusal = refuse(StatusCode::UNAUTHORIZED, error);
     let scheme = HeaderValue::from_static("Bearer");
     refusal
         .headers_mut()
         .insert(header::WWW_AUTHENTICATE, scheme);
-    Some(refusal)
+    Err(Box::new(refusal))
 }
 
 /// Answers one GET: with a WebSocket, or with a text for people.
@@ -143,9 +161,10 @@ async fn greet(
     let Some(Extension(connection)) = connection.filter(|_| is_requested(request.headers())) else {
         return GREETING.into_response();
     };
-    if let Some(refusal) = refused(&rpc, request.headers()) {
-        return refusal;
-    }
+    let grant = match admit(&rpc, request.headers()) {
+        Ok(grant) => grant,
+        Err(refusal) => return *refusal,
+    };
     let Some(place) = rpc.websockets.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the node, in total or from your address; use HTTP, or another node";
         return refuse(
@@ -156,7 +175,9 @@ async fn greet(
     let caller = Caller {
         client: Some(connection.address()),
         subscriber: None,
+        grant,
         request: request.extensions().get().cloned(),
+        is_minimal: false,
     };
     let (socket, served) = (Socket { rpc, caller }, connection.clone());
     upgrade(
@@ -178,10 +199,13 @@ async fn handle(
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
-    if let Some(refusal) = refused(&rpc, request.headers()) {
-        return refusal;
-    }
+    let grant = match admit(&rpc, request.headers()) {
+        Ok(grant) => grant,
+        Err(refusal) => return *refusal,
+    };
+    let is_minimal = prefers_minimal(request.headers());
     let asked = request.extensions().get::<RequestId>().cloned();
+    let is_merged = request.headers().contains_key(MERGED_HEADER);
     let body = match read_body(&rpc, request).await {
         Ok(body) => body,
         Err(refusal) => return refusal,
@@ -189,19 +213,42 @@ async fn handle(
     let client = connection.as_ref().map(|connection| connection.address());
     let caller = Caller {
         request: asked,
+        is_minimal,
         client,
         subscriber: None,
+        grant,
     };
     let busy = connection.map(|Extension(connection)| connection.busy());
-    let reply = process(&rpc, &caller, &body).await;
-    drop((busy, body));
-    match reply {
+    let reply = if is_merged && merged::fits(&body) {
+        process_merged(&rpc, &caller, body).await
+    } else {
+        process(&rpc, &caller, &body).await
+    };
+    drop(busy);
+    let mut response = match reply {
         Some(answer) => {
             let json = HeaderValue::from_static("application/json");
             let body = axum::body::Body::new(answer.into_body());
             ([(header::CONTENT_TYPE, json)], body).into_response()
         }
         None => StatusCode::NO_CONTENT.into_response(),
+    };
+    if is_merged {
+        let places = HeaderValue::from(merged::places(rpc.limits()));
+        response.headers_mut().insert(MERGED_HEADER, places);
+    }
+    response
+}
+
+/// Answers a batch of merged reads.
+async fn process_merged(rpc: &Arc<Rpc>, caller: &Caller, body: Body) -> Option<AnswerBuffer> {
+    let arrived = Instant::now();
+    let batch = begin(rpc, caller, arrived + rpc.limits().request_timeout);
+    let _abandoned = batch.call_deadline.abandon_on_drop();
+    let work = move |batch: &RpcCall| merged::answer(batch, &body, arrived.into_std());
+    match in_time(&batch, batch.run_contained(&rpc.merged, work)).await {
+        Ok(reply) => Some(reply),
+        Err(error) => alone(rpc, "null", error),
     }
 }
 
@@ -287,10 +334,12 @@ async fn answer(
         let mut ids = vec![call.id];
         let results = if reply.len() > limits.max_response_bytes {
             vec![Err(RpcError::response_too_large())]
-        } else if let Some(first) = transaction_in(rpc, &call) {
+        } else if let Some(first) = transaction_in(rpc, caller, &call) {
             let mut raws = vec![first];
             while raws.len() < MAX_JOBS
-                && let Some(raw) = calls.peek().and_then(|next| transaction_in(rpc, next))
+                && let Some(raw) = calls
+                    .peek()
+                    .and_then(|next| transaction_in(rpc, caller, next))
             {
                 raws.push(raw);
                 ids.extend(calls.next().map(|next| next.id));
@@ -345,7 +394,9 @@ async fn perform(
     let content = content.and_then(|(method, params)| Ok((method, Params::parse(params)?)));
     let (method, params) = content.inspect_err(|error| metrics.unreadable(error))?;
     let began = Instant::now();
-    if !rpc.context.access.methods.allow(&method) {
+    let is_allowed = rpc.context.access.allows(&caller.grant, &method);
+    caller.grant.count(is_allowed);
+    if !is_allowed {
         let error = envelope::unknown_method(&method).because("method_not_allowed");
         metrics.called(&method, Some(&error), began.elapsed());
         return Err(error);
@@ -361,9 +412,9 @@ async fn perform(
 pub(super) const SEND: &str = "eth_sendRawTransaction";
 
 /// Returns the transaction that a call sends, if it can be admitted together with its neighbours in a batch.
-fn transaction_in(rpc: &Rpc, call: &Call<'_>) -> Option<Bytes> {
+fn transaction_in(rpc: &Rpc, caller: &Caller, call: &Call<'_>) -> Option<Bytes> {
     let (method, params) = call.content.as_ref().ok()?;
-    (method == SEND && rpc.context.access.methods.allow(SEND))
+    (method == SEND && rpc.context.access.allows(&caller.grant, SEND))
         .then(|| send::groupable((*params)?))?
 }
 
@@ -376,6 +427,9 @@ async fn perform_sends(
 ) -> Vec<Answer> {
     let (began, count, call) = (Instant::now(), raws.len(), begin(rpc, caller, deadline));
     let _abandoned = call.call_deadline.abandon_on_drop();
+    for _ in 0..count {
+        caller.grant.count(true);
+    }
     let hashes = in_time(&call, send::accept_all(&call, raws)).await;
     let hashes = hashes.unwrap_or_else(|error| vec![Err(error); count]);
     let results = hashes.into_iter().map(|hash| call.json(&hash?));

@@ -9,8 +9,8 @@
 //! `eth` answer from [`Chain`] and [`TxPool`]. Expensive work runs on blocking threads, a bounded number at a time,
 //! within a time and a gas limit. `answers` holds the results, within a budget of bytes, until they have been
 //! written; a connection starts no further request before that. Filters, subscriptions and WebSocket are those of
-//! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` serves
-//! backups on the same port.
+//! [`axolotl_jsonrpc`], fed by `source` and `websocket`. `docs/json-rpc.md` lists the methods. `snapshot` and
+//! `block_stream` serve backups on the same port.
 //!
 //! Guarantees: only durable (hence final) blocks are visible, so a receipt that was given once stays;
 //! nothing a client sends makes the node hold more than [`RpcLimits`] allow.
@@ -18,22 +18,26 @@
 //! Deviations from geth: `safe` and `finalized` are `latest`, since every visible block is final;
 //! `pending` is `latest` but for nonces; state is kept as far back as the node's settings say.
 
+mod block_stream;
 mod by_address;
 mod call;
 mod convert;
 mod debug;
 mod dispatch;
 mod eth;
+mod export;
 #[doc(hidden)]
 pub mod fuzzing;
 mod groups;
 mod heads;
 mod http;
+mod merged;
 mod metrics;
 mod otterscan;
 mod own;
 mod params_budget;
 mod places;
+mod records;
 mod response;
 mod snapshot;
 mod source;
@@ -51,6 +55,7 @@ use std::{
 };
 
 use axolotl_chain::Chain;
+use axolotl_common::SignedRecord;
 use axolotl_common::{
     Appointment, Approval, Hash, Height, PublicKey, registry_api::NodeSelfStatus,
 };
@@ -98,6 +103,8 @@ pub struct RpcLimits {
     pub request_timeout: Duration,
     /// Time for one call, waiting for its place included.
     pub call_timeout: Duration,
+    /// Time for a batch of merged reads, of which one call may take half; the rest are deferred.
+    pub merged_timeout: Duration,
     /// Largest body, bytes.
     pub max_body_bytes: usize,
     /// Bodies held at one time, bytes in all; further ones are refused with status 503.
@@ -142,6 +149,7 @@ impl Default for RpcLimits {
             write_timeout: Duration::from_secs(15),
             request_timeout: Duration::from_secs(30),
             call_timeout: Duration::from_secs(5),
+            merged_timeout: Duration::from_millis(5),
             max_body_bytes: 5 << 20,
             max_bodies_bytes: 32 << 20,
             max_batch: 1_000,
@@ -176,6 +184,11 @@ pub trait NodeHandle: Send + Sync {
     fn highest_known(&self) -> Height;
     /// Whether blocks that the node is to hold are still missing below its oldest one: it joined by the state of a peer.
     fn lacks_history(&self) -> bool;
+    /// Returns the planned records that wait for a block.
+    fn waiting_records(&self) -> Vec<Arc<SignedRecord>> {
+        Vec::new()
+    }
+
     /// Adds approvals to a change of the validators that waits; invalid ones are ignored. Returns `false` when the
     /// node is busy.
     fn approve(&self, record: Hash, approvals: Vec<Approval>) -> bool;
@@ -221,6 +234,7 @@ struct Rpc {
     connections: Arc<Connections>,
     heavy: Arc<Places>,
     traces: Arc<Places>,
+    merged: Arc<Places>,
     reads: Arc<Places>,
     admissions: Arc<eth::send::Admissions>,
     bodies: BodyBudget,
@@ -231,7 +245,7 @@ struct Rpc {
     sockets: SocketServer,
     /// Places of WebSocket connections.
     websockets: Arc<SocketPlaces>,
-    exports: snapshot::Exports,
+    exports: export::Exports,
     /// Cancelled when the node shuts down.
     closing: CancellationToken,
 }
@@ -243,6 +257,7 @@ impl Rpc {
         let bodies = BodyBudget::new(limits.max_bodies_bytes, 0);
         let connections = Connections::new(ConnectionLimits::total(limits.max_connections));
         let answers = AnswerBudget::new(limits.max_answers_bytes, Arc::clone(&connections));
+        let merged = Places::new(merged::places(limits));
         let websockets = SocketPlaces::new(limits.max_websockets);
         let subscriptions = Subscriptions::new(Arc::clone(&answers), limits.max_subscription_lag);
         let sockets = SocketServer::new(SocketConfig {
@@ -262,6 +277,7 @@ impl Rpc {
             connections,
             heavy: Places::new(heavy),
             traces: Places::new(heavy.div_ceil(2)),
+            merged,
             reads: Places::new(reads),
             admissions: groups::Groups::new(heavy / 2, eth::send::admit),
             bodies,
@@ -270,7 +286,7 @@ impl Rpc {
             subscriptions,
             sockets,
             websockets,
-            exports: snapshot::Exports::new(),
+            exports: export::Exports::new(),
             closing,
         })
     }

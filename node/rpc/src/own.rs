@@ -55,7 +55,21 @@ pub(super) fn syncing(rpc: &RpcCall) -> Answer {
 
 /// `axolotl_status`: the node's own view of itself, as on its HTTP port.
 pub(super) fn status(rpc: &RpcCall) -> Answer {
-    rpc.json(&rpc.context.node.status())
+    let status = rpc.context.node.status();
+    if !rpc.caller.is_minimal {
+        return rpc.json(&status);
+    }
+    // What a gateway's probe reads.
+    rpc.json(&json!({
+        "peer_id": status.peer_id,
+        "chain_id": status.chain_id,
+        "genesis_hash": status.genesis_hash,
+        "height": status.height,
+        "epoch": status.epoch,
+        "syncing": status.syncing,
+        "oldest_block": status.oldest_block,
+        "ready": status.ready,
+    }))
 }
 
 /// `axolotl_getCommitCertificate`: the votes that make a block final; `null` for block 0, for blocks

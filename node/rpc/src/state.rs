@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use alloy_consensus::Header;
 use alloy_primitives::{Address, B256};
-use axolotl_chain::{StateUnavailable, StorageError, StoredBlock};
+use axolotl_chain::{BlockReader, Chain, StateUnavailable, StorageError, StoredBlock};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD};
 use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
@@ -31,6 +31,17 @@ pub(super) fn account_in(
 ) -> Result<Option<Account>, RpcError> {
     let account = state.account(&account_key(address));
     account.map_err(RpcError::internal)
+}
+
+/// Returns the error for a block that could not be read.
+pub(super) fn unreadable(error: StorageError) -> RpcError {
+    match error {
+        StorageError::Damaged { height, .. } => RpcError::server(format!(
+            "block {height} is damaged on this node and is being fetched from its peers: try again in a few \
+             seconds, or ask another node"
+        )),
+        error => RpcError::internal(error),
+    }
 }
 
 impl Rpc {
@@ -70,16 +81,24 @@ impl Rpc {
 
     /// A visible block by height.
     pub(super) fn block_at(&self, height: u64) -> Result<Option<Arc<StoredBlock>>, RpcError> {
+        self.held(height, Chain::block)
+    }
+
+    /// As [`Self::block_at`], for a call that needs only parts of the block.
+    pub(super) fn reader_at(&self, height: u64) -> Result<Option<BlockReader>, RpcError> {
+        self.held(height, Chain::block_reader)
+    }
+
+    /// Reads a visible block; one that is damaged or was pruned is an error.
+    fn held<T>(
+        &self,
+        height: u64,
+        read: impl FnOnce(&Chain, Height) -> Result<Option<T>, StorageError>,
+    ) -> Result<Option<T>, RpcError> {
         if height > self.head_height() {
             return Ok(None);
         }
-        let block = self.chain().block(Height(height)).map_err(|error| match error {
-            StorageError::Damaged { height, .. } => RpcError::server(format!(
-                "block {height} is damaged on this node and is being fetched from its peers: try again in a few \
-                 seconds, or ask another node"
-            )),
-            error => RpcError::internal(error),
-        })?;
+        let block = read(self.chain(), Height(height)).map_err(unreadable)?;
         if block.is_none() && height < self.chain().oldest_block().0 {
             return Err(self.not_held(height));
         }

@@ -6,6 +6,7 @@ mod forms;
 mod history;
 mod hostile;
 mod http;
+mod merged;
 mod methods;
 mod otterscan;
 mod pool;

@@ -12,6 +12,7 @@ use axolotl_jsonrpc::{
     websocket::{Backend, Message},
 };
 use axolotl_ledger::Tx;
+use axolotl_service::rpc_access::Grant;
 use axum::body::Bytes;
 use futures::stream::{self, BoxStream};
 use serde_json::{Value, json};
@@ -42,6 +43,10 @@ impl Socket {
 }
 
 impl Backend for Socket {
+    fn grant(&self) -> &Grant {
+        &self.caller.grant
+    }
+
     async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<Message> {
         let caller = Caller {
             subscriber: Some(subscriber),

@@ -1,6 +1,6 @@
 //! Traces yield the processor, and pause when another thread needed it: votes then find an idle core.
 //!
-//! A low thread priority does not achieve that (docs/benchmarks.md, "Traces beside the chain"), and lets the kernel suspend a
+//! A low thread priority does not achieve that (median finality of 18 ms at niceness 19, 11 ms with pauses), and lets the kernel suspend a
 //! trace that holds a read lock on the state. A trace yields between two instructions, where it holds no lock.
 
 use std::{

@@ -1,7 +1,8 @@
 //! Blocks, transactions, receipts.
 
-use alloy_primitives::{B256, U64};
-use axolotl_chain::StoredBlock;
+use alloy_primitives::{B256, Bytes, U64};
+use alloy_rpc_types_eth::Transaction;
+use axolotl_chain::{BlockReader, StoredBlock};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_ledger::receipts::log_bytes;
@@ -14,6 +15,7 @@ use crate::{
     convert,
     error::RpcError,
     params::{BlockParam, HashParam, NumberOrTag, Params, Quantity},
+    state::unreadable,
 };
 
 /// Most logs of a receipt that is made without another thread, and their bytes: making it takes some 20 µs, about as long
@@ -70,21 +72,42 @@ pub(crate) fn uncle_count(rpc: &RpcCall, block: BlockParam) -> Answer {
 
 /// `eth_getTransactionByBlock{Number,Hash}AndIndex`.
 pub(crate) fn transaction_at(rpc: &RpcCall, block: BlockParam, index: Quantity) -> Answer {
-    let stored = rpc.block(block)?;
     let index = usize::try_from(index.0).unwrap_or(usize::MAX);
-    let found = stored.and_then(|stored| {
-        let tx = stored.block.transactions.get(index)?;
-        Some(convert::mined(&stored, index, tx))
-    });
-    rpc.json(&found)
+    match rpc.height(block)? {
+        Some(height) => rpc.json(&mined_at(rpc, height, index)?),
+        None => rpc.json(&Value::Null),
+    }
 }
 
 /// `eth_getRawTransactionByBlock{Number,Hash}AndIndex`.
 pub(crate) fn raw_transaction_at(rpc: &RpcCall, block: BlockParam, index: Quantity) -> Answer {
-    let stored = rpc.block(block)?;
     let index = usize::try_from(index.0).unwrap_or(usize::MAX);
-    let raw = stored.and_then(|stored| Some(stored.block.transactions.get(index)?.raw().clone()));
+    let raw = match rpc.height(block)? {
+        Some(height) => raw_at(rpc, height, index)?,
+        None => None,
+    };
     rpc.json(&raw.unwrap_or_default())
+}
+
+/// Returns the transaction at an index of a block.
+pub(crate) fn mined_at(
+    rpc: &RpcCall,
+    height: u64,
+    index: usize,
+) -> Result<Option<Transaction>, RpcError> {
+    let Some(block) = rpc.reader_at(height)? else {
+        return Ok(None);
+    };
+    let tx = block.transaction(index).map_err(unreadable)?;
+    Ok(tx.map(|tx| convert::mined_in(block.header(), block.hash(), index, &tx)))
+}
+
+fn raw_at(rpc: &RpcCall, height: u64, index: usize) -> Result<Option<Bytes>, RpcError> {
+    let Some(block) = rpc.reader_at(height)? else {
+        return Ok(None);
+    };
+    let tx = block.transaction(index).map_err(unreadable)?;
+    Ok(tx.map(|tx| tx.raw().clone()))
 }
 
 /// `eth_getTransactionByHash`: of a block, or waiting.
@@ -106,13 +129,8 @@ fn mined(rpc: &RpcCall, hash: &B256) -> Result<Option<AnswerBuffer>, RpcError> {
     let Some((height, index)) = rpc.find_transaction(hash)? else {
         return Ok(None);
     };
-    let Some(stored) = rpc.block_at(height)? else {
-        return Ok(None);
-    };
-    match stored.block.transactions.get(index) {
-        Some(tx) => rpc.json(&convert::mined(&stored, index, tx)).map(Some),
-        None => Ok(None),
-    }
+    let found = mined_at(rpc, height, index)?;
+    found.map(|tx| rpc.json(&tx)).transpose()
 }
 
 /// `eth_getRawTransactionByHash`.
@@ -123,15 +141,13 @@ pub(crate) fn raw_transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     let Some((height, index)) = rpc.find_transaction(hash)? else {
         return rpc.json(&Value::Null);
     };
-    let stored = rpc.block_at(height)?;
-    let raw = stored.and_then(|stored| Some(stored.block.transactions.get(index)?.raw().clone()));
-    rpc.json(&raw)
+    rpc.json(&raw_at(rpc, height, index)?)
 }
 
 /// `eth_getTransactionReceipt`: `null` until the transaction is final.
 pub(crate) fn receipt(rpc: &RpcCall, height: u64, index: usize) -> Answer {
-    match rpc.block_at(height)? {
-        Some(stored) => receipt_of(rpc, &stored, index),
+    match rpc.reader_at(height)? {
+        Some(block) => receipt_of(rpc, &block, index),
         None => rpc.json(&Value::Null),
     }
 }
@@ -142,24 +158,33 @@ pub(crate) fn receipt_at_hand(rpc: &RpcCall, height: u64, index: usize) -> Optio
     let stored = rpc.chain().cached_block(Height(height))?;
     let logs = &stored.receipts.get(index)?.logs;
     let is_short = logs.len() <= FEW_LOGS && log_bytes(logs) <= FEW_LOG_BYTES;
-    is_short.then(|| receipt_of(rpc, &stored, index))
+    is_short.then(|| receipt_of(rpc, &BlockReader::from(stored), index))
 }
 
-fn receipt_of(rpc: &RpcCall, stored: &StoredBlock, index: usize) -> Answer {
-    need_receipts(stored)?;
-    let logs = stored.receipts.get(index).map_or(0, |r| r.logs.len());
-    let _logs = rpc.reserve(logs.saturating_mul(convert::LOG_BYTES))?;
-    rpc.json(&convert::receipt(stored, index))
+fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> Answer {
+    if block.receipts_lost() {
+        return Err(receipts_lost(block.header().number));
+    }
+    let tx = block.transaction(index).map_err(unreadable)?;
+    let receipt = block.receipt(index).map_err(unreadable)?;
+    let Some((tx, (receipt, first_log))) = tx.zip(receipt) else {
+        return rpc.json(&Value::Null);
+    };
+    let _logs = rpc.reserve(receipt.logs.len().saturating_mul(convert::LOG_BYTES))?;
+    rpc.json(&convert::receipt(block, index, &tx, &receipt, first_log))
 }
 
 /// Returns an error when the receipts of a block are missing and the answer would be wrong.
 pub(crate) fn need_receipts(stored: &StoredBlock) -> Result<(), RpcError> {
     if stored.receipts_lost {
-        return Err(RpcError::server(format!(
-            "the receipts of block {} are not available on this node: ask another one",
-            stored.block.header.number
-        ))
-        .because(BLOCK_NOT_HELD));
+        return Err(receipts_lost(stored.block.header.number));
     }
     Ok(())
+}
+
+/// Returns the error for a block whose receipts are missing.
+pub(crate) fn receipts_lost(height: u64) -> RpcError {
+    let message =
+        format!("the receipts of block {height} are not available on this node: ask another one");
+    RpcError::server(message).because(BLOCK_NOT_HELD)
 }

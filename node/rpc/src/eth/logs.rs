@@ -1,6 +1,9 @@
 //! Searches for logs, bounded in blocks, results and time.
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::ControlFlow,
+    time::{Duration, Instant},
+};
 
 use alloy_rpc_types_eth::Log;
 use axolotl_chain::LogTerm;
@@ -8,7 +11,13 @@ use axolotl_common::Height;
 use axolotl_jsonrpc::log_query::{Blocks, LogQuery};
 
 use crate::{
-    Answer, call::RpcCall, convert, error::RpcError, eth::blocks::need_receipts, params::BlockParam,
+    Answer,
+    call::RpcCall,
+    convert,
+    error::RpcError,
+    eth::blocks::{need_receipts, receipts_lost},
+    params::BlockParam,
+    state::unreadable,
 };
 
 /// Part of a call's time that is reserved for writing the logs that were found, so that a filter's
@@ -90,15 +99,32 @@ pub(crate) fn search(
                 ));
                 return Ok(found);
             }
-            let Some(stored) = rpc.block_at(height)? else {
+            let Some(block) = rpc.reader_at(height)? else {
                 continue;
             };
-            need_receipts(&stored)?;
+            if block.receipts_lost() {
+                return Err(receipts_lost(height));
+            }
             let before = found.logs.len();
-            for log in convert::logs(&stored, |log| query.matches(log)) {
-                bytes += log.inner.data.data.len();
-                // The first block is exempt, since no smaller range exists.
-                if height > from && (found.logs.len() >= most || bytes > MAX_DATA_BYTES) {
+            let exceeded = block.visit_logs(
+                |log| query.matches(log),
+                |place, log| {
+                    bytes += log.data.data.len();
+                    // The first block is exempt, since no smaller range exists.
+                    if height > from && (found.logs.len() >= most || bytes > MAX_DATA_BYTES) {
+                        return ControlFlow::Break(SearchLimit::Results);
+                    }
+                    if found.logs.len() > rpc.limits().max_response_bytes / MIN_LOG_BYTES {
+                        return ControlFlow::Break(SearchLimit::Response);
+                    }
+                    found.logs.push(convert::log(&block, place, log));
+                    ControlFlow::Continue(())
+                },
+            );
+            match exceeded.map_err(unreadable)? {
+                None => {}
+                Some(SearchLimit::Response) => return Err(RpcError::response_too_large()),
+                Some(SearchLimit::Results) => {
                     found.logs.truncate(before);
                     // Ponder narrows its range on the first phrase, graph-node on the second.
                     found.stopped = Some(RpcError::limit(format!(
@@ -106,10 +132,6 @@ pub(crate) fn search(
                     )));
                     return Ok(found);
                 }
-                if found.logs.len() > rpc.limits().max_response_bytes / MIN_LOG_BYTES {
-                    return Err(RpcError::response_too_large());
-                }
-                found.logs.push(log);
             }
         }
         found.next = end + 1;
@@ -148,6 +170,14 @@ fn need_blocks(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
         Some(stored) => need_receipts(&stored),
         None => Ok(()),
     }
+}
+
+/// The limit that a search reached within a block.
+enum SearchLimit {
+    /// The number of logs or their data: a smaller range fits.
+    Results,
+    /// The size of a response.
+    Response,
 }
 
 /// The result of a search.

@@ -1,4 +1,4 @@
-//! Lookups by hash at a node that still fetches the older blocks.
+//! Lookups in older blocks, also at a node that still fetches them.
 
 use super::*;
 
@@ -74,4 +74,65 @@ async fn an_unknown_block_may_be_a_missing_one() {
     // Numbers above the head are no old blocks.
     let above = ok(&rpc, "eth_getBlockByNumber", json!(["0x99", false])).await;
     assert_eq!(above, Value::Null);
+}
+
+#[tokio::test]
+async fn parts_of_an_uncached_block_equal_the_whole_block() {
+    let options = StorageOptions {
+        block_cache_bytes: 0,
+        ..StorageOptions::default()
+    };
+    let fixture = Fixture::with(RpcLimits::default(), options);
+    let rpc = fixture.rpc();
+    // Two blocks, which are read in turn so that neither is cached again.
+    let mut blocks = Vec::new();
+    for _ in 0..2 {
+        let mut sent = Vec::new();
+        for n in 0..12_u8 {
+            let code: Vec<u8> = match n % 3 {
+                0 => Vec::new(),
+                // PUSH0, PUSH0, LOG0, PUSH1 n, PUSH0, PUSH0, LOG1
+                1 => vec![0x5f, 0x5f, 0xa0, 0x60, n, 0x5f, 0x5f, 0xa1],
+                // PUSH1 n, PUSH0, REVERT
+                _ => vec![0x60, n, 0x5f, 0xfd],
+            };
+            let raw = fixture.sign(TxKind::Create, 0, code.into());
+            send(&rpc, &raw).await;
+            sent.push(json!(raw));
+        }
+        let number = format!("{:#x}", fixture.mine());
+        let block = ok(&rpc, "eth_getBlockByNumber", json!([number, true])).await;
+        let receipts = ok(&rpc, "eth_getBlockReceipts", json!([number])).await;
+        assert_eq!(receipts[5]["revertReason"], "0x0000000000");
+        blocks.push((block, receipts, sent));
+    }
+    fixture.mine();
+
+    for index in 0..12_usize {
+        for (block, receipts, sent) in &blocks {
+            let (tx, receipt, raw) = (
+                &block["transactions"][index],
+                &receipts[index],
+                &sent[index],
+            );
+            let hash = json!([tx["hash"]]);
+            let place = json!([block["number"], tx["transactionIndex"]]);
+            let topic = B256::with_last_byte(index as u8);
+            let query = json!([{ "blockHash": block["hash"], "topics": [topic] }]);
+            let logs: Value = receipt["logs"].get(1).cloned().into_iter().collect();
+            for (method, params, expected) in [
+                ("eth_getTransactionReceipt", &hash, receipt),
+                ("eth_getTransactionByHash", &hash, tx),
+                ("eth_getRawTransactionByHash", &hash, raw),
+                ("eth_getTransactionByBlockNumberAndIndex", &place, tx),
+                ("eth_getRawTransactionByBlockNumberAndIndex", &place, raw),
+                ("eth_getLogs", &query, &logs),
+            ] {
+                let found = ok(&rpc, method, params.clone()).await;
+                assert_eq!(&found, expected, "{method} {params}");
+            }
+        }
+    }
+    let newest = fixture.context.chain.cached_block(Height(3));
+    assert!(newest.is_some(), "a decoded block would have replaced it");
 }

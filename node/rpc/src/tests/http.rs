@@ -606,3 +606,24 @@ async fn with_a_certificate_calls_come_by_https() {
     let answer = answer.expect("an answer in time").unwrap().unwrap();
     assert!(answer.to_text().unwrap().contains("result"), "{answer}");
 }
+
+#[tokio::test]
+async fn the_minimal_status_is_the_part_that_a_gateway_reads() {
+    let server = Server::start(RpcLimits::default());
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"axolotl_status","params":[]}"#;
+    let full = server.json(call).await;
+    let client = axolotl_service::http_client::builder()
+        .no_proxy()
+        .build()
+        .unwrap();
+    let request = client.post(format!("http://{}/", server.address));
+    let request = request.header("prefer", "return=minimal").timeout(DEADLINE);
+    let response = request.body(call).send().await.unwrap();
+    let minimal: Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
+    let names = "peer_id chain_id genesis_hash height epoch syncing oldest_block ready";
+    let expected = names
+        .split(' ')
+        .map(|name| (name.to_owned(), full["result"][name].clone()));
+    assert_eq!(minimal["result"], Value::Object(expected.collect()));
+    server.stop().await;
+}

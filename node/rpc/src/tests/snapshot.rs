@@ -1,18 +1,23 @@
-//! Who gets a snapshot, and what it holds.
+//! Who gets a snapshot or a block stream, and what it holds.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use axolotl_chain::verify_snapshot;
+use axolotl_chain::{BlockFeed, verify_snapshot};
 use axolotl_common::{
-    Hash, KeyPair, Signature,
+    Hash, Height, KeyPair, Signature,
     registry_api::{Notice, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket},
 };
 use axolotl_service::http_client;
 use reqwest::Response;
+use tokio::time::timeout;
 
 use super::{Fixture, http::Server};
-use crate::RpcLimits;
+use crate::{
+    RpcLimits,
+    export::{Exports, MAX_BLOCK_STREAMS},
+};
 
+const DEADLINE: Duration = Duration::from_secs(20);
 const TOKEN: &str = "a-token-of-clients";
 
 pub(super) fn authority() -> KeyPair {
@@ -43,8 +48,12 @@ fn ticket(fixture: &Fixture) -> SnapshotTicket {
 }
 
 async fn ask(server: &Server, ticket: Option<&SnapshotTicket>) -> Response {
+    ask_at(server, SNAPSHOT_PATH, ticket).await
+}
+
+async fn ask_at(server: &Server, path: &str, ticket: Option<&SnapshotTicket>) -> Response {
     let client = http_client::builder().no_proxy().build().unwrap();
-    let request = client.get(format!("http://{}{SNAPSHOT_PATH}", server.address));
+    let request = client.get(format!("http://{}{path}", server.address));
     let json = serde_json::to_string(&ticket).unwrap();
     let request = request.header(SNAPSHOT_TICKET_HEADER, json);
     request.bearer_auth(TOKEN).send().await.unwrap()
@@ -108,4 +117,50 @@ async fn a_node_without_blocks_says_so() {
     let valid = ticket(&fixture);
     let server = Server::of(fixture);
     assert_eq!(refusal(&server, Some(&valid)).await, "no_state");
+}
+
+#[test]
+fn a_ticket_stays_used_when_it_is_no_longer_remembered() {
+    let exports = Exports::new();
+    assert!((0..500).all(|ms| exports.use_ticket(ms ^ 1)));
+    assert!((0..500).all(|ms| !exports.use_ticket(ms)));
+}
+
+#[tokio::test]
+async fn block_streams_run_beside_a_snapshot_and_free_their_places() {
+    const PATH: &str = "/blocks?from=1";
+    let fixture = Fixture::new(RpcLimits::default());
+    fixture.mine();
+    let (chain, early) = (fixture.context.chain.clone(), ticket(&fixture));
+    let server = Server::of(fixture);
+    let mut last = early.clone();
+    let mut next = || {
+        last.issued_ms += 1;
+        signed(last.clone(), &authority())
+    };
+    assert_eq!(ask_at(&server, PATH, None).await.status(), 403);
+    let mut streams = Vec::new();
+    for _ in 0..MAX_BLOCK_STREAMS {
+        let stream = ask_at(&server, PATH, Some(&next())).await;
+        streams.push(stream.error_for_status().unwrap());
+    }
+    assert_eq!(ask_at(&server, PATH, Some(&next())).await.status(), 503);
+
+    let file = ask(&server, Some(&early)).await.bytes().await.unwrap();
+    verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
+    assert_eq!(ask_at(&server, PATH, Some(&early)).await.status(), 403);
+
+    // The block, and then a heartbeat.
+    let mut feed = BlockFeed::new(chain, Height(1));
+    let expected = [feed.next_frame().unwrap(), feed.next_frame().unwrap()].concat();
+    let mut read = Vec::new();
+    while read.len() < expected.len() {
+        let chunk = timeout(DEADLINE, streams[0].chunk()).await.unwrap();
+        read.extend_from_slice(&chunk.unwrap().unwrap());
+    }
+    assert!(read.starts_with(&expected));
+
+    streams.pop();
+    let freed = async { while ask_at(&server, PATH, Some(&next())).await.status() != 200 {} };
+    timeout(DEADLINE, freed).await.expect("a free place");
 }

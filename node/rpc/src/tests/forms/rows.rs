@@ -61,7 +61,18 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
         row("net_listening", "bool", all(), []),
         row("net_peerCount", "quantity", all(), []),
         row("rpc_modules", json!({ "*": "text" }), all(), []),
-        row("axolotl_status", "object", all(), []),
+        row(
+            "axolotl_status",
+            "object",
+            [json!([]), json!([true])],
+            [(json!([7]), -32602)],
+        ),
+        row(
+            "axolotl_getEpochRecords",
+            json!(["object"]),
+            [json!([]), json!([3])],
+            [(json!(["x"]), -32602)],
+        ),
         row("axolotl_getMembership", "object", all(), []),
         row(
             "axolotl_getCommitCertificate",

@@ -1,0 +1,74 @@
+//! `GET /blocks?from=N`: streams the frames of a [`BlockFeed`] to the registry, for a continuous backup.
+//!
+//! A frame is sent even without a new block, so the reader can tell an idle chain from a dead node.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use axolotl_chain::{BlockFeed, Chain, SnapshotFileError};
+use axolotl_common::{Height, registry_api::SnapshotTicket};
+use axolotl_service::{duty_cycle::DutyCycle, http_server::Connection};
+use axum::{
+    Extension,
+    extract::{Query, State},
+    http::HeaderMap,
+    response::{IntoResponse, Response},
+};
+use serde::Deserialize;
+
+use super::{
+    Rpc,
+    export::{Outlet, start},
+};
+
+/// Interval between frames at the head.
+const FRAME_INTERVAL: Duration = Duration::from_millis(500);
+/// A stream ends after this time, so that one ticket does not grant all future blocks.
+const STREAM_TTL: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Deserialize)]
+pub(super) struct BlocksQuery {
+    from: u64,
+}
+
+/// Answers one request.
+pub(super) async fn stream(
+    State(rpc): State<Arc<Rpc>>,
+    Query(query): Query<BlocksQuery>,
+    connection: Option<Extension<Connection>>,
+    headers: HeaderMap,
+) -> Response {
+    let connection = connection.map(|Extension(connection)| connection);
+    let export = move |chain: &Chain, ticket: &SnapshotTicket, outlet: &Outlet| {
+        let feed = BlockFeed::new(chain.clone(), Height(query.from));
+        follow(feed, DutyCycle::new(ticket.cpu_percent), outlet)
+    };
+    let places = &rpc.exports.block_streams;
+    start(&rpc, connection.as_ref(), &headers, places, export).into_response()
+}
+
+/// Sends frames until the stream expires or its reader leaves; neither is a failure.
+fn follow(
+    mut feed: BlockFeed,
+    mut cycle: DutyCycle,
+    outlet: &Outlet,
+) -> Result<(), SnapshotFileError> {
+    let deadline = Instant::now() + STREAM_TTL;
+    while Instant::now() < deadline {
+        let frame = feed.next_frame()?;
+        let sent = cycle.rest(|due| {
+            outlet.send(&frame)?;
+            outlet.pause(if feed.is_at_head() {
+                FRAME_INTERVAL
+            } else {
+                due
+            })
+        });
+        if sent.is_err() {
+            break;
+        }
+    }
+    Ok(())
+}

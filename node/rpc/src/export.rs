@@ -1,0 +1,180 @@
+//! What the routes for backups share: tickets, and a response that a thread of its own writes.
+//!
+//! The caller shows a ticket that the authority signed for this node; the tokens of JSON-RPC clients grant nothing here. A failed
+//! export breaks off its response, which no reader takes for a whole one.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, ErrorKind},
+    sync::{
+        Arc, Mutex, PoisonError,
+        mpsc::{Receiver, RecvTimeoutError, sync_channel},
+    },
+    thread,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use axolotl_chain::{Chain, SnapshotFileError};
+use axolotl_common::{
+    Height,
+    registry_api::{Notice, SNAPSHOT_TICKET_HEADER, SnapshotTicket},
+    signed_request::MAX_CLOCK_SKEW_MS,
+};
+use axolotl_service::http_server::Connection;
+use axum::{
+    Json,
+    body::{Body, Bytes},
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use futures::{StreamExt, stream};
+use tokio::sync::{Semaphore, mpsc};
+
+use super::Rpc;
+
+/// Largest chunk of the response.
+pub(super) const CHUNK_BYTES: usize = 128 << 10;
+/// Chunks that wait for the connection; then the export waits.
+const QUEUED_CHUNKS: usize = 4;
+/// Block streams at a time: two archives, each with a stream whose reader vanished unnoticed. More are refused.
+pub(super) const MAX_BLOCK_STREAMS: usize = 4;
+/// Used tickets that are remembered, far more than can overtake each other. A ticket older than all of them is refused.
+const REMEMBERED_TICKETS: usize = 64;
+
+/// Why a node exports nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ExportRefusal {
+    #[error("it needs a ticket from the authority of its chain; use `axolotl backup`")]
+    NoTicket,
+    #[error(
+        "the ticket was used before, or the clocks of node and registry differ by more than 30 s"
+    )]
+    StaleTicket,
+    #[error("it has no state above the genesis yet; try again after its first block")]
+    NoState,
+    #[error("it is serving another backup")]
+    Busy,
+}
+
+impl IntoResponse for ExportRefusal {
+    fn into_response(self) -> Response {
+        let (status, code) = match self {
+            Self::NoTicket => (StatusCode::FORBIDDEN, "no_ticket"),
+            Self::StaleTicket => (StatusCode::FORBIDDEN, "stale_ticket"),
+            Self::NoState => (StatusCode::SERVICE_UNAVAILABLE, "no_state"),
+            Self::Busy => (StatusCode::SERVICE_UNAVAILABLE, "busy"),
+        };
+        (status, Json(Notice::new(code, self))).into_response()
+    }
+}
+
+/// What the exports of one node share.
+#[derive(Debug)]
+pub(super) struct Exports {
+    pub(super) snapshots: Arc<Semaphore>,
+    pub(super) block_streams: Arc<Semaphore>,
+    /// Times of the newest tickets that were accepted.
+    used_ms: Mutex<BTreeSet<u64>>,
+}
+
+impl Exports {
+    pub(super) fn new() -> Self {
+        Self {
+            snapshots: Arc::new(Semaphore::new(1)),
+            block_streams: Arc::new(Semaphore::new(MAX_BLOCK_STREAMS)),
+            used_ms: Mutex::default(),
+        }
+    }
+
+    /// Uses up the ticket of this time; returns whether it was unused. Concurrent requests arrive in any order.
+    pub(super) fn use_ticket(&self, issued_ms: u64) -> bool {
+        let mut used = self.used_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        used.insert(issued_ms)
+            && (used.len() <= REMEMBERED_TICKETS || used.pop_first() != Some(issued_ms))
+    }
+}
+
+/// Returns the ticket of a request, if it is valid, and uses it up.
+fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotTicket, ExportRefusal> {
+    let node = &rpc.context.node;
+    let shown = headers.get(SNAPSHOT_TICKET_HEADER);
+    let ticket = shown.and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
+    let is_valid = |ticket: &SnapshotTicket| {
+        ticket.genesis == rpc.chain().spec().chain.genesis
+            && node
+                .authority(ticket.appointment.as_deref())
+                .is_some_and(|key| key.verify(&ticket.sign_bytes(), &ticket.signature))
+            && ticket.node == node.status().public_key
+    };
+    let ticket = ticket.filter(is_valid).ok_or(ExportRefusal::NoTicket)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now_ms = now.unwrap_or_default().as_millis() as u64;
+    let is_fresh = ticket.issued_ms.abs_diff(now_ms) <= MAX_CLOCK_SKEW_MS
+        && rpc.exports.use_ticket(ticket.issued_ms);
+    is_fresh.then_some(ticket).ok_or(ExportRefusal::StaleTicket)
+}
+
+/// Redeems the ticket, takes one of `places`, and returns the response that `export` writes.
+pub(super) fn start(
+    rpc: &Rpc,
+    connection: Option<&Connection>,
+    headers: &HeaderMap,
+    places: &Arc<Semaphore>,
+    export: impl FnOnce(&Chain, &SnapshotTicket, &Outlet) -> Result<(), SnapshotFileError>
+    + Send
+    + 'static,
+) -> Result<Response, ExportRefusal> {
+    let ticket = redeem(rpc, headers)?;
+    let chain = rpc.chain().clone();
+    if chain.lacks_state() || chain.head().height() == Height(0) {
+        return Err(ExportRefusal::NoState);
+    }
+    let place = Arc::clone(places).try_acquire_owned();
+    let place = place.map_err(|_| ExportRefusal::Busy)?;
+    let (chunks, mut queued) = mpsc::channel(QUEUED_CHUNKS);
+    let (responding, response) = sync_channel(0);
+    let outlet = Outlet { chunks, response };
+    let spawned = thread::Builder::new().name("backup".into()).spawn(move || {
+        let outcome = export(&chain, &ticket, &outlet);
+        // Free before the response ends: the next request may follow at once.
+        drop(place);
+        if let Err(error) = outcome {
+            tracing::warn!(%error, "a backup was not served to its end");
+            // Its reader may be gone.
+            let _ = outlet.chunks.blocking_send(Err(ErrorKind::Other.into()));
+        }
+    });
+    spawned.map_err(|_| ExportRefusal::Busy)?;
+    let held = (responding, connection.map(Connection::busy));
+    let chunks = stream::poll_fn(move |context| {
+        let _held = &held;
+        queued.poll_recv(context)
+    });
+    let body = Body::from_stream(chunks.take_until(rpc.closing.clone().cancelled_owned()));
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
+}
+
+/// The exporting thread's end of a response.
+pub(super) struct Outlet {
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+    /// Disconnects when the response is dropped.
+    response: Receiver<()>,
+}
+
+impl Outlet {
+    /// Queues bytes for the connection; fails as soon as the reader is gone.
+    pub(super) fn send(&self, bytes: &[u8]) -> io::Result<()> {
+        bytes.chunks(CHUNK_BYTES).try_for_each(|chunk| {
+            let sent = self.chunks.blocking_send(Ok(Bytes::copy_from_slice(chunk)));
+            sent.map_err(|_| io::Error::from(ErrorKind::BrokenPipe))
+        })
+    }
+
+    /// Waits for some time; fails as soon as the reader is gone.
+    pub(super) fn pause(&self, time: Duration) -> io::Result<()> {
+        match self.response.recv_timeout(time) {
+            Err(RecvTimeoutError::Timeout) => Ok(()),
+            _ => Err(ErrorKind::BrokenPipe.into()),
+        }
+    }
+}

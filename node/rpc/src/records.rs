@@ -1,0 +1,98 @@
+//! Epoch records, for those who approve or audit them.
+
+use axolotl_chain::EpochChange;
+use axolotl_common::{
+    Epoch, SignedRecord, ValidatorSet,
+    membership::MAX_RECORD_BYTES,
+    proposal::{appointers, approvers, describe},
+    registry_api::{PastChange, Review},
+};
+use axolotl_ledger::ChainSpec;
+
+use super::{Answer, RpcError, call::RpcCall};
+
+/// Most records in one answer. Each takes a binary search among the blocks that begin epochs.
+const PAGE_RECORDS: usize = 64;
+
+/// `axolotl_getEpochRecords`: the next final records after an epoch, oldest first. An empty list is the end.
+pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    while page.len() < PAGE_RECORDS
+        && bytes < MAX_RECORD_BYTES
+        && let Some(change) = rpc.chain().successor(after).map_err(RpcError::internal)?
+    {
+        after = change.signed.record.number;
+        bytes += change.signed.size();
+        page.push(past(rpc.chain().spec(), change));
+    }
+    rpc.json(&page)
+}
+
+fn past(spec: &ChainSpec, change: EpochChange) -> PastChange {
+    let EpochChange {
+        predecessor,
+        signed,
+        height,
+        timestamp,
+    } = change;
+    let (chain, offline, record) = (
+        &spec.chain,
+        spec.authorities.offline.as_ref(),
+        &signed.record,
+    );
+    let old = ValidatorSet::new(chain, &predecessor, spec.genesis.axolotl().quorum);
+    let mut approved_by = approvers(chain, offline, &old, &signed);
+    if let Some(appointment) = &signed.appointment
+        && approved_by.is_empty()
+        && record.charter() != old.charter()
+    {
+        approved_by = appointers(chain, offline, &old, appointment);
+    }
+    PastChange {
+        epoch: record.number,
+        height,
+        timestamp,
+        record: record.hash(chain),
+        change: describe(&old, record),
+        approved_by,
+        signed,
+    }
+}
+
+/// `axolotl_status` with the record of each change that waits.
+pub(super) fn status(rpc: &RpcCall) -> Answer {
+    let (chain, node) = (rpc.chain(), &rpc.context.node);
+    let (spec, mut status, waiting) = (chain.spec(), node.status(), node.waiting_records());
+    let head = chain.head();
+    let last = chain
+        .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
+        .map_err(RpcError::internal)?;
+    let predecessor = last.map_or_else(|| spec.genesis.epoch(), |last| last.signed.record);
+    let (in_force, params) = (
+        predecessor.hash(&spec.chain),
+        chain
+            .params()
+            .map_err(RpcError::internal)?
+            .seen_from(head.height().next()),
+    );
+    // A change that has ended since the status was taken is left out.
+    status.changes.retain_mut(|change| {
+        let signed = waiting.iter().find(|signed| {
+            signed.record.succeeds == in_force && signed.record.hash(&spec.chain) == change.record
+        });
+        change.review = signed.map(|signed| {
+            Box::new(Review {
+                chain_id: spec.chain.id.0,
+                genesis_hash: spec.chain.genesis,
+                signed: SignedRecord::clone(signed),
+                predecessor: predecessor.clone(),
+                params,
+                quorum_rule: head.validators.rule(),
+                timing: spec.genesis.axolotl().timing.clone(),
+                offline_keys: spec.authorities.offline.clone(),
+            })
+        });
+        change.review.is_some()
+    });
+    rpc.json(&status)
+}
