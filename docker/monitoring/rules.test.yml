@@ -565,3 +565,114 @@ tests:
               summary: An etcd member is down
               description: 'store_degraded: axolotl status shows the cause'
               runbook: docs/runbooks.md#axolotlstoredegraded
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="backup_lagging"}'
+        values: '_x3 1x5 stale'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: AxolotlBackupLagging
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: AxolotlBackupLagging
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: backup_lagging
+              severity: warning
+            exp_annotations:
+              summary: The continuous backup is behind or failing
+              description: 'registry:9090: axolotl status shows the last archived block and the cause'
+              runbook: docs/runbooks.md#axolotlbackuplagging
+      - eval_time: 11m
+        alertname: AxolotlBackupLagging
+        exp_alerts: []
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_rpc_token_file_valid{instance="gateway:8545", job="axolotl-gateway"}'
+        values: '1x2 0x5 1x5'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: AxolotlTokenFileInvalid
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: AxolotlTokenFileInvalid
+        exp_alerts:
+          - exp_labels:
+              instance: 'gateway:8545'
+              job: axolotl-gateway
+              severity: warning
+            exp_annotations:
+              summary: A token file is unreadable, empty or has an invalid line
+              description: 'gateway:8545: the process would refuse to start again; its log names the fault'
+              runbook: docs/runbooks.md#axolotltokenfileinvalid
+      - eval_time: 11m
+        alertname: AxolotlTokenFileInvalid
+        exp_alerts: []
+  # A zone is under maintenance. After 20 minutes, one more of everything fails elsewhere.
+  - interval: 1m
+    input_series:
+      - series: 'axolotl_registry_validators{instance="m1", job="axolotl-registry"}'
+        values: '4x20 7x20'
+      - series: 'axolotl_registry_voting_validators{instance="m1", job="axolotl-registry"}'
+        values: '3x20 5x20'
+      - series: 'axolotl_registry_quorum_validators{instance="m1", job="axolotl-registry"}'
+        values: '3x20 5x20'
+      - series: 'axolotl_registry_ready_spares{instance="m1", job="axolotl-registry"}'
+        values: '1x20 0x20'
+      - series: 'axolotl_registry_target_spares{instance="m1", job="axolotl-registry"}'
+        values: '2x41'
+      - series: 'axolotl_registry_observers{instance="m1", job="axolotl-registry"}'
+        values: '1x20 0x20'
+      - series: 'axolotl_registry_target_observers{instance="m1", job="axolotl-registry"}'
+        values: '2x41'
+      - series: 'axolotl_registry_nodes{state="failed", instance="m1", job="axolotl-registry"}'
+        values: '3x20 6x20'
+      - series: 'axolotl_registry_maintenance_nodes{kind="validator", instance="m1", job="axolotl-registry"}'
+        values: '1x41'
+      - series: 'axolotl_registry_maintenance_nodes{kind="spare", instance="m1", job="axolotl-registry"}'
+        values: '1x41'
+      - series: 'axolotl_registry_maintenance_nodes{kind="observer", instance="m1", job="axolotl-registry"}'
+        values: '1x41'
+      - series: 'axolotl_registry_maintenance_nodes{kind="failed", instance="m1", job="axolotl-registry"}'
+        values: '3x41'
+      - series: 'up{instance="m2", job="axolotl-registry"}'
+        values: '1x20 0x20'
+      - series: 'up{instance="m3", job="axolotl-registry"}'
+        values: '0x41'
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 19m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - labels: '{alertname="AxolotlNoFailureTolerated"}'
+            value: 1
+          - labels: '{alertname="AxolotlNodeNotReplaced"}'
+            value: 1
+          - labels: '{alertname="AxolotlSparesMissing"}'
+            value: 1
+          - labels: '{alertname="AxolotlObserversMissing"}'
+            value: 1
+          - labels: '{alertname="AxolotlRegistryDown"}'
+            value: 2
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_warnings{code="maintenance_expired"}'
+        values: '_x8 1x20'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: AxolotlMaintenanceExpired
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: AxolotlMaintenanceExpired
+        exp_alerts:
+          - exp_labels:
+              code: maintenance_expired
+              severity: warning
+            exp_annotations:
+              summary: The maintenance of a zone has expired
+              description: 'maintenance_expired: axolotl status names the zone'
+              runbook: docs/runbooks.md#axolotlmaintenanceexpired

@@ -1,4 +1,5 @@
 # Alerts for an Axolotl network. docs/runbooks.md has a section for each; rules.test.yml shows when each fires.
+# An `unless` leaves out what a zone under maintenance accounts for.
 groups:
   - name: axolotl
     rules:
@@ -6,6 +7,8 @@ groups:
         expr: >-
           axolotl_registry_voting_validators == axolotl_registry_quorum_validators
           and axolotl_registry_validators > axolotl_registry_quorum_validators
+          unless axolotl_registry_validators - axolotl_registry_voting_validators
+          <= ignoring(kind) axolotl_registry_maintenance_nodes{kind="validator"}
         for: 1m
         labels:
           severity: warning
@@ -36,6 +39,8 @@ groups:
       - alert: AxolotlNodeNotReplaced
         expr: >-
           axolotl_registry_nodes{state="failed"} > 0
+          unless ignoring(state) axolotl_registry_nodes{state="failed"}
+          <= ignoring(state, kind) axolotl_registry_maintenance_nodes{kind="failed"}
         for: 1m
         labels:
           severity: warning
@@ -65,6 +70,7 @@ groups:
       - alert: AxolotlRegistryDown
         expr: >-
           up{job="axolotl-registry"} == 0
+          unless on(job) (count by (job) (up{job="axolotl-registry"} == 0) == 1 and on(job) axolotl_registry_maintenance_nodes)
         for: 2m
         labels:
           severity: critical
@@ -122,6 +128,15 @@ groups:
           summary: The loss of one zone would need an operator
           description: "{{ $labels.code }}: axolotl status shows the cause"
           runbook: docs/runbooks.md#axolotlzoneatrisk
+      - alert: AxolotlMaintenanceExpired
+        expr: >-
+          axolotl_registry_warnings{code="maintenance_expired"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: The maintenance of a zone has expired
+          description: "{{ $labels.code }}: axolotl status names the zone"
+          runbook: docs/runbooks.md#axolotlmaintenanceexpired
       - alert: AxolotlStoreDegraded
         expr: >-
           axolotl_registry_warnings{code="store_degraded"} == 1
@@ -201,6 +216,26 @@ groups:
           summary: The last backup failed
           description: "{{ $labels.instance }}: axolotl status shows the cause"
           runbook: docs/runbooks.md#axolotlbackupfailed
+      - alert: AxolotlBackupLagging
+        expr: >-
+          axolotl_registry_warnings{code="backup_lagging"} == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The continuous backup is behind or failing
+          description: "{{ $labels.instance }}: axolotl status shows the last archived block and the cause"
+          runbook: docs/runbooks.md#axolotlbackuplagging
+      - alert: AxolotlTokenFileInvalid
+        expr: >-
+          axolotl_rpc_token_file_valid == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A token file is unreadable, empty or has an invalid line
+          description: "{{ $labels.instance }}: the process would refuse to start again; its log names the fault"
+          runbook: docs/runbooks.md#axolotltokenfileinvalid
       - alert: AxolotlClockSkew
         expr: >-
           increase(axolotl_consensus_future_proposals_total[5m]) > 0
@@ -241,6 +276,8 @@ groups:
       - alert: AxolotlSparesMissing
         expr: >-
           axolotl_registry_ready_spares < axolotl_registry_target_spares
+          unless axolotl_registry_target_spares - axolotl_registry_ready_spares
+          <= ignoring(kind) axolotl_registry_maintenance_nodes{kind="spare"}
         for: 15m
         labels:
           severity: warning
@@ -251,6 +288,8 @@ groups:
       - alert: AxolotlObserversMissing
         expr: >-
           axolotl_registry_observers < axolotl_registry_target_observers
+          unless axolotl_registry_target_observers - axolotl_registry_observers
+          <= ignoring(kind) axolotl_registry_maintenance_nodes{kind="observer"}
         for: 10m
         labels:
           severity: warning

@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use self::{
-    book::{Alert, AlertBook, AlertStatus, Severity},
+    book::{Alert, AlertBook, AlertStatus, Severity, is_planned},
     message::Format,
     sender::Sender,
 };
@@ -129,14 +129,15 @@ async fn watch(
     let (mut journal, mut alerts) = (stored.clone(), stored.undelivered());
     loop {
         newest.borrow_and_update();
+        let status = registry.status().await?;
         loop {
             let events: Vec<Event> = registry.events_after(last).await?;
             let Some(event) = events.last() else { break };
             last = event.id;
             let now = registry.now();
-            alerts.extend(events.iter().filter_map(|event| book.event(now, event)));
+            let unplanned = events.iter().filter(|event| !is_planned(event, &status));
+            alerts.extend(unplanned.filter_map(|event| book.event(now, event)));
         }
-        let status = registry.status().await?;
         alerts.extend(book.compare(registry.now(), &status));
         alerts.iter().for_each(|alert| journal.queue(alert));
         if journal != stored {

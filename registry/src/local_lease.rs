@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use crate::{runtime::Runtime, service::Registry};
 
-/// Interval at which the core is asked for a newer ballot.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Pause before each write, which bounds their rate where the lease does not keep what is written.
+const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after the runtime failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -48,21 +48,15 @@ pub(crate) async fn void(registry: Registry, runtime: Arc<dyn Runtime>) {
 /// Waits until the lease should name another ballot, and writes that.
 async fn renew(registry: &Registry, runtime: &dyn Runtime) -> anyhow::Result<()> {
     let named = load(runtime).await?;
-    loop {
-        let wanted = registry
-            .with_core(move |core, _| core.read_local_lease(named))
+    let ballot = registry.next_local_lease(named).await?;
+    sleep(WRITE_PAUSE).await;
+    // Another registry may have written it meanwhile.
+    if load(runtime).await? == named {
+        runtime
+            .store_lease(&serde_json::to_string(&ballot)?)
             .await?;
-        sleep(POLL_INTERVAL).await;
-        if let Some(ballot) = wanted.filter(|_| wanted != named) {
-            // Another registry may have written it meanwhile.
-            if load(runtime).await? == named {
-                runtime
-                    .store_lease(&serde_json::to_string(&ballot)?)
-                    .await?;
-            }
-            return Ok(());
-        }
     }
+    Ok(())
 }
 
 /// Returns the ballot in the lease. A damaged lease proves nothing, like a missing one.

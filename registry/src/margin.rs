@@ -40,6 +40,13 @@ impl QuorumMargin {
     }
 }
 
+/// Returns the nodes that are out of service because their zone is under maintenance.
+pub(crate) fn planned_absences(status: &StatusResponse) -> impl Iterator<Item = &NodeStatus> {
+    status.nodes.values().filter(move |node| {
+        status.is_under_maintenance(&node.id) && (!node.is_healthy || node.symptom.is_some())
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::QuorumMargin;

@@ -5,13 +5,13 @@ mod tests;
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError, atomic::AtomicU64},
+    sync::{Mutex, OnceLock, PoisonError, atomic::AtomicU64},
     time::{Duration, SystemTime},
 };
 
 use axolotl_common::{
     Zone,
-    registry_api::{Event, NodeState, NodeStatus, StatusResponse, UpgradePhase},
+    registry_api::{Event, NodeState, NodeStatus, Role, StatusResponse, UpgradePhase},
 };
 use axolotl_metrics::{Catalog, Declaration, HEALING_BUCKETS, declarations};
 use axolotl_registry_core::types::backup::StoredBackup;
@@ -22,7 +22,10 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{margin::QuorumMargin, replica::metrics::ReplicaMetrics};
+use crate::{
+    margin::{QuorumMargin, planned_absences},
+    replica::metrics::ReplicaMetrics,
+};
 
 type Level = Gauge<u64, AtomicU64>;
 
@@ -94,6 +97,11 @@ struct ContentsLabel {
     contents: &'static str,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct KindLabel {
+    kind: &'static str,
+}
+
 /// Every state, so that a gauge returns to 0 when no node is in it.
 const STATES: [NodeState; 9] = [
     NodeState::Starting,
@@ -142,6 +150,7 @@ struct Series {
     heartbeat_age: Gauge<f64, AtomicU64>,
     upgrade: Family<PhaseLabel, Level>,
     upgraded: Level,
+    maintenance: Family<KindLabel, Level>,
     backup_age: Family<ContentsLabel, Level>,
 }
 
@@ -176,6 +185,7 @@ impl Default for Series {
             heartbeat_age: Gauge::default(),
             upgrade: Family::default(),
             upgraded: Level::default(),
+            maintenance: Family::default(),
             backup_age: Family::default(),
         }
     }
@@ -266,6 +276,12 @@ impl Series {
             &["node"],
             "Time until a node's disk is full or its data reaches NODE_DISK, at the recent rate of growth; absent without growth",
             self.disk_full_in.clone(),
+        );
+        catalog.gauge(
+            "axolotl_registry_maintenance_nodes",
+            &["kind"],
+            "Nodes that are away for maintenance: validator, spare, observer, and failed of any role; absent without a reservation",
+            self.maintenance.clone(),
         );
         let levels = [
             (
@@ -363,7 +379,35 @@ impl Series {
         }
     }
 
+    fn set_maintenance(&self, status: &StatusResponse) {
+        self.maintenance.clear();
+        if status
+            .maintenance
+            .as_ref()
+            .is_none_or(|one| one.nodes.is_empty())
+        {
+            return;
+        }
+        let with = |roles: &[Role]| {
+            planned_absences(status)
+                .filter(|node| roles.contains(&node.role))
+                .count()
+        };
+        let failed = planned_absences(status).filter(|node| node.state == NodeState::Failed);
+        for (kind, count) in [
+            ("validator", with(&[Role::Validator])),
+            ("spare", with(&[Role::Learner, Role::Standby])),
+            ("observer", with(&[Role::Observer])),
+            ("failed", failed.count()),
+        ] {
+            self.maintenance
+                .get_or_create(&KindLabel { kind })
+                .set(count as u64);
+        }
+    }
+
     fn set(&self, status: &StatusResponse, now: SystemTime) {
+        self.set_maintenance(status);
         for (family, notices) in [
             (&self.warnings, &status.warnings),
             (&self.healing_blocked, &status.readiness.blocked),
@@ -432,6 +476,8 @@ impl Series {
 pub struct Metrics {
     registry: Mutex<Registry>,
     series: Series,
+    /// Registered with its first value: a lag of 0 would claim a backup that is not there.
+    backup_lag: OnceLock<Level>,
 }
 
 impl Default for Metrics {
@@ -448,6 +494,7 @@ impl Metrics {
         Self {
             registry: Mutex::new(registry),
             series,
+            backup_lag: OnceLock::new(),
         }
     }
 
@@ -530,14 +577,31 @@ impl Metrics {
 
     /// Returns the metrics in Prometheus' text format; `status` and `backups` provide what is not counted.
     pub fn text(&self, status: &StatusResponse, backups: &[StoredBackup]) -> String {
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
         let now = SystemTime::now();
         self.series.set(status, now);
         self.series.set_backup_ages(backups, now);
+        if let Some(archive) = status.archive {
+            let declare = || declare_backup_lag(&mut Catalog::new(&mut registry));
+            self.backup_lag
+                .get_or_init(declare)
+                .set(archive.lag_seconds);
+        }
         let mut out = String::new();
         text::encode(&mut out, &registry).expect("writing to a String does not fail");
         out
     }
+}
+
+fn declare_backup_lag(catalog: &mut Catalog<'_>) -> Level {
+    let lag = Level::default();
+    catalog.gauge(
+        "axolotl_registry_backup_lag_seconds",
+        &[],
+        "Time since the continuous backup was last known to hold every block; absent without one",
+        lag.clone(),
+    );
+    lag
 }
 
 /// Returns the declarations of all metrics of the registry.
@@ -546,5 +610,6 @@ pub fn declared() -> Vec<Declaration> {
         Series::default().declare(catalog);
         ReplicaMetrics::default().declare(catalog);
         Expiry::default().declare(catalog);
+        declare_backup_lag(catalog);
     })
 }

@@ -13,6 +13,7 @@ mod backups;
 mod data;
 mod engine;
 mod lanes;
+mod lease_watch;
 mod operators;
 mod outside;
 mod replicas;
@@ -47,6 +48,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     lanes::{Lane, Lanes},
+    lease_watch::LeaseWatch,
     outside::Outside,
 };
 use crate::{
@@ -112,6 +114,9 @@ impl ServiceError {
 struct Owned {
     core: Core,
     store: Store,
+    /// Time in the last ticket for a backup.
+    last_ticket_ms: u64,
+    lease_watch: Option<LeaseWatch>,
 }
 
 struct Inner {
@@ -159,7 +164,12 @@ impl Registry {
         }
         outside.publish_keys(&core);
         outside.publish_join_token(&core)?;
-        let owned = Mutex::new(Owned { core, store });
+        let owned = Mutex::new(Owned {
+            core,
+            store,
+            last_ticket_ms: 0,
+            lease_watch: None,
+        });
         let inner = Inner {
             owned,
             outside,
@@ -347,6 +357,7 @@ impl Owned {
     fn settle<T>(&mut self, outside: &Outside, outcome: Outcome<T>) -> Result<T, ServiceError> {
         outside.perform(&mut self.store, outcome.effects)?;
         outside.publish_keys(&self.core);
+        self.review_local_lease();
         Ok(outcome.answer)
     }
 }

@@ -83,6 +83,7 @@ pub fn directory(data_dir: &Path) -> PathBuf {
 pub struct Store {
     backend: Box<dyn Backend>,
     writes: u64,
+    revision: u64,
     fail_at: Option<u64>,
 }
 
@@ -128,6 +129,7 @@ impl Store {
         Self {
             backend: Box::new(backend),
             writes: 0,
+            revision: 0,
             fail_at: None,
         }
     }
@@ -185,12 +187,18 @@ impl Store {
         self.writes
     }
 
+    /// Returns the number of writes so far that made earlier backups out of date.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
     /// Makes a write durable. [`Stored::write`] defines its meaning.
     ///
     /// # Errors
     /// When the store fails or refuses the write.
     pub fn write(&mut self, write: &Write) -> Result<(), StoreError> {
         let batch = writes::batch_for(write, self)?;
+        self.revision += u64::from(writes::matters_to_restore(write, self));
         self.commit(batch)
     }
 
@@ -283,6 +291,7 @@ impl Store {
             backup: self.get_meta("backup")?,
             endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
+            maintenance: self.get_meta("maintenance")?,
         })
     }
 

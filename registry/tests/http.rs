@@ -8,8 +8,8 @@ use axolotl_common::{
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     registry_api::{
-        ConsensusFailure, DiscoverResponse, HealthResponse, MembershipResponse, NodeState, Notice,
-        RegisterRequest, RegisterResponse, Role, problem,
+        ConsensusFailure, DiscoverResponse, HealthResponse, MembershipResponse, NodeList,
+        NodeState, Notice, RegisterRequest, RegisterResponse, Role, problem,
     },
     signed_request::{MAX_CLOCK_SKEW_MS, RequestSignature},
     tokens::{HEADER_TOKEN, Token, TokenKey},
@@ -549,4 +549,25 @@ async fn events_are_posted_to_the_receiver_of_alerts() {
     assert_eq!(codes[0], "started_forming", "{codes:?}");
     registry.stop().await;
     receiver.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_minimal_status_changes_with_the_nodes_and_not_with_their_heights() {
+    let (_dir, registry, api) = registry().await;
+    api.register_all(4).await;
+    let minimal = || {
+        let request = api.http.get(format!("{}/status", api.url));
+        request.header("prefer", "return=minimal")
+    };
+    assert_eq!(api.beat(&key(1), &beat(1, 1, 1)).await.status, 200);
+    let tag = minimal().send().await.unwrap().headers()["etag"].clone();
+    let again = || api.send(minimal().header("if-none-match", tag.clone()));
+    assert_eq!(api.beat(&key(1), &beat(1, 2, 2)).await.status, 200);
+    assert_eq!(again().await.unwrap().status, 304);
+
+    api.register(&key(5), &request(5)).await;
+    let list: NodeList = again().await.unwrap().json();
+    assert_eq!(list.nodes.len(), 5);
+    assert_eq!(list, api.get("/status").await.json::<NodeList>());
+    registry.stop().await;
 }

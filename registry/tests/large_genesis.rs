@@ -9,6 +9,7 @@ use axolotl_common::{
     registry_api::RegisterResponse,
 };
 use axolotl_registry::{authority::write_key, http::MAX_EVENT_STREAMS};
+use axolotl_registry_server::adopt::Credentials;
 use axolotl_registry_server::adopt::adopt;
 use axolotl_storage::genesis_file::GenesisSummary;
 
@@ -46,7 +47,7 @@ async fn nodes_get_the_accounts_from_a_file() {
             &key_file,
             &path("genesis.json"),
             &path("key"),
-            None,
+            Credentials::default(),
             None,
         );
         assert_eq!(adopted.unwrap().hash(), whole.hash());
@@ -54,7 +55,14 @@ async fn nodes_get_the_accounts_from_a_file() {
 
     // A node that joined without the accounts has this file in the place of the document.
     let (data, summary) = (path("again"), path("data/genesis.summary.json"));
-    let adopted = adopt(&data, &data.join("key"), &summary, &path("key"), None, None);
+    let adopted = adopt(
+        &data,
+        &data.join("key"),
+        &summary,
+        &path("key"),
+        Credentials::default(),
+        None,
+    );
     assert_eq!(adopted.unwrap().hash(), whole.hash());
 
     let registry = TestRegistry::start(dir.path(), &[]).await;

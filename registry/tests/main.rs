@@ -4,6 +4,7 @@
 
 mod backup;
 mod codes;
+mod continuous_backup;
 mod deprecated;
 mod forming;
 mod hostile;

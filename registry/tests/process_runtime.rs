@@ -46,6 +46,7 @@ fn spec(number: u64, release: Option<&str>) -> SpawnSpec {
         observer: false,
         archive: false,
         home: None,
+        reserved: None,
         zones: Vec::new(),
         release: release.map(str::to_owned),
     }

@@ -1,8 +1,13 @@
 //! The outcome of the last backups, as `axolotl backup` reports it. It is shown, and affects no decision.
 
+pub(crate) mod lag;
+
 use std::{collections::BTreeMap, fmt};
 
-use axolotl_common::registry_api::{BackupStatus, BackupSuccess};
+use axolotl_common::{
+    Height,
+    registry_api::{BackupStatus, BackupSuccess},
+};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
@@ -35,6 +40,15 @@ pub enum BackupWarning {
         /// The command's error.
         cause: String,
     },
+    /// The continuous backup is behind the chain, or keeps failing.
+    BackupLagging {
+        /// The newest block that can be restored, if one was reported.
+        height: Option<Height>,
+        /// Time since the archive was last known to hold every block.
+        lag_seconds: u64,
+        /// The archiver's error, if it reports one.
+        cause: Option<String>,
+    },
 }
 
 const fn kind(state_only: bool) -> &'static str {
@@ -58,6 +72,22 @@ impl fmt::Display for BackupWarning {
                 "the newest {} backup, from {time}, is older than BACKUP_MAX_AGE; run `axolotl backup`, and check its schedule",
                 kind(*state_only)
             ),
+            Self::BackupLagging {
+                height,
+                lag_seconds,
+                cause,
+            } => {
+                f.write_str("the continuous backup ")?;
+                match height {
+                    Some(height) => write!(f, "is {lag_seconds} s behind, at block {height}"),
+                    None => write!(f, "has reported no restorable block for {lag_seconds} s"),
+                }?;
+                match (cause, height) {
+                    (Some(cause), _) => write!(f, ", and is failing: {cause}"),
+                    (None, Some(_)) => f.write_str("; check that the archiver runs and keeps up"),
+                    (None, None) => f.write_str("; its first base snapshot may still be running"),
+                }
+            }
             Self::BackupFailed { state_only, cause } => {
                 write!(f, "the last {} backup failed: {cause}", kind(*state_only))
             }

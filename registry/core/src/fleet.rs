@@ -6,6 +6,7 @@
 
 pub mod backoff;
 pub mod lifecycle;
+pub mod maintenance;
 pub mod retention;
 pub mod scaling;
 pub(crate) mod spares;

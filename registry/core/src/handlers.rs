@@ -7,6 +7,7 @@ pub(crate) mod healing;
 pub(crate) mod heartbeats;
 pub(crate) mod instances;
 pub(crate) mod inventory;
+pub(crate) mod maintenance;
 pub(crate) mod misconduct;
 pub(crate) mod monitoring;
 pub(crate) mod notices;

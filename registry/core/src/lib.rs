@@ -72,6 +72,7 @@ pub use self::{
         healing::ReportAnswer,
         streams::{ControlStream, Sent},
     },
+    observe::access::check_access,
     observe::forming::Forming,
     owner::Core,
     types::{

@@ -6,11 +6,13 @@
 pub mod chain;
 pub mod conduct;
 pub mod disruption;
+pub mod proposals;
 mod succession;
+pub mod tenures;
 pub mod votes;
 
 use axolotl_common::{
-    Epoch, Hash, Height, PublicKey, Signature, SignedRecord, ValidatorSet,
+    Approval, Epoch, Hash, Height, PublicKey, Signature, SignedRecord, ValidatorSet,
     genesis::{GenesisDocument, GenesisError},
     owners::Ownership,
     recovery::Ballot,
@@ -18,6 +20,7 @@ use axolotl_common::{
 
 use self::{
     chain::{Chain, ChainReport, EpochNews},
+    proposals::Proposal,
     succession::Succession,
 };
 use crate::{
@@ -231,6 +234,32 @@ impl Membership {
         }
         out.push(Effect::NotifyStreams);
         out.push(Effect::Replan);
+    }
+
+    /// Stores the valid approvals that a proposal lacks, so that they outlast a restart of all nodes.
+    pub(crate) fn add_approvals(&mut self, epoch: Epoch, offered: &[Approval], out: &mut Output) {
+        let Some(chain) = &mut self.chain else { return };
+        let Some(Proposal { signed, old, .. }) = chain.proposal(epoch) else {
+            return;
+        };
+        let news = chain
+            .authorities()
+            .new_approvals(&chain.document.chain(), old, signed, offered);
+        if news.is_empty() {
+            return;
+        }
+        let mut signed = signed.clone();
+        signed.approvals.extend(news);
+        out.persist(Write::Signature(Box::new(signed.clone())));
+        if let Some(pending) = chain
+            .pending
+            .as_mut()
+            .filter(|pending| pending.record.number == epoch)
+        {
+            pending.clone_from(&signed);
+        }
+        chain.add(signed);
+        out.push(Effect::NotifyStreams);
     }
 
     /// Applies what nodes report about the pending record. Returns whether it took force or expired.

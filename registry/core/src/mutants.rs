@@ -97,4 +97,10 @@ axolotl_common::mutants! {
     StaleInstanceAdopted,
     /// A removed node that the predecessor started again is stopped, and its data stays for ever.
     StrayDataLeft,
+    /// A registry makes a draft of its own, although a staged one binds it.
+    StagedDraftDropped,
+    /// The registry reports that a reserved zone can go before its seats have moved.
+    ZoneLeavesEarly,
+    /// The registry replaces a validator whose zone is under maintenance.
+    ReservedSeatReplaced,
 }

@@ -1,16 +1,17 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
+use axolotl_common::Appointment;
 use axolotl_common::{
-    Epoch, ForkChange, Member, NodeId, ParamsChange, ProcessId, PublicKey, Signature,
+    Epoch, ForkChange, Member, NodeId, ProcessId, PublicKey, Signature,
     genesis::GenesisError,
     params::ParamsRequest,
     recovery::{Ballot, RegistryStart, StartId},
     registry_api::{
-        BackupSource, BackupSuccess, Coded, ConsensusFailure, ControlAnswer, DiscoverResponse,
-        EndorsementRequest, Event, HealthResponse, Heartbeat, IncidentsResponse,
-        MembershipResponse, Notice, OwnerChange, PlanResponse, RecoverRequest, RegisterRequest,
-        RegisterResponse, SampleRange, SamplesResponse, SignedDirective, StatusResponse,
-        TokensResponse, UpgradeRequest, refusal_sign_bytes,
+        ArchiveProgress, BackupSource, BackupSuccess, BeginMaintenance, Coded, ConsensusFailure,
+        ControlAnswer, DiscoverResponse, EndMaintenance, EndorsementRequest, Event, HealthResponse,
+        Heartbeat, IncidentsResponse, MembershipResponse, Notice, OwnerChange, PlanResponse,
+        RecoverRequest, RegisterRequest, RegisterResponse, SampleRange, SamplesResponse,
+        SignedDirective, StatusResponse, TokensResponse, UpgradeRequest, refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -23,17 +24,19 @@ use crate::{
         healing::{Healing, Progress},
         instances::Instances,
         inventory::{Inventory, Sightings},
-        misconduct,
+        maintenance, misconduct,
         monitoring::Monitor,
         operator::Operator,
-        planning, proposals, records,
+        planning,
+        proposals::Proposer,
+        records,
         records::Records,
         registrar::Registrar,
         streams::{ControlStream, Sent, Streams},
         upgrading::Upgrader,
     },
     membership::disruption::Budget,
-    observe::{budget, deployment, fences, volumes},
+    observe::{budget, deployment, fences, maintenance::ZoneCheck, volumes},
     planner::{observed::KeptStep, permits::Brake},
     readiness::Deployment,
     recovery::Recovery,
@@ -52,10 +55,13 @@ use crate::{
         replicas::ControlPlane,
         rights::{Standing, ValidatorToken},
         settings::Settings,
-        stored::{StartRecord, Stored, Write},
+        stored::{StartRecord, Stored, StoredTarget, Write},
         upgrade::UpgradeChange,
     },
-    views::{backup_sources, discovery, disks, readiness, status, status::Overview, warnings},
+    views::{
+        backup_sources, discovery, disks, maintenance as maintenance_view, readiness, status,
+        status::Overview, warnings,
+    },
 };
 
 /// Events of one start of the registry are numbered `start << 32 | n`: the numbers grow across restarts without a
@@ -113,9 +119,16 @@ impl Core {
             effects.push(Effect::Persist(Write::JoinToken(token.clone())));
             stored.join_token = Some(token);
         }
+        if let Some(target) = &mut stored.target
+            && target.setting == StoredTarget::NEXT_SETTING
+        {
+            target.setting = settings.rules.target_nodes;
+            effects.push(Effect::Persist(Write::Target(*target)));
+        }
         let recovery = Recovery::new(stored.recovery(), settings.rules.timings);
         let mut state = State::restored(stored, &settings.rules, at.wall_ms)?;
         state.founders = settings.genesis.validator_keys();
+        state.generation = Appointment::generation_of(settings.appointment.as_deref());
         let mut core = Self {
             sightings: Sightings::new(&state),
             monitor: Monitor::restored(&state, &[]),
@@ -177,7 +190,11 @@ impl Core {
         handle: impl FnOnce(&mut Self, &mut Output) -> T,
     ) -> Outcome<T> {
         let mut out = Output::new(at, self.next_number);
+        self.state.maintenance.expire(&mut out);
         let answer = handle(self, &mut out);
+        if self.state.rules.backups.is_continuous && self.state.membership.chain().is_some() {
+            self.state.archive_lag.start(at.now);
+        }
         let verdicts = Announcer {
             state: &mut self.state,
             last: &mut self.announced,
@@ -425,6 +442,7 @@ impl Core {
         self.turn(at, |core, out| {
             let is_starting = core.state.fleet.was_shut_down();
             core.state.fleet.note_startup(is_starting, out);
+            core.review_maintenance(out);
             let plan = core.current_plan(at.now);
             let proposes = |action: &Action| matches!(action, Action::Propose { .. });
             if !plan.actions.iter().any(proposes) {
@@ -531,15 +549,13 @@ impl Core {
                     .then(|| Notice::from(&Fence::TakeOverNeeded)),
             );
             warnings.extend(warnings::warnings(&core.state).iter().map(Notice::from));
-            warnings.extend(
-                warnings::spare_warning(&core.state, at.now)
-                    .as_ref()
-                    .map(Notice::from),
-            );
-            warnings.extend(core.reports.warnings().map(|found| Notice::from(&found)));
+            let spares = warnings::spare_warning(&core.state, at.now);
+            let found = spares.into_iter().chain(core.reports.warnings());
+            warnings.extend(core.unexplained(found, at.now));
             warnings.extend(
                 disks::disk_warnings(&core.state, at.now, core.backup_bytes, &core.unexpanded)
                     .iter()
+                    .filter(|one| !maintenance_view::explains_disk(&core.state, one))
                     .map(Notice::from),
             );
             let backups = core
@@ -547,6 +563,11 @@ impl Core {
                 .backups
                 .warnings(core.state.rules.backups, at.wall_ms);
             warnings.extend(backups.iter().map(Notice::from));
+            if !core.state.fleet.is_shut_down() {
+                let max_lag = core.state.rules.backups.max_lag;
+                let lagging = core.state.archive_lag.warning(max_lag, at.now);
+                warnings.extend(lagging.as_ref().map(Notice::from));
+            }
             let plan = core.current_plan(at.now);
             warnings.extend(plan.alerts());
             let mut overview = Overview {
@@ -562,9 +583,12 @@ impl Core {
                 overview.zones = readiness::zones(&deployment);
                 let zones = overview.zones.iter();
                 let found = zones.flat_map(|all| readiness::zone_warnings(&deployment, &all.zones));
-                overview
-                    .warnings
-                    .extend(found.map(|one| Notice::from(&one)));
+                overview.warnings.extend(core.unexplained(found, at.now));
+            }
+            if let Some(reservation) = core.state.maintenance.reservation()
+                && let Some(check) = core.zone_check(at.now)
+            {
+                overview.maintenance = Some(maintenance_view::shown(&check, reservation));
             }
             status::status(&core.state, at.now, overview)
         })
@@ -880,7 +904,7 @@ impl Core {
         at: Moment,
         change: ForkChange,
     ) -> Outcome<Result<PlanResponse, CallError>> {
-        self.change_rules(at, SeatChange::Fork { change })
+        self.propose_with(at, |proposer| proposer.change_forks(change))
     }
 
     /// `POST /params`: signs a record with new parameters.
@@ -889,24 +913,18 @@ impl Core {
         at: Moment,
         request: ParamsRequest,
     ) -> Outcome<Result<PlanResponse, CallError>> {
-        let change = ParamsChange::Set(Box::new(request));
-        self.change_rules(at, SeatChange::Params { change })
+        self.propose_with(at, |proposer| proposer.set_params(request))
     }
 
     /// `DELETE /params`: signs a record that withdraws the one that waits for a block, or else cancels what is scheduled.
     pub fn cancel_params(&mut self, at: Moment) -> Outcome<Result<PlanResponse, CallError>> {
-        let chain = self.state.membership.chain();
-        let change = chain.map_or(ParamsChange::Cancel, |chain| match chain.waiting_params() {
-            Some((_, ParamsChange::Set(_))) => ParamsChange::Withdraw,
-            _ => self.state.params(chain).cancellation(),
-        });
-        self.change_rules(at, SeatChange::Params { change })
+        self.propose_with(at, |proposer| proposer.cancel_params())
     }
 
-    fn change_rules(
+    fn propose_with(
         &mut self,
         at: Moment,
-        why: SeatChange,
+        sign: impl FnOnce(&mut Proposer<'_>) -> Result<Occurrence, Refusal>,
     ) -> Outcome<Result<PlanResponse, CallError>> {
         self.turn(at, |core, out| {
             if fences::fence(&core.state, &core.recovery, at.now).is_some()
@@ -914,7 +932,11 @@ impl Core {
             {
                 return Err(Refusal::ValidatorsChange.into());
             }
-            let decided = core.records(out).change_rules(why)?;
+            let decided = sign(&mut Proposer {
+                state: &mut core.state,
+                settings: &core.settings,
+                out,
+            })?;
             Ok(core.operator(out).plan_response(&decided))
         })
     }
@@ -925,15 +947,7 @@ impl Core {
         at: Moment,
         change: OwnerChange,
     ) -> Outcome<Result<PlanResponse, CallError>> {
-        self.turn(at, |core, out| {
-            if fences::fence(&core.state, &core.recovery, at.now).is_some()
-                || core.state.provenance.is_unconfirmed()
-            {
-                return Err(Refusal::ValidatorsChange.into());
-            }
-            let decided = proposals::propose(&mut core.state, &core.settings, change, out)?;
-            Ok(core.operator(out).plan_response(&decided))
-        })
+        self.propose_with(at, |proposer| proposer.change_owners(change))
     }
 
     /// `POST /endorsements`.
@@ -1014,6 +1028,66 @@ impl Core {
     }
 }
 
+/// Maintenance of a zone.
+impl Core {
+    /// `POST /maintenance/begin`.
+    pub fn begin_maintenance(
+        &mut self,
+        at: Moment,
+        request: &BeginMaintenance,
+    ) -> Outcome<Result<PlanResponse, CallError>> {
+        self.turn(at, |core, out| {
+            let decided = match core.zone_check(at.now) {
+                Some(check) => maintenance::begin(&check, request, at.wall_ms)?,
+                None => return Err(Refusal::StillForming.into()),
+            };
+            Ok(core.operator(out).maintain(decided))
+        })
+    }
+
+    /// `POST /maintenance/end`.
+    pub fn end_maintenance(
+        &mut self,
+        at: Moment,
+        request: &EndMaintenance,
+    ) -> Outcome<PlanResponse> {
+        self.turn(at, |core, out| {
+            let decided = maintenance::end(&core.state, request);
+            core.operator(out).maintain(decided)
+        })
+    }
+
+    fn review_maintenance(&mut self, out: &mut Output) {
+        let Some(reservation) = self.state.maintenance.reservation().cloned() else {
+            return;
+        };
+        maintenance::revive(&mut self.state, &reservation, out);
+        let is_complete = self
+            .zone_check(out.at.now)
+            .is_some_and(|check| maintenance::is_complete(&check, &reservation));
+        if is_complete {
+            maintenance::advance(&mut self.state, reservation, out);
+        }
+    }
+
+    fn zone_check(&self, now: Now) -> Option<ZoneCheck<'_>> {
+        Some(ZoneCheck {
+            state: &self.state,
+            deployment: self.deployment(now)?,
+            control: &self.reports.control,
+            verdicts: self.state.verdicts(now),
+            now,
+        })
+    }
+
+    /// Returns the warnings that the reserved zone does not account for.
+    fn unexplained(&self, found: impl Iterator<Item = warnings::Warning>, now: Now) -> Vec<Notice> {
+        let control = &self.reports.control;
+        let left = found.filter(|one| !maintenance_view::explains(&self.state, control, one, now));
+        left.map(|one| Notice::from(&one)).collect()
+    }
+}
+
 /// Backups.
 impl Core {
     /// Returns the settings, with the authority key.
@@ -1038,7 +1112,18 @@ impl Core {
 
     /// `POST /backup/failure`.
     pub fn backup_failed(&mut self, state_only: bool, cause: String) {
-        self.state.backups.failed(state_only, cause);
+        // A shutdown breaks off a snapshot that is under way.
+        if !self.state.fleet.is_shut_down() {
+            self.state.backups.failed(state_only, cause);
+        }
+    }
+
+    /// `POST /backup/progress`. Before the genesis there is nothing to lag behind.
+    pub fn archive_progressed(&mut self, at: Moment, progress: ArchiveProgress) {
+        if self.state.membership.chain().is_some() {
+            let head = self.state.head(at.now);
+            self.state.archive_lag.report(at, head, progress);
+        }
     }
 
     /// Returns the newest backup of each kind.

@@ -27,16 +27,18 @@
 //! 14. Observers are added and removed by load, and only while nothing is wrong with the validators
 //!     (`planner/observers.rs`).
 //! 15. While a node is restarted for an upgrade, validators are changed only for failures (`planner/upgrades.rs`).
-//! 16. A change of forks that lost its block to a change of the validators is signed again after it.
+//! 16. A proposal that lost its block to a change of the validators is signed again after it.
 //! 17. Before enough validators have called this process, only nodes whose data is here are started, and none is
 //!     created or removed: to a registry on a copy of the store, the nodes of the living one seem to be gone.
 //! 18. The same holds for a restored or adopted store until it has taken over.
 //! 19. No node is added while the runtime cannot start one.
 //! 20. Spares are kept beyond the nodes that are needed, and added only while no seat is to be filled ([`spares`]).
 //! 21. An owned seat passes only to a spare of its owner (`planner/owners.rs`).
+//! 22. Seats leave a zone under maintenance until the others hold a quorum, and only healing undoes that (`planner/maintenance.rs`).
 
 pub mod desired;
 pub mod lost_votes;
+pub(crate) mod maintenance;
 pub mod observed;
 mod observers;
 mod owners;
@@ -142,6 +144,7 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
         plan.look_at(now + NEWS_GRACE);
     }
     membership(view, &mut plan);
+    maintenance::evacuate(view, &mut plan);
     spares::maintain(view, &mut plan);
     clear(view, &mut plan);
     observers::scale(view, &mut plan);
@@ -363,9 +366,10 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
     if !view.may(Operation::AddValidator, plan) {
         return;
     }
+    let moves = maintenance::moves(observed);
     let room = match mutant!(RoomIgnored) {
         true => missing,
-        false => observed.room(!victims.is_empty()),
+        false => observed.room(!victims.is_empty() || moves > 0),
     };
     if room < missing {
         plan.waiting.push(Waiting::Room {
@@ -392,6 +396,7 @@ fn spawn_missing(view: View<'_>, victims: &[&Seat], needed: usize, plan: &mut Pl
                 }
             }
             None if there + place < vacancies::of_locked_record(observed) => Need::LockedRecord,
+            None if there + place < victims.len() + moves => Need::Maintenance,
             None => Need::More {
                 have: observed.seats.len(),
                 wanted: desired.validators,
@@ -457,7 +462,7 @@ fn change(
         }
     }
     let proposes = |action: &Action| matches!(action, Action::Propose { .. });
-    if let Some(why) = observed.displaced_rules.clone()
+    if let Some(why) = observed.follow_up.clone()
         && !plan.actions.iter().any(proposes)
     {
         propose(observed, members().cloned().collect(), why, plan);
@@ -513,7 +518,9 @@ fn lack(observed: &Observed, members: &[Member]) -> Option<QuorumLack> {
     }
     let (voting, quorum) = (observed.voting_lately(), observed.quorum_now());
     let n = observed.seats.len();
-    (voting < quorum).then_some(QuorumLack::Present { voting, n, quorum })
+    (voting < quorum)
+        .then_some(QuorumLack::Present { voting, n, quorum })
+        .or_else(|| maintenance::lack(observed, members))
 }
 
 /// Checks whether the chain would stay alive without a validator and without a replacement for it, for the
@@ -561,9 +568,11 @@ fn clear(view: View<'_>, plan: &mut Plan) {
     let made = |place: &&Place| place.origin == Origin::Registry || mutant!(GivenRemoved);
     let serves = |place: &&Place| observed.serving.contains(&place.label);
     let places = observed.places.iter().filter(made);
+    let reserved = observed.reserved();
     for place in places.filter(|place| !serves(place)) {
         let why = match (desired.of(&place.label), place.useless) {
             (Wish::Removed(why), _) => why,
+            _ if reserved.is_some_and(|hold| hold.instances.contains(&place.label)) => continue,
             _ if !view.may(Operation::RemoveFailed, plan) => continue,
             (_, Some(why)) => why,
             (Wish::Stopped(stop), None) if !place.member && observed.pending.is_none() => {

@@ -249,7 +249,7 @@ impl Deployment<'_> {
     }
 
     /// Returns how many nodes the runtime would add. Lost ones still count towards `MAX_NODES`, as they do while they are silent.
-    fn additions(&self, outage: Outage<'_>) -> usize {
+    pub(crate) fn additions(&self, outage: Outage<'_>) -> usize {
         if self.starts_nodes(outage) {
             self.observed.room(true)
         } else {

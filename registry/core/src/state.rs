@@ -10,9 +10,12 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    backups::Backups,
+    backups::{Backups, lag::ArchiveLag},
     endorsements::Endorsements,
-    fleet::{Fleet, lifecycle::Managed, retention::Retention, scaling::Scaling, spares::Spares},
+    fleet::{
+        Fleet, lifecycle::Managed, maintenance::Maintenance, retention::Retention,
+        scaling::Scaling, spares::Spares,
+    },
     membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
     mutant,
     nodes::{
@@ -46,6 +49,8 @@ pub struct State {
     pub fleet: Fleet,
     /// The last upgrade.
     pub upgrades: Upgrades,
+    /// The zone under maintenance.
+    pub maintenance: Maintenance,
     /// How validators behave in consensus.
     pub conduct: Conduct,
     /// Settings.
@@ -53,12 +58,15 @@ pub struct State {
     pub(crate) disruption: Disruption,
     pub(crate) retention: Retention,
     pub(crate) backups: Backups,
+    pub(crate) archive_lag: ArchiveLag,
     /// The desired number of observers.
     pub scaling: Scaling,
     pub(crate) spares: Spares,
     pub(crate) endorsements: Endorsements,
     /// The validators that the owners in the genesis template name, in their order.
     pub(crate) founders: Vec<PublicKey>,
+    /// Generation of this registry's authority.
+    pub(crate) generation: u64,
     /// The recovery under way.
     pub(crate) recovering: Option<Recovering>,
     pub(crate) provenance: Provenance,
@@ -85,12 +93,15 @@ impl State {
             nodes: Nodes::restored(stored.nodes.into_values()),
             tokens: Tokens::restored(stored.join_token, stored.tokens),
             upgrades: Upgrades::restored(stored.upgrade),
+            maintenance: Maintenance::restored(stored.maintenance),
             backups: Backups::restored(stored.backup),
+            archive_lag: ArchiveLag::default(),
             retention: Retention::restored(stored.kept.into_values(), rules.keep_replaced, wall_ms),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
             spares: Spares::default(),
             endorsements: stored.endorsements,
             founders: Vec::new(),
+            generation: 0,
             rules: rules.clone(),
             disruption: Disruption::default(),
             recovering: None,
@@ -201,7 +212,7 @@ impl State {
         let knows_rules = |chain: &Chain| {
             chain.newest_fork() <= versions.fork
                 && self.params_version(chain) <= versions.params
-                && (versions.owners || chain.ownerships().next().is_none())
+                && chain.ownerships().all(|owned| versions.follows(owned))
         };
         self.membership.chain().is_none_or(knows_rules)
             && nodes.all(|node| node.record.versions.speaks_with(versions))
@@ -304,6 +315,14 @@ impl State {
         }
     }
 
+    /// Whether a node without the right to a seat was removed, or has lost the endorsement that admitted it.
+    pub(crate) fn has_lost_admission(&self, record: &NodeRecord) -> bool {
+        let is_orphan = record.needs_endorsement
+            && !self.is_endorsed(&record.as_member())
+            && !self.membership.has_named(&record.public_key);
+        (is_orphan || record.leaving == Some(Leaving::Delete)) && !self.is_trusted(record)
+    }
+
     /// Whether nobody expects a silent node back: it has no seat, and was removed, revoked, or followed by an approved key.
     fn has_departed(&self, record: &NodeRecord) -> bool {
         let is_removed = record.leaving == Some(Leaving::Delete);
@@ -313,6 +332,7 @@ impl State {
                 Some(managed) => is_removed && managed.record.origin == Origin::Given,
                 None => {
                     is_removed
+                        || self.has_lost_admission(record)
                         || record.standing == Standing::Revoked
                         || self
                             .nodes
@@ -320,6 +340,37 @@ impl State {
                             .any(|later| self.is_trusted(later))
                 }
             }
+    }
+
+    /// Whether a node would be of use after a restart of its machine: nobody has removed or succeeded it, and it is fit to vote.
+    pub(crate) fn is_expected_back(&self, node: &Node) -> bool {
+        let record = &node.record;
+        let beat = node.live.beat.as_ref();
+        let managed = self.fleet.managed_of(record);
+        record.leaving.is_none()
+            && record.superseded_by.is_none()
+            && record.standing != Standing::Revoked
+            && managed.is_none_or(|managed| managed.record.removing.is_none())
+            && beat.is_none_or(|(_, beat)| beat.unfit.is_none() && !beat.data_lost)
+            && !self
+                .conduct
+                .equivocations()
+                .contains_key(&record.public_key)
+            && !self
+                .nodes
+                .namesakes(record)
+                .any(|later| self.is_trusted(later))
+    }
+
+    /// Whether the reservation of its zone excuses a node's absence.
+    pub(crate) fn is_under_maintenance(&self, label: &NodeId) -> bool {
+        let reservation = self.maintenance.in_force();
+        reservation.is_some_and(|one| one.nodes.contains(label))
+            && self
+                .nodes
+                .all()
+                .get(label)
+                .is_some_and(|node| self.is_expected_back(node))
     }
 
     /// Returns the verdict on every node and every managed instance that has not registered, by label. Departed nodes have none, and
@@ -379,6 +430,7 @@ impl State {
                 let level = |node: &Node| node.live.caught_up_since.is_some();
                 let is_idle = self.fleet.surplus().contains_key(&record.label)
                     || self.spares.is_kept(&record.label)
+                    || (self.is_under_maintenance(&record.label) && self.may_validate(record))
                     || self.is_endorsed(&record.as_member());
                 if is_idle && self.nodes.all().get(&record.label).is_some_and(level) {
                     Role::Standby

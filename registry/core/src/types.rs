@@ -7,6 +7,7 @@ pub mod effect;
 pub mod instance;
 pub mod kept;
 pub mod ledger;
+pub mod maintenance;
 pub mod milestone;
 pub mod node;
 pub mod observers;

@@ -3,7 +3,9 @@
 pub(crate) mod backup_sources;
 pub(crate) mod discovery;
 pub(crate) mod disks;
+pub(crate) mod maintenance;
 mod params;
+mod proposals;
 pub(crate) mod readiness;
 pub(crate) mod status;
 pub(crate) mod warnings;

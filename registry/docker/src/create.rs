@@ -46,7 +46,7 @@ impl Inner {
     /// Starts a node: in its existing container, or in a new one.
     pub(super) async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeFault> {
         let _turn = self.making.lock().await;
-        let containers = self.containers(Some(&spec.node)).await?;
+        let containers = self.inspected_containers(&spec.node).await?;
         if let Some(running) = containers.iter().find(|c| c.life == Life::Runs) {
             return Ok(running.instance());
         }
@@ -108,7 +108,7 @@ impl Inner {
         let image = wanted_image?;
         self.make_network().await?;
         let volume = self.make_volume(&spec.node).await?;
-        self.make_container(spec, &image, &volume).await?;
+        Box::pin(self.make_container(spec, &image, &volume)).await?;
         self.started(&spec.node).await
     }
 

@@ -84,7 +84,7 @@ impl Inner {
 
     /// Removes the containers that this registry made for a node; returns whether a volume is left.
     pub(super) async fn retire(&self, node: &NodeId) -> Result<bool, RuntimeFault> {
-        let containers = self.containers(Some(node)).await?;
+        let containers = self.inspected_containers(node).await?;
         let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
         for container in ours {
             if container.life == Life::Runs {

@@ -193,6 +193,18 @@ impl Inner {
         Ok(containers)
     }
 
+    /// Returns the containers of a node that may just have been stopped. A stop can return before the engine's list or its
+    /// events show the exit.
+    async fn inspected_containers(&self, node: &NodeId) -> Result<Vec<Container>, EngineError> {
+        let mut containers = self.containers(Some(node)).await?;
+        for container in &mut containers {
+            if container.life == Life::Runs && !self.runs(&container.id).await? {
+                container.life = Life::Ended;
+            }
+        }
+        Ok(containers)
+    }
+
     /// Whether a container runs, by its own state.
     async fn runs(&self, id: &str) -> Result<bool, EngineError> {
         let name = id.to_owned();

@@ -139,6 +139,7 @@ pub(super) async fn try_node(
         observer: false,
         archive: false,
         home: None,
+        reserved: None,
         zones: Vec::new(),
         release: release.map(str::to_owned),
     };

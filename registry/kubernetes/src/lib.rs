@@ -106,6 +106,10 @@ pub struct KubernetesOptions {
     pub memory: String,
     /// Most processors of a pod.
     pub cpus: Option<f64>,
+    /// Whether pods may have IPv6 addresses.
+    pub ipv6: bool,
+    /// Whether the cluster assigns the user and group ids of pods.
+    pub assigned_user_ids: bool,
     /// Prefix of all names.
     pub prefix: String,
     /// Random name of the store: identifies what this registry made.
@@ -312,6 +316,7 @@ impl Inner {
         if !is_placed(&claim) {
             let others: Vec<Pod> = self.pods().values().cloned().collect();
             pod = avoiding(pod, &machines::unreachable(&others).await);
+            pod = objects::outside(pod, spec.reserved.as_ref());
         }
         self.write_token(node, owner).await?;
         let made = self.cluster.create(PODS, &pod).await?;

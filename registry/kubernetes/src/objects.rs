@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axolotl_common::NodeId;
+use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::SpawnSpec;
 use axolotl_registry_runtime::node_settings;
 use k8s_openapi::ByteString;
@@ -223,12 +223,15 @@ impl KubernetesOptions {
         labels[COMPONENT.0] = json!(COMPONENT.1);
         labels[GENERATION] = json!(spec.generation.to_string());
         labels[ROLE] = json!(Role::Other.as_str());
+        // Not `::`: there libp2p accepts only IPv6, and a dual-stack pod may advertise its IPv4 address.
+        let listen = if self.ipv6 { "$(POD_IP)" } else { "0.0.0.0" };
         let mut environment = vec![
             json!({
                 "name": "POD_IP",
                 "valueFrom": { "fieldRef": { "fieldPath": "status.podIP" } },
             }),
             json!({ "name": "ADVERTISE_ADDR", "value": "$(POD_IP)" }),
+            json!({ "name": "BIND_ADDR", "value": listen }),
         ];
         let own = [
             ("NODE_ID", node.to_string()),
@@ -239,7 +242,6 @@ impl KubernetesOptions {
             ("PORT", P2P_PORT.to_string()),
             ("HTTP_PORT", HTTP_PORT.to_string()),
             ("RPC_PORT", RPC_PORT.to_string()),
-            ("BIND_ADDR", "0.0.0.0".to_owned()),
             ("DATA_DIR", "/data".to_owned()),
             ("END_MESSAGE_FILE", "/dev/termination-log".to_owned()),
         ]
@@ -353,19 +355,23 @@ impl KubernetesOptions {
             limits["cpu"] = json!(format!("{most}m"));
             requested = requested.min(most);
         }
+        let mut security = json!({
+            "runAsNonRoot": true,
+            "fsGroupChangePolicy": "OnRootMismatch",
+            "seccompProfile": { "type": "RuntimeDefault" },
+        });
+        // A cluster that assigns ids refuses those outside the namespace's range.
+        if !self.assigned_user_ids {
+            for field in ["runAsUser", "runAsGroup", "fsGroup"] {
+                security[field] = json!(USER_ID);
+            }
+        }
         json!({
             "restartPolicy": "OnFailure",
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": GRACE_S,
-            "securityContext": {
-                "runAsNonRoot": true,
-                "runAsUser": USER_ID,
-                "runAsGroup": USER_ID,
-                "fsGroup": USER_ID,
-                "fsGroupChangePolicy": "OnRootMismatch",
-                "seccompProfile": { "type": "RuntimeDefault" },
-            },
+            "securityContext": security,
             "containers": [{
                 "name": CONTAINER,
                 "image": self.image,
@@ -469,11 +475,23 @@ pub(super) fn is_placed(claim: &Value) -> bool {
 }
 
 /// Returns a pod that is scheduled onto none of these machines.
-pub(super) fn avoiding(mut pod: Value, machines: &BTreeSet<&str>) -> Value {
+pub(super) fn avoiding(pod: Value, machines: &BTreeSet<&str>) -> Value {
     // A requirement on a field takes one value; those of a term must all hold.
     let not_on = |name| json!({ "key": "metadata.name", "operator": "NotIn", "values": [name] });
     let fields: Vec<Value> = machines.iter().map(not_on).collect();
-    if fields.is_empty() {
+    requiring(pod, "matchFields", &fields)
+}
+
+/// Returns a pod that is not scheduled into this zone.
+pub(super) fn outside(pod: Value, zone: Option<&Zone>) -> Value {
+    let not_in = zone
+        .map(|zone| json!({ "key": super::zones::LABEL, "operator": "NotIn", "values": [zone] }));
+    requiring(pod, "matchExpressions", not_in.as_slice())
+}
+
+/// Returns a pod with further requirements of one kind on its machine.
+fn requiring(mut pod: Value, kind: &str, requirements: &[Value]) -> Value {
+    if requirements.is_empty() {
         return pod;
     }
     let affinity = &mut pod["spec"]["affinity"]["nodeAffinity"];
@@ -482,9 +500,9 @@ pub(super) fn avoiding(mut pod: Value, machines: &BTreeSet<&str>) -> Value {
     let given = required["nodeSelectorTerms"].as_array().cloned();
     let mut terms = given.unwrap_or_else(|| vec![json!({})]);
     for term in &mut terms {
-        let mut all = term["matchFields"].as_array().cloned().unwrap_or_default();
-        all.extend_from_slice(&fields);
-        term["matchFields"] = json!(all);
+        let mut all = term[kind].as_array().cloned().unwrap_or_default();
+        all.extend_from_slice(requirements);
+        term[kind] = json!(all);
     }
     required["nodeSelectorTerms"] = json!(terms);
     pod

@@ -317,7 +317,8 @@ pub(super) fn instances(pods: &[Pod], claims: &[PersistentVolumeClaim], store: &
                 public_rpc_url: None,
                 machine: None,
             },
-            origin: origin(label(STORE).map(String::as_str), store),
+            // The chart creates the claim of a restored validator before there is a store.
+            origin: origin(label(STORE).map(String::as_str).or(Some(store)), store),
             ended: Some(Exit::Crash(Crash::Gone)),
         });
     }

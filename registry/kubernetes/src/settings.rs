@@ -36,6 +36,15 @@ impl KubernetesOptions {
         ];
         let mut settings = self.environment.clone();
         settings.extend(of_pod.map(|(name, value)| (name.to_owned(), value)));
+        // Absent by default, so that the pods of earlier releases keep their digest.
+        for (name, is_set) in [
+            ("ipv6", self.ipv6),
+            ("assigned_user_ids", self.assigned_user_ids),
+        ] {
+            if is_set {
+                settings.push((name.to_owned(), "true".to_owned()));
+            }
+        }
         settings_digest(&settings, &self.files)
     }
 }

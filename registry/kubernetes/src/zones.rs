@@ -19,7 +19,7 @@ use super::{
 };
 
 const NODES: Resource = core("nodes");
-const LABEL: &str = "topology.kubernetes.io/zone";
+pub(super) const LABEL: &str = "topology.kubernetes.io/zone";
 /// Most machines whose zones are remembered: Kubernetes supports clusters of 5,000.
 const MAX_MACHINES: usize = 8_192;
 

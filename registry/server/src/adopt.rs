@@ -3,6 +3,8 @@
 //! For use when the registry's store is lost but the authority key was backed up. The new store must be
 //! empty: everything that it adopts is signed with that key, and nothing else may be lost.
 
+mod carry_over;
+
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
@@ -10,9 +12,10 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_common::{
-    Appointment, Authority, KeyPair, PublicKey, SignedRecord,
+    Appointment, Authority, EpochRecord, KeyPair, PublicKey, SignedRecord,
+    authority::AppointmentFile,
     genesis::GenesisDocument,
-    membership::{RecordKind, check_members},
+    membership::{RecordKind, follow_records},
     recovery::check_restart,
 };
 use axolotl_registry::{
@@ -35,6 +38,9 @@ use axolotl_storage::{
         staged::{GENESIS_FILE, SUMMARY_FILE},
     },
 };
+use serde::de::DeserializeOwned;
+
+pub use self::carry_over::carry_over;
 
 /// Returns the file with the appointment of the authority key, where the genesis names another one.
 pub fn appointment_path(data_dir: &Path) -> PathBuf {
@@ -47,15 +53,69 @@ pub fn appointment_path(data_dir: &Path) -> PathBuf {
 /// When the file cannot be read.
 pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>> {
     let name = || path.display().to_string();
-    match user_file::read(path) {
+    match user_file::read_up_to(path, u64::MAX) {
         Ok(text) => Ok(Some(serde_json::from_str(&text).with_context(name)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(name),
     }
 }
 
+/// The files that show a key to be the chain's authority, unless it is the one in the genesis.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Credentials<'a> {
+    /// The appointment. That of owners comes with the chain's records.
+    pub appointment: Option<&'a Path>,
+    /// All records since the genesis.
+    pub records: Option<&'a Path>,
+    /// The record of a restart.
+    pub restart: Option<&'a Path>,
+}
+
+impl Credentials<'_> {
+    /// Returns the records since the genesis, verified; none where no file has any.
+    ///
+    /// # Errors
+    /// When a file cannot be read, or a record does not follow the one before it.
+    pub fn records(&self, document: &GenesisDocument) -> anyhow::Result<Vec<SignedRecord>> {
+        let (file, records) = match (self.records, self.appointment) {
+            (Some(file), _) => (file, read_json(file)?),
+            (None, Some(file)) if self.restart.is_none() && file.exists() => (
+                file,
+                read_json::<AppointmentFile>(file)
+                    .context("expected the file that `appoint` wrote")?
+                    .records
+                    .unwrap_or_default(),
+            ),
+            _ => return Ok(Vec::new()),
+        };
+        if let Err(broken) = follow_records(document, &records) {
+            bail!(
+                "{}: {broken}; specify a file that `axolotl snapshot verify --records` or `axolotl owner appoint` wrote \
+                 with the same genesis",
+                file.display()
+            );
+        }
+        Ok(records)
+    }
+
+    /// Returns the newest record at hand.
+    fn newest(&self, document: &GenesisDocument) -> anyhow::Result<EpochRecord> {
+        let newest = match self.restart {
+            Some(file) => Some(read_json(file)?),
+            None => self.records(document)?.pop(),
+        };
+        Ok(newest.map_or_else(|| document.epoch(), |signed| signed.record))
+    }
+}
+
+fn read_json<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
+    let name = || file.display().to_string();
+    serde_json::from_str(&user_file::read_up_to(file, u64::MAX).with_context(name)?)
+        .with_context(name)
+}
+
 /// Makes a store in `data_dir` for the chain of `genesis`, with the authority key in `key_file`. If that key is not the one
-/// in the genesis, `appointment` names the file in which the holders of the offline keys appointed it. Repeating the call
+/// in the genesis, `credentials` name its appointment. Repeating the call
 /// with the same files changes nothing. `password` is that of encrypted keys.
 ///
 /// # Errors
@@ -65,7 +125,7 @@ pub fn adopt(
     key_file: &Path,
     genesis: &Path,
     back_up: &Path,
-    appointment: Option<&Path>,
+    credentials: Credentials<'_>,
     password: Option<&str>,
 ) -> anyhow::Result<GenesisDocument> {
     let key = read_key(back_up, password)?
@@ -73,7 +133,7 @@ pub fn adopt(
     adopt_by(
         data_dir,
         genesis,
-        appointment,
+        credentials,
         &AuthoritySigner::Key(key),
         |key| {
             write_key(key_file, key, password)?;
@@ -92,22 +152,29 @@ pub fn adopt_outside(
     data_dir: &Path,
     genesis: &Path,
     key: PublicKey,
-    appointment: Option<&Path>,
+    credentials: Credentials<'_>,
 ) -> anyhow::Result<GenesisDocument> {
     let signer = AuthoritySigner::Outside(key);
-    adopt_by(data_dir, genesis, appointment, &signer, |_| Ok(()))
+    adopt_by(data_dir, genesis, credentials, &signer, |_| Ok(()))
 }
 
 /// Checks that the chain of a genesis, which was read from the file `genesis`, follows this authority key.
 fn check_authority(
     key: PublicKey,
     document: &GenesisDocument,
+    newest: &EpochRecord,
     appointment: Option<&Appointment>,
     genesis: &Path,
 ) -> anyhow::Result<()> {
     let authorities = document.axolotl().authorities();
-    let authority = authorities.appointed(&document.chain(), appointment);
+    let authority =
+        authorities.appointed(&document.chain(), newest.ownership.as_deref(), appointment);
     match (authorities.first, authority) {
+        (Some(_), None) if newest.charter().is_some() => bail!(
+            "the appointment lacks approvals: it needs the owners of more than two thirds of the seats in epoch {} (`axolotl owner \
+             appoint`), and any offline keys (`axolotl authority appoint`)",
+            newest.number
+        ),
         (Some(_), None) => bail!(
             "the appointment is not approved by the offline keys of the genesis {}; let its holders complete it with \
              `axolotl authority appoint`",
@@ -158,7 +225,7 @@ pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result
 fn adopt_by(
     data_dir: &Path,
     genesis: &Path,
-    appointment: Option<&Path>,
+    credentials: Credentials<'_>,
     signer: &AuthoritySigner,
     keep: impl FnOnce(&KeyPair) -> Result<(), SecretError>,
 ) -> anyhow::Result<GenesisDocument> {
@@ -177,8 +244,13 @@ fn adopt_by(
                 .with_context(|| genesis.display().to_string())?
         }
     };
-    let appointment = appointment.map(read_appointment).transpose()?.flatten();
-    check_authority(key, &document, appointment.as_deref(), genesis)?;
+    let newest = credentials.newest(&document)?;
+    let appointment = credentials
+        .appointment
+        .map(read_appointment)
+        .transpose()?
+        .flatten();
+    check_authority(key, &document, &newest, appointment.as_deref(), genesis)?;
     set_aside_unused(data_dir, key)?;
     let mut store = Store::open(&store::directory(data_dir))?;
     if let Some(stored) = store.load()?.genesis {
@@ -253,10 +325,7 @@ pub fn adopt_restart(
     file: &Path,
 ) -> anyhow::Result<()> {
     let name = || file.display().to_string();
-    let text = user_file::read_up_to(file, u64::MAX)
-        .with_context(name)?
-        .into_bytes();
-    let signed: SignedRecord = serde_json::from_slice(&text).with_context(name)?;
+    let signed: SignedRecord = read_json(file)?;
     ensure!(
         signed.record.kind == RecordKind::Restart,
         "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
@@ -264,7 +333,9 @@ pub fn adopt_restart(
     );
     let (chain, authorities) = (document.chain(), document.axolotl().authorities());
     ensure!(
-        authorities.signer(&chain, &signed).is_some(),
+        authorities
+            .signer(&chain, signed.record.ownership.as_deref(), &signed)
+            .is_some(),
         "{}: the authority of the chain did not sign it",
         name()
     );
@@ -293,35 +364,12 @@ pub fn adopt_restart(
     Ok(())
 }
 
-/// Lets the store of an adopted chain continue with the newest epoch of those whose records `file` holds: all since the genesis,
-/// in their order. Repeating the call changes nothing.
+/// Lets the store of an adopted chain continue with the newest of [these records](Credentials::records). Repeating the call changes
+/// nothing.
 ///
 /// # Errors
-/// When one of them does not follow the one before it, or the authority did not sign it.
-pub fn adopt_records(
-    data_dir: &Path,
-    document: &GenesisDocument,
-    file: &Path,
-) -> anyhow::Result<()> {
-    let name = || file.display().to_string();
-    let text = user_file::read_up_to(file, u64::MAX)
-        .with_context(name)?
-        .into_bytes();
-    let records: Vec<SignedRecord> = serde_json::from_slice(&text).with_context(name)?;
-    let (chain, authorities) = (document.chain(), document.axolotl().authorities());
-    let mut last = document.epoch().hash(&chain);
-    for signed in &records {
-        let record = &signed.record;
-        ensure!(
-            record.succeeds == last && authorities.signer(&chain, signed).is_some(),
-            "{}: the record of epoch {} is not the next one of this chain; specify the file that `axolotl \
-             snapshot verify --records` wrote with the same genesis",
-            name(),
-            record.number
-        );
-        check_members(record).with_context(name)?;
-        last = record.hash(&chain);
-    }
+/// When the store cannot be written.
+pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
     let known = store.load()?.epoch.in_force;
     for signed in records
@@ -371,7 +419,7 @@ mod tests {
         let (data, key) = (dir.join("data"), dir.join("key"));
         write_key(&key, authority, None).unwrap();
         let (copy, genesis) = (data.join("authority_key"), dir.join("genesis.json"));
-        let document = adopt(&data, &copy, &genesis, &key, None, None);
+        let document = adopt(&data, &copy, &genesis, &key, Credentials::default(), None);
         (data, document.unwrap())
     }
 
@@ -389,7 +437,7 @@ mod tests {
             &path("data/authority_key"),
             &path("genesis.json"),
             &path("other"),
-            None,
+            Credentials::default(),
             None,
         );
         let wrong = wrong.unwrap_err().to_string();
@@ -400,7 +448,7 @@ mod tests {
                 &path("data/authority_key"),
                 &path("genesis.json"),
                 &path("key"),
-                None,
+                Credentials::default(),
                 None,
             );
             assert_eq!(done.unwrap().hash(), hash);
@@ -433,7 +481,7 @@ mod tests {
             &path("begun/authority_key"),
             &path("genesis.json"),
             &path("key"),
-            None,
+            Credentials::default(),
             None,
         );
         assert!(
@@ -463,7 +511,15 @@ mod tests {
         }
         let adopt = |records: &[SignedRecord]| {
             fs::write(path("records.json"), serde_json::to_vec(records).unwrap()).unwrap();
-            adopt_records(&data, &document, &path("records.json"))
+            let file = path("records.json");
+            adopt_records(
+                &data,
+                Credentials {
+                    records: Some(&file),
+                    ..Credentials::default()
+                }
+                .records(&document)?,
+            )
         };
         assert!(adopt(&records[1..]).is_err(), "one is missing");
         for _ in 0..2 {

@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 pub(crate) use self::listeners::Listeners;
 use crate::{
     adopt::{appointment_path, read_appointment},
+    archiver,
     cluster_backup::open_store,
     config::{Config, GenesisConfig, Prepared, RuntimeKind},
 };
@@ -94,6 +95,7 @@ impl App {
         let listeners = Listeners::bind(&config, &derived.ca)?;
         let (address, tls_address) = listeners.addresses();
 
+        config.backups.settings.remove_stale(&config.data_dir);
         config.deprecated.warn();
         let own = config.data_dir.join("join_token");
         let shared = config.deprecated.join_token_file();
@@ -161,6 +163,9 @@ impl App {
         let own = http::operators_router(&admin_token, router.clone());
         let ending = registry.ending().clone();
         tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
+        if let Some(command) = config.archiver {
+            tasks.spawn(archiver::supervise(command, registry.clone()));
+        }
         if let Some(expiry) = listeners.expiry() {
             registry.metrics().add_expiry(expiry);
         }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use axolotl_common::FaultModel;
 use axolotl_common::{PublicKey, membership::MAX_MEMBERS, registry_api::MAX_SPARES};
 use axolotl_registry::{
     alerts::AlertSettings,
@@ -14,10 +15,7 @@ use axolotl_registry::{
     runtime::{NodeFile, PortBases},
     signing::SigningCommand,
 };
-use axolotl_registry_core::{
-    Rules, Timings,
-    types::{backup::BackupRules, rules::Trust},
-};
+use axolotl_registry_core::{Rules, Timings};
 use axolotl_service::{
     password,
     telemetry::{LogFormat, parse_filter},
@@ -33,7 +31,10 @@ use clap::{ArgAction, Args};
 use humantime::format_duration;
 use reqwest::Url;
 
+use crate::archiver::ArchiverCommand;
+
 mod alerts;
+mod archiver;
 mod backups;
 mod deprecated;
 mod docker;
@@ -50,6 +51,7 @@ mod tls;
 mod traces;
 
 pub use alerts::AlertArgs;
+pub use archiver::ArchiverArgs;
 pub use backups::OnlineBackupArgs;
 pub(crate) use docker::is_name;
 pub use docker::{DockerArgs, DockerConfig, DockerFilterArgs};
@@ -85,7 +87,7 @@ pub struct ServeArgs {
     pub port: u16,
     /// Address to listen on; local nodes that the registry starts listen there too.
     #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
-    #[arg(value_parser = value::ip(), add = Unused::LISTENER, add = Chart(""))]
+    #[arg(value_parser = value::ip(), add = Unused::LISTENER, add = Chart("ipv6"))]
     pub bind_addr: IpAddr,
     /// Minimum number of nodes when scaling.
     #[arg(long, env = "MIN_NODES", default_value = "2", value_parser = value::at_least(1_usize))]
@@ -133,8 +135,8 @@ pub struct ServeArgs {
     /// validators) or byzantine (as many may be malicious as the chain tolerates; recovery needs that many more
     /// survivors).
     #[arg(long, env = "RECOVERY_TRUST", default_value = "crash")]
-    #[arg(value_parser = value::choice(&[("crash", Trust::Crash), ("byzantine", Trust::Byzantine)]), add = Security)]
-    pub recovery_trust: Trust,
+    #[arg(value_parser = value::choice(FaultModel::NAMES), add = Security)]
+    pub recovery_trust: FaultModel,
     /// Who may join: token (nodes that have a token) or open (any node that reaches the port). Neither makes a node a
     /// validator.
     #[arg(long, env = "REGISTRATION", default_value = "token", action = ArgAction::Set)]
@@ -219,6 +221,9 @@ pub struct ServeArgs {
     /// Online backups.
     #[command(flatten)]
     pub backups: OnlineBackupArgs,
+    /// The continuous backup.
+    #[command(flatten)]
+    pub archiver: ArchiverArgs,
     /// Traces that the registry sends.
     #[command(flatten)]
     pub traces: TraceArgs,
@@ -336,6 +341,8 @@ pub struct Config {
     pub alerts: Option<AlertSettings>,
     /// Settings of online backups.
     pub backups: BackupConfig,
+    /// The process of the continuous backup, if there is one.
+    pub archiver: Option<ArchiverCommand>,
     /// Collector of traces, if there is one.
     pub traces: Option<Url>,
     /// Settings of the nodes that the registry starts.
@@ -467,7 +474,9 @@ impl ServeArgs {
             plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
             approved_keys: self.approved_keys.iter().copied().collect(),
             keep_replaced: self.keep_replaced,
-            backups: self.backups.backup_max_age.unwrap_or(BackupRules::DEFAULT),
+            backups: self
+                .archiver
+                .rules(self.backups.backup_max_age, self.test_timer_divisor),
             zones: docker.zones(self.runtime),
             observers: self.observers.read(faults),
             node_disk: self.limits.node_disk,
@@ -517,6 +526,12 @@ impl Service for ServeArgs {
         let docker = DockerConfig::read(&self.docker, faults);
         let data_dir = absolute(&self.data_dir);
         let or_own = |path: Option<&Path>, name| path.map_or_else(|| data_dir.join(name), absolute);
+        let nodes_dir = or_own(self.nodes_dir.as_deref(), "nodes");
+        let backups = self.backups.read(sources, &data_dir, faults);
+        let password_file = backups.password_file.as_deref();
+        let archiver = self
+            .archiver
+            .read(sources, password_file, &data_dir, &nodes_dir, faults);
         Some(Config {
             listen,
             tls,
@@ -528,7 +543,7 @@ impl Service for ServeArgs {
             runtime: self.runtime,
             process: ProcessConfig {
                 binary: absolute(&binary),
-                nodes_dir: or_own(self.nodes_dir.as_deref(), "nodes"),
+                nodes_dir,
                 ports: PortBases {
                     p2p: self.p2p_port_base,
                     http: self.http_port_base,
@@ -542,7 +557,8 @@ impl Service for ServeArgs {
                 timer_divisor: self.test_timer_divisor,
                 ..alerts
             }),
-            backups: self.backups.read(faults),
+            backups,
+            archiver,
             traces: self.traces.otlp_endpoint,
             nodes: NodeSettings::new(sources),
             ignores_node_env: node_env::parse(&self.node_env.join(",")).is_none(),

@@ -5,6 +5,7 @@
 
 pub mod adopt;
 pub mod app;
+pub mod archiver;
 mod cluster_backup;
 mod cluster_duties;
 pub mod config;

@@ -8,15 +8,15 @@ use std::{
 use axolotl_common::{
     NodeId, Zone,
     registry_api::{
-        Coded, Event, EventKind, NodeState, NodeStatus, STORE_DEGRADED, StatusResponse,
-        SymptomCode, ZONE_AT_RISK,
+        Coded, Event, EventKind, MAINTENANCE_EXPIRED, NodeState, NodeStatus, Role, STORE_DEGRADED,
+        StatusResponse, SymptomCode, ZONE_AT_RISK,
     },
 };
 use axolotl_registry_core::{Now, Warning, reason::Fence};
 use serde::{Deserialize, Serialize};
 use strum::VariantNames;
 
-use crate::margin::QuorumMargin;
+use crate::margin::{QuorumMargin, planned_absences};
 
 /// A condition is sent once it has lasted for this long: after a start of the registry or of a chain it takes some
 /// heartbeats until validators count as healthy.
@@ -36,6 +36,8 @@ const UNDELIVERED_WARNING: &str = "alerts_undelivered";
 const SPARES_WARNING: &str = "spares_missing";
 /// The warning that a seat waits for its owner. There is one for each such seat.
 const SEAT_WARNING: &str = "seat_waits";
+/// The warning that approvers must sign a proposal again.
+const APPROVAL_WARNING: &str = "approve_again";
 
 /// How much a person is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -227,6 +229,15 @@ impl AlertBook {
     }
 }
 
+/// Whether an event only shows that a zone under maintenance goes or returns.
+pub(super) fn is_planned(event: &Event, status: &StatusResponse) -> bool {
+    matches!(event.kind, EventKind::Exited | EventKind::Failure)
+        && event
+            .node
+            .as_ref()
+            .is_some_and(|node| status.is_under_maintenance(node))
+}
+
 /// Returns the severity of an event; `None` for those whose conditions are in the status.
 fn severity_of(kind: EventKind) -> Option<Severity> {
     match kind {
@@ -242,7 +253,9 @@ fn severity_of_warning(code: &str) -> Severity {
         Severity::Critical
     } else if [
         UNDELIVERED_WARNING,
+        APPROVAL_WARNING,
         SPARES_WARNING,
+        MAINTENANCE_EXPIRED,
         STORE_DEGRADED,
         ZONE_AT_RISK,
         Warning::NoStandby.code(),
@@ -270,10 +283,11 @@ pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
             quorum,
         } = margin;
         let counts = format!("{voting} of {validators} validators are voting (quorum {quorum})");
+        let planned = planned_absences(status).filter(|node| node.role == Role::Validator);
         if !margin.has_quorum() {
             let text = format!("quorum lost, no block can be finalised: {counts}");
             found.push(Alert::firing(Severity::Critical, "quorum_lost", text));
-        } else if margin.is_used_up() {
+        } else if margin.is_used_up() && voting + planned.count() < validators {
             let text = format!("one more failure halts the chain: {counts}");
             found.push(Alert::firing(Severity::Warning, "margin_used_up", text));
         }
@@ -318,6 +332,9 @@ pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
         node.state != NodeState::Failed || zone.is_none_or(|zone| !lost.contains_key(zone))
     };
     for (label, node) in status.nodes.iter().filter(|(_, node)| is_single(node)) {
+        if status.is_under_maintenance(label) {
+            continue;
+        }
         let detail = node.detail.as_deref().unwrap_or("no further detail");
         let state = match node.state {
             NodeState::Failed => Some("node_failed"),
@@ -350,7 +367,9 @@ pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
 fn lost_zones(status: &StatusResponse) -> BTreeMap<&Zone, Vec<&NodeStatus>> {
     let mut zones = BTreeMap::<&Zone, Vec<&NodeStatus>>::new();
     let nodes = status.nodes.values();
-    for node in nodes.filter(|node| node.state != NodeState::Stopped) {
+    for node in nodes
+        .filter(|node| node.state != NodeState::Stopped && !status.is_under_maintenance(&node.id))
+    {
         if let Some(zone) = &node.zone {
             zones.entry(zone).or_default().push(node);
         }

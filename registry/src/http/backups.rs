@@ -1,14 +1,17 @@
-//! The calls of `axolotl backup` (decision 44): the registry's own encrypted backup, a node's snapshot, and the outcome.
+//! The calls of `axolotl backup` (decision 44): the registry's own encrypted backup, a node's snapshot and blocks, and the outcome.
 //!
-//! The registry only relays a snapshot. It neither stores nor verifies it.
+//! The registry only relays the chain. It neither stores nor verifies it.
 
 use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
 
 use axolotl_common::{
-    NodeId, error_chain,
+    Hash, NodeId,
+    crypto::random_bytes,
+    error_chain,
     registry_api::{
-        BackupFailure, BackupSource, BackupSuccess, CPU_PERCENTS, DEFAULT_CPU_PERCENT, Notice,
-        Problem, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
+        ArchiveProgress, ArchiveReceipt, BLOCKS_PATH, BackupFailure, BackupSource, BackupSuccess,
+        CPU_PERCENTS, DEFAULT_CPU_PERCENT, Notice, Problem, RegistryBackupRequest, SNAPSHOT_PATH,
+        SNAPSHOT_TICKET_HEADER, SnapshotTicket,
     },
     tokens::ca_hash_in,
 };
@@ -16,6 +19,7 @@ use axolotl_service::{
     http_client::{ServerFault, Trust, read_body, trusting},
     password::{self, Password},
 };
+use axolotl_settings::saved::{SavedSettings, SettingsOrigin};
 use axum::{
     Json,
     body::Body,
@@ -31,6 +35,7 @@ use reqwest::redirect::Policy;
 use serde::Deserialize;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use utoipa::IntoParams;
+use zeroize::Zeroizing;
 
 use super::{
     Api, REQUEST_TIMEOUT,
@@ -55,12 +60,42 @@ const BINARY: [(header::HeaderName, &str); 1] =
 const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 
 /// The files that a backup needs. Each backup reads them again, so they can be replaced without a restart.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct BackupConfig {
     /// File with the password.
     pub password_file: Option<PathBuf>,
     /// File with the CAs of the nodes' certificates.
     pub ca_file: Option<PathBuf>,
+    /// The settings that go into the registry's backup.
+    pub settings: SettingsOrigin,
+}
+
+/// What a node is asked to stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Export {
+    /// A snapshot of the state only.
+    State,
+    /// A snapshot with the older blocks.
+    Chain,
+    /// Blocks from this height on.
+    Blocks(u64),
+}
+
+impl Export {
+    fn path(self) -> String {
+        match self {
+            Self::State | Self::Chain => SNAPSHOT_PATH.to_owned(),
+            Self::Blocks(from) => format!("{BLOCKS_PATH}?from={from}"),
+        }
+    }
+
+    /// Returns what a release without the route lacks.
+    fn feature(self) -> &'static str {
+        match self {
+            Self::State | Self::Chain => "online backups",
+            Self::Blocks(_) => "continuous backup",
+        }
+    }
 }
 
 /// What the calls share.
@@ -69,12 +104,25 @@ pub(super) struct BackupAccess {
     config: BackupConfig,
     /// One backup is encrypted at a time, since each takes 32 MiB.
     encrypting: Arc<Semaphore>,
+    /// Gives each start revisions of its own, and keeps callers from testing guesses of secret settings against one.
+    salt: [u8; 32],
 }
 
 impl BackupAccess {
     pub(super) fn new(config: BackupConfig) -> Self {
         let encrypting = Arc::new(Semaphore::new(1));
-        Self { config, encrypting }
+        Self {
+            config,
+            encrypting,
+            salt: random_bytes(),
+        }
+    }
+
+    /// Reads the settings and their files.
+    async fn settings(self: Arc<Self>) -> Result<SavedSettings, RequestFault> {
+        let read = spawn_blocking(move || self.config.settings.read()).await;
+        let read = read.map_err(|_| RequestFault::Ending)?;
+        read.map_err(|fault| unusable("settings", &fault))
     }
 
     fn password(&self) -> Result<Password, RequestFault> {
@@ -98,7 +146,7 @@ fn unusable(setting: &'static str, fault: &dyn Error) -> RequestFault {
     RequestFault::BackupSetting { setting, detail }
 }
 
-/// Export the store and the authority key, encrypted with BACKUP_PASSWORD_FILE
+/// Export the store, the settings and the authority key, encrypted with BACKUP_PASSWORD_FILE
 ///
 /// The file is that of `axolotl registry backup`. With AUTHORITY_COMMAND it lacks the key, and the header
 /// `axolotl-has-authority-key` is `false`.
@@ -109,7 +157,7 @@ fn unusable(setting: &'static str, fault: &dyn Error) -> RequestFault {
         (status = 200, content_type = "application/octet-stream", description = "the encrypted file"),
         (status = 401, body = Problem, description = "the admin token is missing or wrong"),
         (status = 403, body = Problem, description = "a password was sent, and not by the control socket; or a cross-origin request"),
-        (status = 409, body = Problem, description = "the registry has no password"),
+        (status = 409, body = Problem, description = "the registry has no password, or cannot read its settings"),
     )
 )]
 pub(super) async fn registry(
@@ -124,10 +172,11 @@ pub(super) async fn registry(
     }?;
     let place = Arc::clone(&api.backups.encrypting).acquire_owned().await;
     let (key, appointment, store) = api.registry.backup_contents().await?;
+    let settings = Arc::clone(&api.backups).settings().await?;
     let has_key = [(HAS_KEY_HEADER, key.is_some().to_string())];
     let encrypted = spawn_blocking(move || {
         let _place = place;
-        backup::encrypted(&password, key.as_ref(), appointment, store)
+        backup::encrypted(&password, key.as_ref(), appointment, store, Some(settings))
     });
     let bytes = encrypted.await.map_err(|_| RequestFault::Ending)?;
     Ok((BINARY, has_key, bytes).into_response())
@@ -189,18 +238,71 @@ pub(super) async fn snapshot(
     let query = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
-    let cpu_percent = query.cpu_percent.unwrap_or(DEFAULT_CPU_PERCENT);
+    let export = match query.state_only {
+        true => Export::State,
+        false => Export::Chain,
+    };
+    relay(api, call, id, export, query.cpu_percent).await
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct BlocksQuery {
+    /// Height of the first block; above the head, the stream starts at the head.
+    from: u64,
+    /// Share of one core that the node may spend until it reaches its head; 20 by default.
+    #[param(minimum = 1, maximum = 100, nullable = false)]
+    cpu_percent: Option<u8>,
+}
+
+/// Stream blocks from a running node, for `axolotl backup --follow`
+///
+/// At the head, the node sends a frame twice a second. The stream is not verified, ends after ten minutes, and breaks off if the
+/// node fails.
+#[utoipa::path(
+    get, path = "/nodes/{id}/blocks", operation_id = "node_blocks", tag = "operator", security(("admin" = [])),
+    params(("id" = String, Path, description = "label of the node"), BlocksQuery),
+    responses(
+        (status = 200, content_type = "application/octet-stream", description = "frames of blocks"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 404, body = Problem, description = "there is no such node, or it is not approved"),
+        (status = 409, body = Problem, description = "the node refuses, or cannot be reached"),
+        (status = 422, body = Problem, description = "a parameter is invalid"),
+    )
+)]
+pub(super) async fn blocks(
+    State(api): State<Api>,
+    id: Result<Path<NodeId>, PathRejection>,
+    query: Result<Query<BlocksQuery>, QueryRejection>,
+    call: OperatorCall,
+) -> Result<Response, ApiError> {
+    let id = in_path(id)?;
+    let Query(query) = query.map_err(|e| RequestFault::BadQuery {
+        detail: e.body_text(),
+    })?;
+    relay(api, call, id, Export::Blocks(query.from), query.cpu_percent).await
+}
+
+/// Asks a node for an export, and passes on each chunk as it arrives.
+async fn relay(
+    api: Api,
+    call: OperatorCall,
+    id: NodeId,
+    export: Export,
+    cpu_percent: Option<u8>,
+) -> Result<Response, ApiError> {
+    let cpu_percent = cpu_percent.unwrap_or(DEFAULT_CPU_PERCENT);
     if !CPU_PERCENTS.contains(&cpu_percent) {
         let detail = "cpu_percent: expected 1 to 100".to_owned();
         return Err(RequestFault::BadQuery { detail }.into());
     }
     let issued = api
         .registry
-        .snapshot_ticket(id, !query.state_only, cpu_percent);
+        .snapshot_ticket(id, export != Export::State, cpu_percent);
     let (urls, ticket) = issued.await?;
     let failed = |detail| RequestFault::NoSnapshot { detail };
     let ticket = ticket.map_err(|fault| failed(fault.to_string()))?;
-    let asked = timeout(NODE_TIMEOUT, ask(&api.backups, &urls, &ticket)).await;
+    let asked = timeout(NODE_TIMEOUT, ask(&api.backups, &urls, export, &ticket)).await;
     let silent = |_| {
         failed(format!(
             "{} does not answer the registry",
@@ -218,10 +320,11 @@ pub(super) async fn snapshot(
     Ok((BINARY, Body::from_stream(chunks)).into_response())
 }
 
-/// Shows a node its ticket at the first of its addresses that answers; returns the response with the snapshot.
+/// Shows a node its ticket at the first of its addresses that answers; returns the response with the export.
 async fn ask(
     access: &BackupAccess,
     urls: &[String],
+    export: Export,
     ticket: &SnapshotTicket,
 ) -> Result<reqwest::Response, RequestFault> {
     let mut causes = Vec::new();
@@ -231,8 +334,8 @@ async fn ask(
             false => NODE_TIMEOUT,
         };
         let trust = access.trust(url)?;
-        match send_ticket(url, trust, connect_timeout, ticket).await {
-            Ok(response) => return accepted(url, response).await,
+        match send_ticket(url, export, trust, connect_timeout, ticket).await {
+            Ok(response) => return accepted(url, export, response).await,
             Err(error) => causes.push(describe(url, error)),
         }
     }
@@ -242,6 +345,7 @@ async fn ask(
 
 async fn send_ticket(
     url: &str,
+    export: Export,
     trust: Trust,
     connect_timeout: Duration,
     ticket: &SnapshotTicket,
@@ -249,7 +353,7 @@ async fn send_ticket(
     let builder = trusting(trust).no_proxy().redirect(Policy::none());
     let client = builder.connect_timeout(connect_timeout).build()?;
     let ticket = serde_json::to_string(ticket).expect("plain data of ours is always JSON");
-    let path = format!("{}{SNAPSHOT_PATH}", url.trim_end_matches('/'));
+    let path = format!("{}{}", url.trim_end_matches('/'), export.path());
     let request = client.get(path).header(SNAPSHOT_TICKET_HEADER, ticket);
     request.send().await
 }
@@ -271,6 +375,7 @@ fn describe(url: &str, error: reqwest::Error) -> String {
 /// Returns a node's response unless it is a refusal.
 async fn accepted(
     url: &str,
+    export: Export,
     response: reqwest::Response,
 ) -> Result<reqwest::Response, RequestFault> {
     let failed = |error: reqwest::Error| RequestFault::NoSnapshot {
@@ -278,7 +383,7 @@ async fn accepted(
     };
     let detail = match response.status() {
         StatusCode::OK => return Ok(response),
-        StatusCode::NOT_FOUND => "its release has no online backups; upgrade it".to_owned(),
+        StatusCode::NOT_FOUND => format!("its release has no {}; upgrade it", export.feature()),
         status => {
             let body = read_body(response, MAX_REFUSAL_BYTES)
                 .await
@@ -288,6 +393,33 @@ async fn accepted(
         }
     };
     Err(RequestFault::NoSnapshot { detail })
+}
+
+/// Report the progress of a continuous backup
+///
+/// `GET /status` shows the lag, and warns once the backup has been behind or failing for 30 s.
+#[utoipa::path(
+    post, path = "/backup/progress", operation_id = "backup_progress", tag = "operator", security(("admin" = [])),
+    request_body = ArchiveProgress,
+    responses(
+        (status = 200, body = ArchiveReceipt),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+        (status = 422, body = Problem, description = "the body is invalid"),
+    )
+)]
+pub(super) async fn progress(
+    State(api): State<Api>,
+    call: OperatorCall,
+) -> Result<Json<ArchiveReceipt>, ApiError> {
+    let report: ArchiveProgress = call.json()?;
+    let of_store = api.registry.archive_progressed(report).await?;
+    // Unreadable settings change the revision too, and the backup that follows names the fault.
+    let settings = Arc::clone(&api.backups).settings().await.ok();
+    // Key and appointment change only with a start, as the salt does.
+    let json = serde_json::to_vec(&(api.backups.salt, of_store, settings));
+    let json = Zeroizing::new(json.expect("plain data of ours is always JSON"));
+    let revision = Hash::sha256(&json);
+    Ok(Json(ArchiveReceipt { revision }))
 }
 
 /// Report a verified backup

@@ -12,12 +12,12 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use serde::Serialize;
-use sha2::{Digest, Sha256};
 
 use super::{
     Api, GatewayAddress,
     admission::Place,
     error::{ApiError, RequestFault},
+    etag,
 };
 
 /// Path below which the files of the page are found.
@@ -35,12 +35,11 @@ struct File {
 
 impl File {
     fn new(path: &'static str, kind: &'static str, text: &'static str) -> Self {
-        let hash = hex::encode(Sha256::digest(text));
         Self {
             path,
             kind,
             text,
-            tag: format!("\"{}\"", &hash[..32]),
+            tag: etag::of(text),
         }
     }
 }
@@ -151,12 +150,6 @@ fn gateway(api: &Api, headers: &HeaderMap) -> Option<String> {
 
 /// Answers with a file, or with 304 if the browser has it.
 fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
-    let cached = headers.get(header::IF_NONE_MATCH);
-    let cached = cached.and_then(|tags| tags.to_str().ok());
-    let is_cached = cached.is_some_and(|tags| {
-        let mut tags = tags.split(',').map(str::trim);
-        tags.any(|tag| tag.trim_start_matches("W/") == file.tag)
-    });
     let policy = policy(gateway(api, headers).as_deref());
     let about = [
         (header::CONTENT_TYPE, file.kind),
@@ -167,7 +160,7 @@ fn answer(file: &File, api: &Api, headers: &HeaderMap) -> Response {
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
     ];
-    if is_cached {
+    if etag::is_cached(headers, &file.tag) {
         (StatusCode::NOT_MODIFIED, about).into_response()
     } else {
         (about, file.text).into_response()

@@ -184,7 +184,7 @@ pub enum RequestFault {
         /// The fault, for people.
         detail: String,
     },
-    /// A node provides no snapshot.
+    /// A node provides no snapshot or block stream.
     #[error("{detail}")]
     NoSnapshot {
         /// The cause, for people.
@@ -315,6 +315,7 @@ impl From<Refusal> for ApiError {
                 (StatusCode::UNPROCESSABLE_ENTITY, BLANK)
             }
             Refusal::JoinToken => (StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN),
+            Refusal::Barred => (StatusCode::FORBIDDEN, BLANK),
             Refusal::UnknownKey => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
             Refusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, BLANK),
             Refusal::Replay { .. } => (StatusCode::CONFLICT, problem::REPLAY),
@@ -360,6 +361,8 @@ impl From<Refusal> for ApiError {
             | Refusal::ParamsUnknown { .. }
             | Refusal::ParamsTooSoon { .. }
             | Refusal::ParamsRefused { .. }
+            | Refusal::ProposalOpen { .. }
+            | Refusal::Maintenance(_)
             | Refusal::ValidatorsChange => (StatusCode::CONFLICT, BLANK),
             Refusal::Recovery(Refused::OneThing) => (StatusCode::UNPROCESSABLE_ENTITY, BLANK),
             Refusal::Recovery(Refused::NoChain) => (StatusCode::CONFLICT, problem::FORMING),

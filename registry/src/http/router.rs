@@ -23,8 +23,8 @@ use super::{
     call::{self, OnControlSocket, Signer},
     control, dashboard,
     error::{ApiError, RequestFault},
-    events, failures, forks, genesis, host, live, monitoring, nodes, operator, owners, params,
-    probes, status, targets, upgrades,
+    events, failures, forks, genesis, host, live, maintenance, monitoring, nodes, operator, owners,
+    params, probes, status, targets, upgrades,
 };
 
 fn table() -> OpenApiRouter<Api> {
@@ -63,9 +63,13 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(backups::registry))
         .routes(routes!(backups::sources))
         .routes(routes!(backups::snapshot))
+        .routes(routes!(backups::blocks))
+        .routes(routes!(backups::progress))
         .routes(routes!(backups::success))
         .routes(routes!(backups::failure))
         .routes(routes!(operator::shutdown))
+        .routes(routes!(maintenance::begin))
+        .routes(routes!(maintenance::end))
         .routes(routes!(upgrades::upgrade))
         .routes(routes!(upgrades::pause))
         .routes(routes!(upgrades::resume))

@@ -1,23 +1,45 @@
 //! Views of the state: status, membership.
 
-use axolotl_common::registry_api::{MembershipResponse, Problem, StatusResponse};
-use axum::{Json, extract::State};
+use axolotl_common::registry_api::{MembershipResponse, NodeList, Problem, StatusResponse};
+use axolotl_service::prefer::{PREFER_HEADER, prefers_minimal};
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
 
-use super::{Api, error::ApiError, reader::Reader};
+use super::{Api, error::ApiError, etag, reader::Reader};
 
 /// Status of the network
+///
+/// With `Prefer: return=minimal`, the answer has only the genesis hash and what a gateway needs of each node, and an `ETag`.
 #[utoipa::path(
     get, path = "/status", tag = "network",
     responses(
         (status = 200, body = StatusResponse),
+        (status = 304, description = "the minimal answer is not modified"),
         (status = 401, body = Problem, description = "a read token is needed"),
     )
 )]
 pub(super) async fn status(
     State(api): State<Api>,
     _reader: Reader,
-) -> Result<Json<StatusResponse>, ApiError> {
-    Ok(Json(api.registry.status().await?))
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let status = api.registry.status().await?;
+    let vary = (header::VARY, PREFER_HEADER);
+    if !prefers_minimal(&headers) {
+        return Ok(([vary], Json(status)).into_response());
+    }
+    let list = serde_json::to_string(&NodeList::from(status)).expect("its keys are strings");
+    let tag = etag::of(&list);
+    let about = [vary, (header::ETAG, tag.as_str())];
+    Ok(if etag::is_cached(&headers, &tag) {
+        (StatusCode::NOT_MODIFIED, about).into_response()
+    } else {
+        (about, [(header::CONTENT_TYPE, "application/json")], list).into_response()
+    })
 }
 
 /// Every epoch record, newest first, signed

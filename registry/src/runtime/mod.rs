@@ -17,4 +17,4 @@ use axolotl_registry_runtime::{crash_of, disk, node_settings, settings_digest};
 pub use fake::FakeRuntime;
 pub use none::NoRuntime;
 pub use ports::PortBases;
-pub use process::{ProcessLimits, ProcessOptions, ProcessRuntime};
+pub use process::{ProcessHandle, ProcessLimits, ProcessOptions, ProcessRuntime};

@@ -48,7 +48,8 @@ use rustix::{
 use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::{handle::ProcessHandle, releases::ReleaseCopies};
+pub use self::handle::ProcessHandle;
+use self::releases::ReleaseCopies;
 use super::{
     Attempt, Capabilities, Change, Crash, Exit, Found, Instance, KEY_FILE, NodeFile, Origin,
     PortBases, Runtime, RuntimeError, RuntimeFault, SpawnSpec, crash_of, disk,
@@ -96,6 +97,17 @@ pub struct ProcessOptions {
     pub environment: Vec<(String, String)>,
     /// Files that their settings name. Children read them in place.
     pub files: Vec<NodeFile>,
+}
+
+impl ProcessOptions {
+    /// Returns the digest of the children's settings. Unlike containers, children see each edit of their token file.
+    fn digest(&self) -> String {
+        let mut files = self.files.clone();
+        for file in &mut files {
+            file.is_reloaded |= file.setting == "RPC_TOKEN_FILE";
+        }
+        settings_digest(&self.environment, &files)
+    }
 }
 
 /// A running process that this process of the registry watches.
@@ -288,10 +300,7 @@ impl ProcessRuntime {
             )
             .envs(node_settings(spec, &options.environment))
             .envs(options.files.iter().map(|file| (&file.setting, &file.path)))
-            .env(
-                marker::DIGEST,
-                settings_digest(&options.environment, &options.files),
-            )
+            .env(marker::DIGEST, options.digest())
             .env(MARKER, marker.to_string())
             .env("NODE_ID", spec.node.as_str())
             .env("IS_LEADER", spec.leader.to_string())
@@ -625,11 +634,14 @@ impl Runtime for ProcessRuntime {
     }
 
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
-        let digest = settings_digest(&self.0.options.environment, &self.0.options.files);
+        let options = &self.0.options;
+        let digest = options.digest();
+        // Children of earlier releases read their token once, and their digest covers it.
+        let earlier = settings_digest(&options.environment, &options.files);
         let watched = self.watched();
-        let stale = watched
-            .iter()
-            .filter(|(pid, _)| marker::digest_of(**pid).is_some_and(|own| own != *digest));
+        let stale = watched.iter().filter(|(pid, _)| {
+            marker::digest_of(**pid).is_some_and(|own| own != *digest && own != *earlier)
+        });
         ready(Ok(stale
             .map(|(_, one)| one.instance.node.clone())
             .collect()))

@@ -1,10 +1,24 @@
 //! Online backups: what they need of core, store and authority key.
 
-use axolotl_common::{Appointment, KeyPair, NodeId, Signature, registry_api::SnapshotTicket};
+use axolotl_common::{
+    Appointment, KeyPair, NodeId, Signature,
+    registry_api::{ArchiveProgress, SnapshotTicket},
+};
 use axolotl_registry_core::{AuthoritySigner, CallError, types::refusal::Refusal};
 
 use super::{Registry, ServiceError};
 use crate::{signing::SigningFault, store::StoreCopy};
+
+/// A last ticket that is further ahead of the clock than this shows that the clock was set back.
+const MAX_TICKET_LEAD_MS: u64 = 1_000;
+
+/// Returns the time for the next ticket. Nodes tell tickets apart by it, so two in one millisecond must differ.
+fn next_ticket_ms(last_ms: u64, now_ms: u64) -> u64 {
+    match (now_ms..now_ms + MAX_TICKET_LEAD_MS).contains(&last_ms) {
+        true => last_ms + 1,
+        false => now_ms,
+    }
+}
 
 impl Registry {
     /// Returns the authority key, unless it lies behind a program, with its appointment and a copy of the store.
@@ -23,7 +37,7 @@ impl Registry {
         .await
     }
 
-    /// Returns the JSON-RPC addresses of a node, and a ticket for one snapshot from there, or why nobody signs it.
+    /// Returns the JSON-RPC addresses of a node, and a ticket for one export from there, or why nobody signs it.
     pub(crate) async fn snapshot_ticket(
         &self,
         label: NodeId,
@@ -31,6 +45,7 @@ impl Registry {
         cpu_percent: u8,
     ) -> Result<(Vec<String>, Result<SnapshotTicket, SigningFault>), ServiceError> {
         let issued = self.run(move |owned, outside| {
+            owned.last_ticket_ms = next_ticket_ms(owned.last_ticket_ms, outside.at().wall_ms);
             let (core, settings) = (&owned.core, owned.core.settings());
             let chain = core.state().membership.chain();
             let chain = chain.ok_or(CallError::from(Refusal::StillForming))?;
@@ -40,7 +55,7 @@ impl Registry {
             let mut ticket = SnapshotTicket {
                 genesis: chain.document.hash(),
                 node,
-                issued_ms: outside.at().wall_ms,
+                issued_ms: owned.last_ticket_ms,
                 blocks,
                 cpu_percent,
                 appointment: settings.appointment.clone(),
@@ -59,6 +74,15 @@ impl Registry {
             ..ticket
         });
         Ok((urls, ticket))
+    }
+
+    /// `POST /backup/progress`. Returns the revision of the store.
+    pub async fn archive_progressed(&self, progress: ArchiveProgress) -> Result<u64, ServiceError> {
+        self.run(move |owned, outside| {
+            owned.core.archive_progressed(outside.at(), progress);
+            Ok(owned.store.revision())
+        })
+        .await
     }
 
     /// `POST /backup/failure`.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use axolotl_common::{PublicKey, tokens::TokenKey};
+use axolotl_registry_core::check_access;
 use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
 use axolotl_service::bearer::BearerToken;
 use axolotl_storage::genesis_file::staged;
@@ -146,6 +147,12 @@ impl Outside {
             .values_mut()
             .for_each(|is_trusted| *is_trusted = false);
         let records = state.nodes.all().values().map(|node| &node.record);
-        known.extend(records.map(|record| (record.public_key, state.is_trusted(record))));
+        for record in records {
+            if check_access(state, record).is_ok() {
+                known.insert(record.public_key, state.is_trusted(record));
+            } else {
+                known.remove(&record.public_key);
+            }
+        }
     }
 }

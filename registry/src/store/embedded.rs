@@ -1,9 +1,11 @@
 //! The default backend: sled, in the registry's data directory. Its file lock admits one process.
 
 use std::{
-    fs::File,
+    fs::{File, TryLockError},
     io,
     path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
 };
 
 use sled::{
@@ -20,6 +22,9 @@ use super::{
 
 /// Memory that sled may use for its cache, bytes.
 const CACHE_BYTES: u64 = 2 << 20;
+/// How long a closed database may still be locked: sled's worker threads hold its file until they have finished.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const UNLOCK_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Embedded {
@@ -27,6 +32,8 @@ pub(super) struct Embedded {
     syncer: Syncer,
     /// Indexed by [`Table`].
     trees: Vec<Tree>,
+    /// Last, so that it is dropped after the database.
+    _closing: Closing,
 }
 
 impl Embedded {
@@ -40,6 +47,7 @@ impl Embedded {
             path: dir.to_owned(),
             source,
         };
+
         durability::discard_unfinished_creation(dir).map_err(io_error)?;
         durability::discard_unfinished_snapshots(dir).map_err(io_error)?;
         durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
@@ -60,6 +68,7 @@ impl Embedded {
             path: dir.to_owned(),
             syncer,
             trees,
+            _closing: Closing(File::open(dir.join("db")).map_err(io_error)?),
         })
     }
 
@@ -68,6 +77,24 @@ impl Embedded {
             path: self.path.clone(),
             source,
         }
+    }
+}
+
+/// The log, whose lock is awaited on drop, so that a database can be opened right after it was closed.
+#[derive(Debug)]
+struct Closing(File);
+
+impl Drop for Closing {
+    #[allow(clippy::disallowed_methods, reason = "a file lock has no timed wait")]
+    fn drop(&mut self) {
+        let deadline = Instant::now() + UNLOCK_TIMEOUT;
+        while matches!(self.0.try_lock(), Err(TryLockError::WouldBlock))
+            && Instant::now() < deadline
+        {
+            thread::sleep(UNLOCK_POLL);
+        }
+        // Closing is not enough while a forked child has the descriptor.
+        let _ = self.0.unlock();
     }
 }
 

@@ -240,3 +240,14 @@ fn the_log_is_compacted_without_sleds_flusher() {
     let bytes = dir.path().join("db").metadata().unwrap().len();
     assert!(bytes < 16_000_000, "{bytes} bytes after writing 32 MB");
 }
+
+#[test]
+fn a_store_opens_right_after_it_was_closed() {
+    // On a disk, the syncs give sled's threads the time to finish.
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    for number in 0..100 {
+        let mut store = Store::open(dir.path()).unwrap();
+        assert_eq!(store.load().unwrap().highest_number, number);
+        store.write(&Write::HighestNumber(number + 1)).unwrap();
+    }
+}

@@ -3,12 +3,13 @@
 use axolotl_common::{SignedRecord, recovery::RegistryStart};
 use axolotl_registry_core::{
     stored::{Write, WriteRefusal},
-    types::ledger::Ledger,
+    types::{ledger::Ledger, node::NodeRecord},
 };
 
 use super::{
     LEDGER, Store, StoreError,
     backend::{Batch, Table},
+    decode,
 };
 
 /// Returns the changes that a write makes to the store.
@@ -61,6 +62,8 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
         Write::Endorsements(all) => batch.put_meta("endorsements", all),
         Write::Backup(backup) => batch.put_meta("backup", backup),
         Write::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
+        Write::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
+        Write::Maintenance(None) => batch.remove(Table::Meta, "maintenance"),
         Write::Epoch(epoch) => batch.put_meta("epoch", epoch),
         Write::Record { signed, epoch } => {
             once(Table::Records, &record_key(signed), "records")?;
@@ -98,6 +101,33 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
         }
     }
     Ok(batch)
+}
+
+/// Whether a restore would miss a write that is about to be made. Reports of backups and measurements of disks go on for ever on
+/// an idle chain, and are made again.
+pub(super) fn matters_to_restore(write: &Write, store: &Store) -> bool {
+    let is_news = |new: &NodeRecord| {
+        let bytes = store
+            .backend
+            .get(Table::Nodes, new.label.as_str().as_bytes());
+        let old = bytes
+            .ok()
+            .flatten()
+            .and_then(|bytes| decode::<NodeRecord>("nodes", &bytes).ok());
+        old.is_none_or(|old| {
+            let measured = NodeRecord {
+                growth: new.growth,
+                full_copy_bytes: new.full_copy_bytes,
+                ..old
+            };
+            measured != *new
+        })
+    };
+    match write {
+        Write::Backup(_) => false,
+        Write::Nodes(records) => records.iter().any(is_news),
+        _ => true,
+    }
 }
 
 /// Returns the key of a start; keys have the order of the counters.

@@ -15,6 +15,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
             fault: FieldFault::Count { min: 1, max: 8 },
         },
         Refusal::JoinToken,
+        Refusal::Barred,
         Refusal::HasSeat { node: node.clone() },
         Refusal::EarlierKey {
             node: node.clone(),
@@ -124,6 +125,10 @@ pub(crate) fn refusals() -> Vec<Notice> {
         },
         Refusal::ParamsRefused {
             fault: ParamsFault::Scheduled(Height(120_000)),
+        },
+        Refusal::ProposalOpen {
+            epoch: Epoch(7),
+            change: "remove owner acme; unseat node4".to_owned(),
         },
         Refusal::ValidatorsChange,
         Refusal::TooMany,

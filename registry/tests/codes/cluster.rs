@@ -39,6 +39,7 @@ pub(crate) fn reasons() -> Vec<Notice> {
         Reason::Starting,
         Reason::Restarting,
         Reason::Upgrading,
+        Reason::Maintenance,
         Reason::JustCaughtUp,
         Reason::Behind,
         Reason::OtherProtocol,
@@ -187,6 +188,11 @@ pub(crate) fn lacks_of_quorum() -> Vec<Notice> {
             quorum: 3,
         },
         QuorumLack::Floor { left: 3, min: 4 },
+        QuorumLack::Maintenance {
+            outside: 2,
+            n: 3,
+            quorum: 3,
+        },
     ])
 }
 
@@ -202,6 +208,10 @@ pub(crate) fn changes() -> Vec<Notice> {
             node: node.clone(),
             by: by.clone(),
         },
+        SeatChange::Evacuated {
+            node: node.clone(),
+            by: by.clone(),
+        },
         SeatChange::Added { node: by },
         SeatChange::Surplus {
             node,
@@ -211,6 +221,8 @@ pub(crate) fn changes() -> Vec<Notice> {
         SeatChange::Owners {
             change: OwnerChange::Remove { name: owner() },
         },
+        SeatChange::Reissued { voided: Epoch(7) },
+        SeatChange::Anchor,
         SeatChange::Revocations,
         SeatChange::Renumbered,
         SeatChange::Fork {
@@ -229,6 +241,7 @@ pub(crate) fn needs() -> Vec<Notice> {
     notices([
         Need::Genesis,
         Need::LockedRecord,
+        Need::Maintenance,
         Need::Failed {
             node: node(3),
             why: Reason::CrashLoop,
@@ -251,12 +264,20 @@ pub(crate) fn warnings() -> Vec<Notice> {
         Warning::AlertsUndelivered {
             cause: "connection refused".to_owned(),
         },
+        Warning::NoCharter,
+        Warning::ApproveAgain {
+            epoch: Epoch(9),
+            change: "set gas-limit=30000000".to_owned(),
+        },
         Warning::OwnerShare {
             owner: owner(),
             seats: 2,
             n: 5,
         },
         Warning::NoStandby,
+        Warning::MaintenanceExpired {
+            zone: "eu-1".parse().unwrap(),
+        },
         Warning::StoreDegraded {
             member: "m2".to_owned(),
             cause: "timed out".to_owned(),

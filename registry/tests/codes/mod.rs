@@ -2,6 +2,7 @@
 
 mod calls;
 mod cluster;
+mod maintenance;
 mod readiness;
 mod recovery;
 mod upgrades;
@@ -144,6 +145,9 @@ fn tables() -> Vec<Table> {
         ),
         readiness::brakes(),
         readiness::risks(),
+        maintenance::steps(),
+        maintenance::refused(),
+        maintenance::waits(),
         table(
             "Warnings about parameters",
             "`params.warnings` in `GET /status`.",
@@ -156,6 +160,14 @@ fn tables() -> Vec<Table> {
                     gas_limit_max: 20_400_000,
                 },
                 ParamsWarning::RewardUnspendable,
+                ParamsWarning::Unaffordable {
+                    floor: 1_000_000_000_000_000,
+                },
+                ParamsWarning::LittleGas { gas_limit: 21_000 },
+                ParamsWarning::TransactionAboveBlock {
+                    transaction: 131_072,
+                    block: 65_536,
+                },
             ]),
         ),
         table(
@@ -183,6 +195,11 @@ fn tables() -> Vec<Table> {
                     state_only: false,
                     cause: "no node provided the chain".to_owned(),
                 },
+                BackupWarning::BackupLagging {
+                    height: Some(axolotl_common::Height(128)),
+                    lag_seconds: 45,
+                    cause: Some("the disk is full".to_owned()),
+                },
             ]),
         ),
         table(
@@ -195,6 +212,7 @@ fn tables() -> Vec<Table> {
             others: &[
                 "data",
                 "disk",
+                "maintenance",
                 "observers",
                 "recovery",
                 "upgrade",
@@ -309,7 +327,7 @@ fn tables() -> Vec<Table> {
             ]),
         ),
         Table {
-            others: &["recovery"],
+            others: &["maintenance", "recovery"],
             ..table(
                 "Refused calls",
                 "`code` of a problem document.",

@@ -26,6 +26,7 @@ pub(super) fn brakes() -> Table {
         Brake::SpareMayReturn { until },
         Brake::Recovering,
         Brake::FirstBlock,
+        Brake::Maintenance,
     ]);
     let about = "`readiness.refused` and `readiness.blocked` in `GET /status`, beside what keeps the registry from doing its job.";
     Table {

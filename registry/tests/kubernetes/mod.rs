@@ -29,6 +29,8 @@ fn options(address: std::net::SocketAddr) -> KubernetesOptions {
         access_mode: "ReadWriteOnce".to_owned(),
         memory: "512Mi".to_owned(),
         cpus: None,
+        ipv6: false,
+        assigned_user_ids: false,
         prefix: "t-".to_owned(),
         store_id: "own".to_owned(),
         registry_url: "http://registry:9090".to_owned(),
@@ -48,6 +50,7 @@ fn spec(number: u64, generation: u64) -> SpawnSpec {
         observer: false,
         archive: false,
         home: None,
+        reserved: None,
         zones: Vec::new(),
         release: None,
     }

@@ -312,6 +312,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         tx_pool_size: 3,
         tx_pool_queued: 0,
         base_fee: None,
+        proposal: None,
         pool_epoch: None,
         state: None,
         data_lost: false,

@@ -54,6 +54,7 @@ fn a_backup_is_overdue_by_the_time_of_its_start() {
     let required = BackupRules {
         max_age: Duration::from_secs(5 * 3_600),
         is_required: true,
+        ..BackupRules::DEFAULT
     };
     let none = Backups::restored(None);
     let one = succeed(&mut none.clone(), 7, 102, 2);

@@ -11,11 +11,13 @@ use super::{misconduct, scaling};
 use crate::{
     Now,
     nodes::liveness::Verdicts,
-    observe::refusals,
+    observe::{access, refusals},
     state::State,
     types::{
         effect::{Effect, Output},
+        node::{Leaving, NodeRecord},
         occurrence::Occurrence,
+        rights::Standing,
     },
 };
 
@@ -115,6 +117,28 @@ impl Announcer<'_> {
         if self.state.membership.entered().0 != epoch {
             let head = self.state.head(self.out.at.now);
             self.state.membership.set_entered(epoch, head);
+            self.remove_expelled();
+        }
+    }
+
+    /// Revokes and removes the nodes that the owners have expelled: their endorsements, which tie them to an owner, are not kept.
+    fn remove_expelled(&mut self) {
+        let records = self.state.nodes.all().values().map(|node| &node.record);
+        let expelled: Vec<NodeRecord> = records
+            .filter(|record| access::is_expelled(self.state, &record.public_key))
+            .cloned()
+            .collect();
+        for before in expelled {
+            let record = NodeRecord {
+                standing: Standing::Revoked,
+                leaving: Some(Leaving::Delete),
+                ..before.clone()
+            };
+            if record != before {
+                self.state.nodes.put(record, self.out);
+                self.out.event(&Occurrence::Revoked { node: before.label });
+                self.out.push(Effect::NotifyStreams);
+            }
         }
     }
 

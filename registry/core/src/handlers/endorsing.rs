@@ -65,7 +65,7 @@ fn endorse(
         return Err(OwnerRefusal::Signature);
     }
     let key = endorsement.node;
-    if next.is_revoked(owner, &key) {
+    if next.is_revoked(owner, &key) || chain.bars(&key) {
         return Err(OwnerRefusal::Revoked);
     }
     let seated = chain.validators.seat(&key).map(|seat| &seat.owner);

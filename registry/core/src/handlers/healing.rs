@@ -4,7 +4,7 @@
 use std::fmt;
 
 use axolotl_common::{
-    Appointment, NodeId, PublicKey, SignedRecord,
+    NodeId, PublicKey, SignedRecord,
     recovery::{RegistryStart, StartId},
     registry_api::{
         AWAITING_HEARTBEATS, ConsensusFailure, Directive, Event, Notice, RecoverRequest,
@@ -215,7 +215,7 @@ impl Healing<'_> {
         request: &RecoverRequest,
         fresh: StartId,
     ) -> Result<Notice, CallError> {
-        let generation = Appointment::generation_of(self.settings.appointment.as_deref());
+        let generation = self.state.generation;
         let granted = self
             .with_seen(|recovery, seen| {
                 let granted = recovery.grant(seen, request, fresh)?;

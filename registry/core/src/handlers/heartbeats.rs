@@ -9,6 +9,7 @@ use crate::{
         Node,
         disk::{self, DiskContext},
     },
+    observe::access,
     planner::observed::CAUGHT_UP_BLOCKS,
     state::State,
     types::{
@@ -29,6 +30,7 @@ pub(crate) fn heartbeat(
     beat: Heartbeat,
 ) -> Result<(), Refusal> {
     let node = state.nodes.speaks_for(key, &beat.node_id)?;
+    access::check_access(state, &node.record)?;
     let invalid = |field, fault| Err(Refusal::Invalid { field, fault });
     for (field, length, max) in [
         ("reachable", beat.reachable.len(), MAX_REPORTED_PEERS),
@@ -40,6 +42,12 @@ pub(crate) fn heartbeat(
         }
     }
     notices::check("unfit", beat.unfit.as_ref())?;
+    notices::check(
+        "proposal",
+        beat.proposal
+            .as_ref()
+            .and_then(|report| report.waits_for.as_ref()),
+    )?;
     let known = node.record.incarnation;
     if beat.incarnation != known {
         return Err(Refusal::Incarnation {

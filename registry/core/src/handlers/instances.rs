@@ -107,6 +107,11 @@ impl Instances<'_> {
                 None => snapshot::zones_for(self.state, label, self.out.at.now),
             },
             home,
+            reserved: self
+                .state
+                .maintenance
+                .in_force()
+                .map(|one| one.zone.clone()),
             release: record.release.clone(),
         };
         self.put(record);

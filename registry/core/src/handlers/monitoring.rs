@@ -88,6 +88,11 @@ impl Monitor {
             if matches!(&trigger, Trigger::Silence(node) if is_excused(state, node, at.now)) {
                 continue;
             }
+            if let Trigger::Silence(node) | Trigger::Failure(node) = &trigger
+                && state.is_under_maintenance(node)
+            {
+                continue;
+            }
             if let Some(detected) = self.incidents.detect(trigger, cause) {
                 out.event(&detected);
                 followed = self.follow(out, followed);

@@ -6,13 +6,13 @@ use axolotl_common::{
     registry_api::{Coded, NodeState, Notice, PlanResponse, UpgradeRequest},
 };
 
-use super::{planning, scaling, upgrading::Upgrader};
+use super::{maintenance::Decided, planning, scaling, upgrading::Upgrader};
 use crate::{
     fleet::{
         START_GRACE,
         lifecycle::{Managed, Starter},
     },
-    observe::{expiry, fences, handover, snapshot},
+    observe::{access, expiry, fences, handover, snapshot},
     planner,
     planner::observed::Seat,
     recovery::Recovery,
@@ -52,6 +52,21 @@ impl Operator<'_> {
     pub(crate) fn plan_response(&mut self, decided: &Occurrence) -> PlanResponse {
         self.out.event(decided);
         self.out.push(Effect::Replan);
+        self.response(decided)
+    }
+
+    /// Carries out what was decided about a maintenance, and asks for the heartbeats that it will wait for.
+    pub(crate) fn maintain(&mut self, (event, reservation): Decided) -> PlanResponse {
+        let decided = Occurrence::Maintenance(event);
+        let Some(reservation) = reservation else {
+            return self.response(&decided);
+        };
+        self.state.maintenance.request(reservation, self.out);
+        self.state.nodes.probe(self.out);
+        self.plan_response(&decided)
+    }
+
+    fn response(&mut self, decided: &Occurrence) -> PlanResponse {
         let plan = self.plan();
         let chain = self.state.membership.chain();
         PlanResponse {
@@ -148,10 +163,16 @@ impl Operator<'_> {
             .membership
             .has_or_gets_seat(&node.record.public_key);
         let record = NodeRecord {
-            leaving: Some(how),
+            // A drain must not lift a bar.
+            leaving: Some(if access::is_barred(self.state, &node.record.public_key) {
+                Leaving::Delete
+            } else {
+                how
+            }),
             ..node.record.clone()
         };
         self.state.nodes.put(record, self.out);
+        self.out.push(Effect::NotifyStreams);
         let verdicts = self.state.verdicts(self.out.at.now);
         let unique_state = handover::unique_state(self.state, label, &verdicts);
         Ok(self.plan_response(&Occurrence::Leaving {
@@ -248,6 +269,9 @@ impl Operator<'_> {
             let node = label.clone();
             return Err(Refusal::Equivocated { node }.into());
         }
+        if standing == Standing::Approved && access::is_expelled(self.state, key) {
+            return Err(Refusal::Barred.into());
+        }
         let is_member = self.state.membership.has_or_gets_seat(key);
         if is_member && standing == Standing::Revoked {
             let node = label.clone();
@@ -298,7 +322,11 @@ impl Operator<'_> {
                 node,
                 now: later.label.clone(),
             }),
-            None if health.is_none() && record.leaving == Some(Leaving::Delete) => {
+            // Approving a barred node lifts the bar.
+            None if health.is_none()
+                && record.leaving == Some(Leaving::Delete)
+                && record.standing != Standing::Revoked =>
+            {
                 Err(Refusal::NoSuchNode { node })
             }
             None => Ok(()),

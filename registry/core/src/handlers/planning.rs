@@ -21,6 +21,10 @@ pub(crate) fn plan(state: &mut State, now: Now, fence: Option<Fence>) -> Plan {
         !history::serves_history(state, label, &verdicts)
             && !handover::serves_pool(state, label, &verdicts)
     });
+    // A node that a maintenance displaced may get its seat back, and with a change delay that takes long.
+    if let Some(reservation) = state.maintenance.reservation().filter(|one| !one.expired) {
+        surplus.retain(|label| !reservation.nodes.contains(label));
+    }
     state.fleet.set_surplus(surplus, now);
     for candidate in &mut observed.candidates {
         candidate.surplus_since = state.fleet.surplus().get(&candidate.label).copied();

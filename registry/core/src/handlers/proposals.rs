@@ -1,18 +1,23 @@
-//! Changes of the owners that an operator proposes. The registry signs the record; the owners approve it at their own nodes.
+//! The operator's proposals about owners, parameters and forks. The registry signs the record; approvers sign it at their own nodes.
+//!
+//! One proposal is open at a time, since whichever record takes force voids all others. Repeating it changes nothing. A change of the
+//! owners replaces any other proposal, and one of parameters replaces its like.
 
 use axolotl_common::{
-    Member, NodeId, ValidatorSet,
-    owners::{
-        Founder, OwnedSeat, Owner, OwnerFault, OwnerName, Ownership, Tenure, check_succession,
-        placeholder,
-    },
-    registry_api::OwnerChange,
+    Epoch, ForkChange, ParamsChange, SignedRecord, owners::check_succession, params::ParamsRequest,
+    proposal::Motion, registry_api::OwnerChange,
 };
 
 use crate::{
-    membership::{Source, chain::Chain},
-    observe::snapshot,
-    planner::observed::{Observed, Stage},
+    membership::{
+        Source,
+        chain::Chain,
+        proposals::{Fate, Proposal},
+    },
+    observe::{
+        roster::{self, Roster},
+        rule_changes, snapshot,
+    },
     state::State,
     types::{
         effect::Output, occurrence::Occurrence, owner_refusal::OwnerRefusal, plan::SeatChange,
@@ -20,240 +25,197 @@ use crate::{
     },
 };
 
-/// Signs the record of a change. It replaces an earlier proposal, which stays valid until a block carries another record.
-pub(crate) fn propose(
-    state: &mut State,
-    settings: &Settings,
-    change: OwnerChange,
-    out: &mut Output,
-) -> Result<Occurrence, Refusal> {
-    let now = out.at.now;
-    let chain = state.membership.chain().ok_or(Refusal::StillForming)?;
-    let pending = chain.pending.as_ref();
-    if state.recovering.is_some()
-        || chain.unsigned().is_some()
-        || pending.is_some_and(|signed| signed.record.kind.stands_alone())
-    {
-        return Err(Refusal::ValidatorsChange);
+/// Signs proposals and their withdrawals.
+pub(crate) struct Proposer<'a> {
+    pub(crate) state: &'a mut State,
+    pub(crate) settings: &'a Settings,
+    pub(crate) out: &'a mut Output,
+}
+
+impl Proposer<'_> {
+    /// Returns the chain, unless a recovery or a missing signature keeps it from taking a proposal.
+    fn chain(&self) -> Result<&Chain, Refusal> {
+        let chain = self.state.membership.chain().ok_or(Refusal::StillForming)?;
+        let recovers = self.state.recovering.is_some()
+            || chain
+                .pending
+                .as_ref()
+                .is_some_and(|signed| signed.record.kind.stands_alone());
+        if recovers || chain.unsigned().is_some() {
+            return Err(Refusal::ValidatorsChange);
+        }
+        Ok(chain)
     }
-    let set = &chain.validators;
-    let (members, ownership) = match (&change, set.ownership()) {
-        (OwnerChange::Withdraw, _)
-            if pending.is_none_or(|signed| signed.record.ownership.is_none()) =>
-        {
-            return Err(OwnerRefusal::Unchanged.into());
-        }
-        (OwnerChange::Withdraw, owned) => (set.members().to_vec(), owned.map(Ownership::continued)),
-        (OwnerChange::Init { owners }, None) => {
-            (set.members().to_vec(), Some(first(state, set, owners)?))
-        }
-        (_, None) => return Err(OwnerRefusal::NoOwners.into()),
-        (change, Some(ownership)) => {
-            let observed = snapshot::observe(state, now, None);
-            let (members, ownership) = changed(state, chain, &observed, ownership, change)?;
-            (members, Some(ownership))
-        }
-    };
-    let ownership = ownership.map(Box::new);
-    // The same proposal once more keeps its record, and the approvals that it has.
-    let epoch = match chain.sign_next(members, ownership, state.head(now), settings) {
-        None => pending.ok_or(Refusal::ValidatorsChange)?.record.number,
-        Some(signed) => {
-            check_succession(&chain.document.chain(), set, &signed.record)
-                .map_err(OwnerRefusal::from)?;
-            let epoch = signed.record.number;
-            state.membership.add(signed, Source::Planner, out);
-            epoch
-        }
-    };
-    let why = SeatChange::Owners { change };
-    Ok(Occurrence::EpochSigned { epoch, why })
-}
 
-/// Returns the first ownership of a running chain.
-fn first(
-    state: &State,
-    set: &ValidatorSet,
-    founders: &[Founder],
-) -> Result<Ownership, OwnerRefusal> {
-    let older = set.members().iter().filter(|member| {
-        let node = state.nodes.by_key(&member.public_key);
-        node.is_none_or(|node| !node.record.versions.owners)
-    });
-    let nodes: Vec<NodeId> = older.map(|member| member.node_id.clone()).collect();
-    match nodes.is_empty() {
-        true => Ok(Founder::ownership(founders, set.members())?),
-        false => Err(OwnerRefusal::Unsupported { nodes }),
+    /// Returns the number of the open proposal, if it has this motion.
+    fn repeated(&self, motion: &Motion) -> Option<Epoch> {
+        let open = self.state.membership.chain()?.open_proposal()?;
+        (open.motion == motion).then(|| open.epoch())
     }
-}
 
-/// A seat of the next epoch.
-struct NextSeat {
-    seat: OwnedSeat,
-    /// `None` in a new seat.
-    member: Option<Member>,
-    votes: bool,
-}
+    /// Returns the motion that a withdrawal is about: of the live proposal, or of the one that is being withdrawn already.
+    fn withdrawable(&self) -> Option<&Motion> {
+        let mut proposals = self.state.membership.chain()?.proposals();
+        let newest = proposals.next()?;
+        let meant = if newest.is_alive() {
+            Some(newest)
+        } else {
+            proposals.next().filter(|_| newest.fate == Fate::Open)
+        };
+        Some(meant?.motion)
+    }
 
-/// The owners and seats of the next epoch, while a change is applied.
-struct Roster {
-    owners: Vec<Owner>,
-    seats: Vec<NextSeat>,
-}
+    fn add(&mut self, signed: SignedRecord) -> Epoch {
+        let epoch = signed.record.number;
+        self.state.membership.add(signed, Source::Planner, self.out);
+        epoch
+    }
 
-impl Roster {
-    fn position(&self, name: &OwnerName) -> Result<usize, OwnerRefusal> {
-        let found = self.owners.iter().position(|owner| owner.name == *name);
-        found.ok_or_else(|| OwnerRefusal::NoSuchOwner {
-            owner: name.clone(),
+    pub(crate) fn change_owners(&mut self, change: OwnerChange) -> Result<Occurrence, Refusal> {
+        let epoch = match change {
+            OwnerChange::Withdraw if self.withdrawable().is_none() => {
+                return Err(OwnerRefusal::Unchanged.into());
+            }
+            OwnerChange::Withdraw => self.sign_rules(
+                &Motion::WITHDRAWAL,
+                &SeatChange::Params {
+                    change: ParamsChange::Withdraw,
+                },
+            )?,
+            _ => self.sign_owners(&change)?,
+        };
+        Ok(Occurrence::EpochSigned {
+            epoch,
+            why: SeatChange::Owners { change },
         })
     }
 
-    fn count(&self, name: &OwnerName) -> Result<usize, OwnerRefusal> {
-        self.position(name)?;
-        Ok(self
-            .seats
-            .iter()
-            .filter(|next| next.seat.owner == *name)
-            .count())
-    }
-
-    /// Adds or removes seats of an owner. Those that do not vote go first.
-    fn resize(&mut self, name: &OwnerName, wanted: usize) -> Result<(), OwnerRefusal> {
-        let have = self.count(name)?;
-        self.seats.extend((have..wanted).map(|_| NextSeat {
-            seat: OwnedSeat {
-                owner: name.clone(),
-                tenure: Tenure::Vacant,
-            },
-            member: None,
-            votes: false,
-        }));
-        for _ in wanted..have {
-            let seats = self.seats.iter().enumerate();
-            let own = seats.filter(|(_, next)| next.seat.owner == *name);
-            if let Some((position, _)) = own.max_by_key(|(_, next)| !next.votes) {
-                self.seats.remove(position);
-            }
-        }
-        Ok(())
-    }
-
-    fn apply(&mut self, change: &OwnerChange) -> Result<(), OwnerRefusal> {
-        match change {
-            OwnerChange::Init { .. } => return Err(OwnerRefusal::Owned),
-            OwnerChange::Withdraw => {}
-            OwnerChange::Add { name, key, seats } => {
-                if self.position(name).is_ok() {
-                    let owner = name.clone();
-                    return Err(OwnerFault::Shared { owner }.into());
+    fn sign_owners(&mut self, change: &OwnerChange) -> Result<Epoch, Refusal> {
+        let (state, chain, now) = (&*self.state, self.chain()?, self.out.at.now);
+        let roster = Roster {
+            state,
+            chain,
+            observed: &snapshot::observe(state, now, None),
+        };
+        let (members, ownership) = match (change, chain.validators.ownership()) {
+            (OwnerChange::Init { owners }, None) => {
+                let (members, first) = roster.first(owners)?;
+                let has_seats = chain
+                    .ownerships()
+                    .any(|proposed| proposed.seats == first.seats);
+                if let Some(epoch) = self.repeated(&Motion::from(&first)).filter(|_| has_seats) {
+                    return Ok(epoch);
                 }
-                self.owners.push(Owner::new(name.clone(), *key));
-                self.resize(name, usize::from(*seats))?;
+                (members, first)
             }
-            OwnerChange::Remove { name } => {
-                self.resize(name, 0)?;
-                self.owners.retain(|owner| owner.name != *name);
+            (_, None) => return Err(OwnerRefusal::NoOwners.into()),
+            (_, Some(old)) => {
+                let (shares, fault_model) = roster::wanted(old, change)?;
+                if let Some(epoch) = self.repeated(&Motion::Owners {
+                    shares: shares.clone(),
+                    fault_model,
+                }) {
+                    return Ok(epoch);
+                }
+                roster.changed(old, &shares, fault_model)?
             }
-            OwnerChange::SetKey { name, key } => {
-                let position = self.position(name)?;
-                self.owners[position] = Owner::new(name.clone(), *key);
-            }
-            OwnerChange::SetSeats { name, seats } => self.resize(name, usize::from(*seats))?,
-            OwnerChange::Move { from, to } => {
-                let left = self.count(from)?.checked_sub(1);
-                self.resize(
-                    from,
-                    left.ok_or_else(|| OwnerRefusal::NoSeat {
-                        owner: from.clone(),
-                    })?,
-                )?;
-                self.resize(to, self.count(to)? + 1)?;
-            }
-        }
-        Ok(())
+        };
+        let signed = chain.sign_next(
+            members,
+            Some(Box::new(ownership)),
+            state.head(now),
+            self.settings,
+        );
+        let signed = signed.ok_or(Refusal::ValidatorsChange)?;
+        check_succession(&chain.document.chain(), &chain.validators, &signed.record)
+            .map_err(OwnerRefusal::from)?;
+        Ok(self.add(signed))
     }
-}
 
-/// Returns members and ownership after a change. A new seat goes to a ready spare of its owner, or starts vacant.
-fn changed(
-    state: &State,
-    chain: &Chain,
-    observed: &Observed,
-    ownership: &Ownership,
-    change: &OwnerChange,
-) -> Result<(Vec<Member>, Ownership), Refusal> {
-    let Ownership { owners, seats } = ownership.continued();
-    let seats = seats
-        .into_iter()
-        .zip(&observed.seats)
-        .map(|(seat, held)| NextSeat {
-            seat,
-            member: Some(held.member.clone()),
-            votes: held.condition.votes(),
-        });
-    let mut roster = Roster {
-        owners,
-        seats: seats.collect(),
-    };
-    roster.apply(change)?;
-    let earlier = chain
-        .records
-        .values()
-        .filter_map(|signed| signed.record.ownership.as_deref());
-    let mut earlier = earlier.flat_map(|earlier| &earlier.owners);
-    let returns = |key| {
-        ownership.owner_with(key).is_none() && roster.owners.iter().any(|owner| owner.key == *key)
-    };
-    if earlier.any(|owner| !owner.revoked.is_empty() && returns(&owner.key)) {
-        return Err(OwnerRefusal::KeyReused.into());
-    }
-    let (target, min, max) = (
-        roster.seats.len(),
-        state.rules.min_nodes,
-        state.rules.max_nodes,
-    );
-    if target != observed.seats.len() && !(min..=max).contains(&target) {
-        return Err(Refusal::Limits { target, min, max });
-    }
-    let mut next = Ownership {
-        owners: roster.owners,
-        seats: Vec::new(),
-    };
-    let (mut members, mut voting) = (Vec::new(), 0);
-    for NextSeat {
-        mut seat,
-        member,
-        votes,
-    } in roster.seats
-    {
-        let ready = observed
-            .candidates
-            .iter()
-            .filter(|spare| spare.stage == Stage::Ready);
-        let spare = ready
-            .filter_map(|spare| spare.member.as_ref())
-            .find(|spare| {
-                let endorser = state.endorsements.endorser(&next, spare);
-                member.is_none()
-                    && !members.contains(*spare)
-                    && endorser.is_some_and(|owner| owner.name == seat.owner)
-            });
-        if let Some(spare) = spare {
-            seat.tenure = state.endorsements.tenure(spare);
+    /// Activates a fork, or cancels that. An activation that no block carries yet is withdrawn.
+    pub(crate) fn change_forks(&mut self, change: ForkChange) -> Result<Occurrence, Refusal> {
+        if change == ForkChange::Cancel
+            && matches!(
+                self.withdrawable(),
+                Some(Motion::Fork(ForkChange::Activate(_)))
+            )
+        {
+            return self.change_params(ParamsChange::Withdraw);
         }
-        voting += usize::from(votes || spare.is_some());
-        let vacant = || placeholder(&chain.validators.record_hash(), members.len());
-        let member = member.or(spare.cloned()).unwrap_or_else(vacant);
-        members.push(member);
-        next.seats.push(seat);
+        let why = SeatChange::Fork { change };
+        Ok(Occurrence::EpochSigned {
+            epoch: self.sign_rules(&Motion::Fork(change), &why)?,
+            why,
+        })
     }
-    if next.shares() == ownership.shares() {
-        return Err(OwnerRefusal::Unchanged.into());
+
+    pub(crate) fn set_params(&mut self, mut request: ParamsRequest) -> Result<Occurrence, Refusal> {
+        let chain = self.chain()?;
+        // An administrator in the older form could never be replaced, nor replace one.
+        let is_supported =
+            rule_changes::lacking(self.state, chain, |versions| !versions.charter).is_empty();
+        if chain.is_governed() && (is_supported || self.state.params(chain).newest().permissions) {
+            request.values.administrators = request.values.roles();
+        }
+        self.change_params(ParamsChange::Set(Box::new(request)))
     }
-    let quorum = observed.quorum.quorum(target);
-    match voting >= quorum {
-        true => Ok((members, next)),
-        false => Err(OwnerRefusal::Quorum { voting, quorum }.into()),
+
+    /// Withdraws the parameters that wait for a block, or else cancels those that are scheduled.
+    pub(crate) fn cancel_params(&mut self) -> Result<Occurrence, Refusal> {
+        let schedule = self
+            .state
+            .params(self.chain()?)
+            .seen_from(self.state.head(self.out.at.now));
+        self.change_params(match self.withdrawable() {
+            Some(Motion::Params(ParamsChange::Set(_))) if schedule.next.is_none() => {
+                ParamsChange::Withdraw
+            }
+            _ => schedule.cancellation(),
+        })
+    }
+
+    fn change_params(&mut self, change: ParamsChange) -> Result<Occurrence, Refusal> {
+        let (motion, why) = (
+            Motion::Params(change.clone()),
+            SeatChange::Params { change },
+        );
+        Ok(Occurrence::EpochSigned {
+            epoch: self.sign_rules(&motion, &why)?,
+            why,
+        })
+    }
+
+    fn sign_rules(&mut self, motion: &Motion, why: &SeatChange) -> Result<Epoch, Refusal> {
+        if let Some(epoch) = self.repeated(motion) {
+            return Ok(epoch);
+        }
+        let now = self.out.at.now;
+        rule_changes::check(self.state, why, now)?;
+        let chain = self.chain()?;
+        let is_replaced = |other: &Proposal<'_>| {
+            *motion == Motion::WITHDRAWAL
+                || other.motion == motion
+                || matches!(
+                    (motion, other.motion),
+                    (Motion::Params(_), Motion::Params(_))
+                )
+        };
+        let is_due = |other: &Proposal<'_>| {
+            other.fate == Fate::Open || snapshot::observe(self.state, now, None).follow_up.is_some()
+        };
+        if let Some(other) = chain
+            .proposals()
+            .next()
+            .filter(|other| other.is_alive() && !is_replaced(other) && is_due(other))
+        {
+            return Err(Refusal::ProposalOpen {
+                epoch: other.epoch(),
+                change: other.describe(),
+            });
+        }
+        let signed = why
+            .rules()
+            .and_then(|kind| chain.sign_rules(kind, self.state.head(now), self.settings));
+        Ok(self.add(signed.ok_or(Refusal::ValidatorsChange)?))
     }
 }

@@ -1,18 +1,22 @@
 //! Signs planned records, and follows the epochs that nodes report.
 
 use axolotl_common::{
-    Member, PublicKey, SignedRecord, owners::check_succession, registry_api::Directive,
+    Approval, Epoch, Hash, Member, PublicKey, SignedRecord, owners::check_succession,
+    registry_api::Directive,
 };
 
 use crate::{
-    membership::{Source, disruption::Budget},
-    observe::{budget, fences, rule_changes},
+    membership::{
+        Source,
+        disruption::Budget,
+        proposals::{Fate, Proposal},
+    },
+    observe::{budget, fences, roster::Roster, snapshot},
     state::State,
     types::{
         effect::{Effect, Output},
         occurrence::Occurrence,
         plan::SeatChange,
-        refusal::Refusal,
         settings::Settings,
     },
 };
@@ -48,21 +52,69 @@ impl Records<'_> {
     /// Checks whether the pending record has come into force or become void, and whether the store lacks an epoch.
     pub(crate) fn follow_epochs(&mut self) {
         let reports = fences::reports(self.state, self.out.at.now);
-        if !self.state.membership.follow(&reports, self.out) {
+        let is_settled = self.state.membership.follow(&reports, self.out);
+        if !is_settled {
             self.catch_up();
+        }
+        self.fetch_approvals(is_settled);
+    }
+
+    /// Asks for the final copy of a proposal: its block may have come before a heartbeat reported the last approval.
+    fn fetch_approvals(&mut self, is_new_epoch: bool) {
+        let Some(chain) = self
+            .state
+            .membership
+            .chain()
+            .filter(|chain| chain.is_governed())
+        else {
+            return;
+        };
+        let found = chain
+            .proposals()
+            .filter(|proposal| proposal.fate == Fate::InForce)
+            .find(|proposal| {
+                proposal.lacks_owners()
+                    || (is_new_epoch && proposal.epoch() == chain.validators.epoch())
+            });
+        if let Some(epoch) = found.map(|proposal| proposal.old.epoch()) {
+            self.ask_successor(Some(epoch));
+        }
+    }
+
+    /// Takes the approvals of the open proposal from a validator's heartbeat.
+    pub(crate) fn approved(&mut self, reporter: &PublicKey, record: Hash, approvals: &[Approval]) {
+        let Some(chain) = self
+            .state
+            .membership
+            .chain()
+            .filter(|chain| chain.validators.contains(reporter))
+        else {
+            return;
+        };
+        let open = chain
+            .open_proposal()
+            .filter(|open| open.signed.record.hash(&chain.document.chain()) == record);
+        if let Some(epoch) = open.map(|open| open.epoch()) {
+            self.state
+                .membership
+                .add_approvals(epoch, approvals, self.out);
         }
     }
 
     /// Asks the validators for the next epoch, if they are beyond the one in force here.
     fn catch_up(&mut self) {
-        let now = self.out.at.now;
-        if fences::outdated(self.state, now).is_none() {
-            return;
+        if fences::outdated(self.state, self.out.at.now).is_some() {
+            self.ask_successor(None);
         }
+    }
+
+    /// Asks the validators for the record that succeeded an epoch, by default the one in force here.
+    fn ask_successor(&mut self, epoch: Option<Epoch>) {
+        let now = self.out.at.now;
         let Some(set) = self.state.membership.ask_successor(now) else {
             return;
         };
-        let epoch = set.epoch();
+        let epoch = epoch.unwrap_or(set.epoch());
         for member in set.members() {
             if let Some(label) = self.state.nodes.labels().get(&member.public_key).cloned() {
                 self.state
@@ -75,6 +127,11 @@ impl Records<'_> {
 
     /// Handles a validator's answer to that question.
     pub(crate) fn succeeded(&mut self, key: PublicKey, signed: SignedRecord) {
+        if self.state.membership.has_or_gets_seat(&key) {
+            self.state
+                .membership
+                .add_approvals(signed.record.number, &signed.approvals, self.out);
+        }
         if self.state.membership.learn(key, signed, self.out) {
             self.catch_up();
         }
@@ -93,7 +150,26 @@ impl Records<'_> {
             return;
         };
         let signed = match why.rules() {
+            // A follow-up must not supersede what the operator has signed since the plan was made.
+            Some(_) if chain.pending.is_some() => None,
             Some(kind) => chain.sign_rules(kind, head, self.settings),
+            None if let SeatChange::Reissued { voided } = why => {
+                let (state, observed) = (&*self.state, &snapshot::observe(self.state, now, None));
+                // The operator may have withdrawn it since the plan was made.
+                let voided = chain.proposal(voided).filter(Proposal::is_alive);
+                let again = voided.and_then(|voided| {
+                    Roster {
+                        state,
+                        chain,
+                        observed,
+                    }
+                    .again(&voided)
+                    .ok()
+                });
+                again.and_then(|(members, owned)| {
+                    chain.sign_next(members, Some(Box::new(owned)), head, self.settings)
+                })
+            }
             None => {
                 let ownership = self
                     .state
@@ -115,21 +191,5 @@ impl Records<'_> {
         let epoch = signed.record.number;
         self.state.membership.add(signed, Source::Planner, self.out);
         self.out.event(&Occurrence::EpochSigned { epoch, why });
-    }
-
-    /// Signs a record that changes forks or parameters. The caller reports the decision.
-    pub(crate) fn change_rules(&mut self, why: SeatChange) -> Result<Occurrence, Refusal> {
-        let now = self.out.at.now;
-        rule_changes::check(self.state, &why, now)?;
-        let chain = self.state.membership.chain();
-        let chain = chain.filter(|_| self.state.recovering.is_none());
-        let sign = |kind| chain?.sign_rules(kind, self.state.head(now), self.settings);
-        let signed = why
-            .rules()
-            .and_then(sign)
-            .ok_or(Refusal::ValidatorsChange)?;
-        let epoch = signed.record.number;
-        self.state.membership.add(signed, Source::Planner, self.out);
-        Ok(Occurrence::EpochSigned { epoch, why })
     }
 }

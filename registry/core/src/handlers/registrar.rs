@@ -236,6 +236,10 @@ impl Registrar<'_> {
             return Err(Refusal::Invalid { field, fault }.into());
         }
         let evidence = std::mem::take(&mut beat.evidence);
+        let approvals = beat
+            .proposal
+            .as_mut()
+            .map(|report| (report.record, std::mem::take(&mut report.approvals)));
         let had_lost_data = self
             .state
             .nodes
@@ -264,12 +268,15 @@ impl Registrar<'_> {
         }
         misconduct::accuse(self.state, &label, evidence, self.out);
         self.out.push(Effect::Count(Count::Heartbeat));
-        Records {
+        let mut records = Records {
             state: self.state,
             settings: self.settings,
             out: self.out,
+        };
+        if let Some((record, approvals)) = approvals {
+            records.approved(&signed.key, record, &approvals);
         }
-        .follow_epochs();
+        records.follow_epochs();
         // The plan may be waiting for this report.
         self.out.push(Effect::Replan);
         self.health(&label, true)

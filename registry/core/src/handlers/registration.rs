@@ -2,6 +2,8 @@
 //!
 //! | key | label | answer |
 //! |---|---|---|
+//! | barred | any | refused |
+//! | known, but removed or no longer endorsed | any | needs a token or an endorsement again, unless it is approved |
 //! | known, same volume, incarnation not lower | any | welcome back, under its own label |
 //! | known, other volume or lower incarnation | any | refused |
 //! | known, while another process lives, or was started no less often | any | refused, signed |
@@ -26,6 +28,7 @@ use crate::{
     MAX_ADDRESS_LEN, MAX_ADDRESSES, MAX_NODE_NUMBER, MAX_NODES_KNOWN, MAX_NUMBER_STEP,
     MAX_STRANGERS, MAX_VERSION_LEN, Now,
     nodes::Node,
+    observe::access,
     state::State,
     types::{
         node::{NodeRecord, parse_address},
@@ -78,7 +81,12 @@ pub(crate) fn register(
     check_request(request)?;
     let known = state.nodes.by_key(&caller.key);
     check_chain(state, request)?;
-    let is_known = known.is_some() || state.membership.has_named(&caller.key);
+    if access::is_barred(state, &caller.key) {
+        return Err(Refusal::Barred);
+    }
+    let is_known = known.map_or(state.membership.has_named(&caller.key), |node| {
+        !state.has_lost_admission(&node.record)
+    });
     let mut record = NodeRecord {
         label: NodeId::numbered(0),
         number: 0,
@@ -103,13 +111,18 @@ pub(crate) fn register(
             _ => Standing::Undecided,
         },
         leaving: None,
+        needs_endorsement: false,
         requested_label: known.and_then(|node| node.record.requested_label.clone()),
         archive: known.is_some_and(|node| node.record.archive),
         full_copy: known.is_some_and(|node| node.record.full_copy),
         full_copy_bytes: known.map_or(0, |node| node.record.full_copy_bytes),
         growth: known.and_then(|node| node.record.growth),
     };
-    let is_admitted = is_known || caller.grant.is_some() || state.is_endorsed(&record.as_member());
+    let is_endorsed = state.is_endorsed(&record.as_member());
+    let is_admitted = is_known || caller.grant.is_some() || is_endorsed;
+    record.needs_endorsement = caller.grant.is_none()
+        && !state.rules.open_registration
+        && (is_endorsed || known.is_some_and(|node| node.record.needs_endorsement));
     if !is_admitted && !state.rules.open_registration {
         return Err(Refusal::JoinToken);
     }

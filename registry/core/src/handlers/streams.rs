@@ -1,17 +1,19 @@
 //! Control streams: directives to each node, and the node's answers.
 
 use axolotl_common::{
-    Appointment, Epoch, Fork, NodeId, PublicKey, SignedRecord,
+    Epoch, Fork, NodeId, PublicKey, SignedRecord, Versions,
     membership::RecordKind,
     recovery::{MAX_COUNTER_STEP, RegistryStart, counters_before},
     registry_api::{
-        ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, Notice, PeerEntry, RecoveryAnswer,
-        SignedDirective,
+        ControlAnswer, Directive, MAX_DIRECTIVE_NUMBER, MAX_OWNER_CHANGES_BYTES, Notice, PeerEntry,
+        RecoveryAnswer, SignedDirective,
     },
 };
 
 use super::notices;
 use crate::{
+    membership::chain::Chain,
+    observe::access,
     recovery::Recovery,
     state::State,
     types::{
@@ -59,7 +61,9 @@ pub struct Sent {
     met: Option<RegistryStart>,
     recovered: Option<Epoch>,
     peers: Option<Vec<PeerEntry>>,
-    record: Option<Epoch>,
+    barred: Option<Vec<PublicKey>>,
+    /// The records that wait for a block.
+    records: Vec<Epoch>,
 }
 
 impl Sent {
@@ -70,6 +74,76 @@ impl Sent {
             ..Self::default()
         }
     }
+
+    /// Returns the lists and records that have changed since they were last sent to a node of this release.
+    fn update(&mut self, state: &State, versions: &Versions) -> Vec<Directive> {
+        let (chain, mut orders) = (state.membership.chain(), Vec::new());
+        let directive = |record: &SignedRecord| Directive::EpochRecord {
+            record: record.clone(),
+        };
+        // A node that missed a recovery receives its record.
+        let recovered = chain.and_then(Chain::newest_recovery);
+        let number = recovered.map(|signed| signed.record.number);
+        if std::mem::replace(&mut self.recovered, number) != number {
+            orders.extend(recovered.map(directive));
+        }
+        let peers = discovery::peers(state);
+        if self.peers.as_ref() != Some(&peers) {
+            self.peers = Some(peers.clone());
+            orders.push(Directive::Peers { peers });
+        }
+        let keys = discovery::barred(state);
+        if versions.charter && self.barred.as_ref() != Some(&keys) {
+            self.barred = Some(keys.clone());
+            orders.push(Directive::Bar { keys });
+        }
+
+        let pending = chain.and_then(|chain| chain.pending.as_ref());
+        let proposal = chain
+            .and_then(Chain::open_proposal)
+            .map(|proposal| proposal.signed);
+        let waiting = proposal
+            .filter(|_| proposal != pending)
+            .into_iter()
+            .chain(pending);
+        let known = std::mem::take(&mut self.records);
+        for signed in waiting.filter(|signed| is_readable(signed, versions)) {
+            self.records.push(signed.record.number);
+            orders.extend((!known.contains(&signed.record.number)).then(|| directive(signed)));
+        }
+        orders
+    }
+}
+
+/// Whether a record is signed, and of a form that a release knows.
+fn is_readable(signed: &SignedRecord, versions: &Versions) -> bool {
+    let is_known = match &signed.record.kind {
+        RecordKind::Fork(_) => versions.fork > Fork::PRAGUE,
+        RecordKind::Params(change) => versions.params >= change.version(),
+        _ => true,
+    };
+    is_known
+        && signed
+            .record
+            .ownership
+            .as_deref()
+            .is_none_or(|owned| versions.follows(owned))
+        && !signed.signature.is_missing()
+}
+
+/// Returns the changes of the owners after an epoch, as many as a directive holds.
+fn owner_changes(chain: &Chain, after: Epoch) -> Vec<SignedRecord> {
+    let mut bytes = 0;
+    let fits = |signed: &&SignedRecord| {
+        bytes += signed.size();
+        bytes <= MAX_OWNER_CHANGES_BYTES
+    };
+    chain
+        .owner_changes(after)
+        .into_iter()
+        .take_while(fits)
+        .cloned()
+        .collect()
 }
 
 /// Opens and closes control streams, and decides what is sent on them.
@@ -130,10 +204,16 @@ impl Streams<'_> {
         let node = self.state.nodes.all().get(&stream.label);
         let node = node.filter(|node| node.live.stream == stream.number)?;
         let to = node.record.public_key;
-        // Earlier releases cannot read a record about a fork, or about parameters.
-        let reads_forks = node.record.versions.fork > Fork::PRAGUE;
-        let reads_owners = node.record.versions.owners;
-        let reads_params = node.record.versions.params > 0;
+        let (versions, has_access) = (
+            node.record.versions,
+            access::check_access(self.state, &node.record).is_ok(),
+        );
+        let synced = node
+            .live
+            .beat
+            .as_ref()
+            .map(|(_, beat)| beat.epoch)
+            .unwrap_or_default();
         let mut orders = Vec::new();
         // Sent first: the node judges by it whether it accepts the rest.
         let start = self.recovery.memory().starts.last().copied();
@@ -141,43 +221,19 @@ impl Streams<'_> {
             sent.met = start;
             orders.push(self.recovery.introduction());
             // A node that refused the earlier start accepted no list from it.
-            sent.peers = None;
+            (sent.peers, sent.barred) = (None, None);
         }
         let chain = self.state.membership.chain();
         let chain_id = chain.map_or(0, |chain| chain.document.chain().id.0);
-        // A node that missed a recovery receives its record.
-        let recovered = chain.and_then(|chain| chain.newest_recovery());
-        let number = recovered.map(|signed| signed.record.number);
-        if sent.recovered != number {
-            sent.recovered = number;
-            let record = recovered.cloned();
-            orders.extend(record.map(|record| Directive::EpochRecord { record }));
+        if has_access {
+            orders.extend(sent.update(self.state, &versions));
         }
-        let peers = discovery::peers(self.state);
-        if sent.peers.as_ref() != Some(&peers) {
-            orders.push(Directive::Peers {
-                peers: peers.clone(),
-            });
-            sent.peers = Some(peers);
-        }
-        let pending = chain.and_then(|chain| chain.pending.as_ref());
-        let is_readable = |signed: &&SignedRecord| {
-            let is_known = match signed.record.kind {
-                RecordKind::Fork(_) => reads_forks,
-                RecordKind::Params(_) => reads_params,
-                _ => true,
-            };
-            is_known
-                && (reads_owners || signed.record.ownership.is_none())
-                && !signed.signature.is_missing()
-        };
-        let pending = pending.filter(is_readable);
-        let number = pending.map(|signed| signed.record.number);
-        if sent.record != number {
-            sent.record = number;
-            let record = pending.cloned();
-            orders.extend(record.map(|record| Directive::EpochRecord { record }));
-        }
+        let has_peers = orders
+            .iter()
+            .any(|order| matches!(order, Directive::Peers { .. }));
+        let mut owner_changes = chain
+            .filter(|_| has_peers && self.settings.appointment.is_some())
+            .map(|chain| owner_changes(chain, synced));
         orders.extend(self.state.nodes.take_orders(&stream.label));
         let sign = |order| {
             sent.number += 1;
@@ -185,6 +241,9 @@ impl Streams<'_> {
             SignedDirective {
                 signature: self.settings.authority.sign(&unsigned.sign_bytes()),
                 appointment: self.settings.appointment.clone(),
+                owner_changes: owner_changes
+                    .take_if(|_| matches!(unsigned.directive, Directive::Peers { .. }))
+                    .unwrap_or_default(),
                 ..unsigned
             }
         };
@@ -217,7 +276,7 @@ impl Streams<'_> {
         notices::check("refusal", refusal.as_ref())?;
         let survey = answer.recovery.as_ref().and_then(|all| all.survey.as_ref());
         notices::check("veto", survey.and_then(|survey| survey.veto.as_ref()))?;
-        let generation = Appointment::generation_of(self.settings.appointment.as_deref());
+        let generation = self.state.generation;
         let starts = &self.recovery.memory().starts;
         if let Some(recovery) = &answer.recovery
             && !is_credible(recovery, starts, generation)

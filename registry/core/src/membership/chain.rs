@@ -7,11 +7,16 @@ use axolotl_common::{
     Member, NodeId, ParamsChange, ParamsSchedule, PublicKey, SignedRecord, ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
-    membership::{MAX_EPOCH_STEP, RecordKind},
-    owners::{Ownership, deciders},
+    membership::{MAX_EPOCH_STEP, RecordKind, changes_owners},
+    owners::{Ownership, complete_charter, deciders},
+    proposal::Motion,
     recovery::Sets,
 };
 
+use super::{
+    proposals::{Fate, Proposal},
+    tenures::Tenures,
+};
 use crate::{Now, recovery::Epochs, types::settings::Settings};
 
 /// Blocks within which a planned record must be carried, counted from the head when the record is signed;
@@ -43,6 +48,12 @@ pub struct Chain {
     pub records: BTreeMap<Epoch, SignedRecord>,
     /// The validator set of each record.
     sets: Sets,
+    /// The motion of each proposal, and the epoch that it succeeds.
+    motions: BTreeMap<Epoch, (Motion, Epoch)>,
+    /// The epoch that followed each record which was in force.
+    successors: BTreeMap<Hash, Epoch>,
+    /// The owners of the epochs up to the one in force.
+    pub tenures: Tenures,
     /// Keys that a record has named as validators.
     named: BTreeSet<PublicKey>,
     /// Blocks that recovery and forced records made final.
@@ -97,6 +108,9 @@ impl Chain {
             sets: [(record.record.number, validators.clone())].into(),
             named: validators.members().iter().map(|m| m.public_key).collect(),
             bases: BTreeSet::new(),
+            motions: BTreeMap::new(),
+            successors: BTreeMap::new(),
+            tenures: Tenures::of([&record.record].into_iter()),
             authorities: document.axolotl().authorities(),
             params: ChainParams::of_genesis(&document).into(),
             params_epoch: None,
@@ -118,6 +132,14 @@ impl Chain {
         let members = set.members().iter();
         self.named.extend(members.map(|member| member.public_key));
         self.sets.insert(record.record.number, set);
+        let old = self
+            .sets
+            .values()
+            .rfind(|old| old.record_hash() == record.record.succeeds);
+        match old.and_then(|old| Some((Motion::of(old, &record.record)?, old.epoch()))) {
+            Some(motion) => self.motions.insert(record.record.number, motion),
+            None => self.motions.remove(&record.record.number),
+        };
         if let Some(handover) = &record.record.handover {
             self.bases
                 .insert((record.record.base_height, handover.base));
@@ -131,6 +153,11 @@ impl Chain {
             self.validators = set.clone();
         }
         self.pending = None;
+        self.successors = self
+            .succession()
+            .map(|record| (record.succeeds, record.number))
+            .collect();
+        self.tenures = Tenures::of(self.succession());
         self.forks = self.forks_in_force();
         (self.params, self.params_epoch) = self.params_in_force();
         let changes = self.succession().filter_map(|record| record.kind.params());
@@ -186,28 +213,67 @@ impl Chain {
         (changes.iter().rev().fold(first, apply), last)
     }
 
-    /// Returns the last parameter record that a block may still carry. A change of the validators may have been signed since.
-    pub fn waiting_params(&self) -> Option<(&EpochRecord, &ParamsChange)> {
-        let records = self.waiting().map(|signed| &signed.record);
-        records
-            .filter_map(|record| Some((record, record.kind.params()?)))
-            .last()
+    /// Returns the proposal with this number.
+    pub fn proposal(&self, epoch: Epoch) -> Option<Proposal<'_>> {
+        let (motion, old) = self.motions.get(&epoch)?;
+        let (signed, old) = (self.records.get(&epoch)?, self.sets.get(old)?);
+        let carried = self
+            .successors
+            .get(&signed.record.succeeds)
+            .and_then(|epoch| self.records.get(epoch));
+        let next = self
+            .motions
+            .range(epoch..)
+            .nth(1)
+            .map(|(_, (motion, _))| motion);
+        let recovers = self
+            .pending
+            .as_ref()
+            .is_some_and(|pending| pending.record.kind.stands_alone());
+        let is_tracked = recovers || self.waiting().any(|waiting| waiting.record.number == epoch);
+        let open = Proposal {
+            signed,
+            old,
+            motion,
+            fate: Fate::Open,
+        };
+        Some(open.judged(carried.map(|carried| &carried.record), next, is_tracked))
     }
 
-    /// Returns the kind of the last signed record that `is_meant`, and that of the record which a block carried in its place, if
-    /// one did. One that expired was refused by the validators, and does not count.
-    pub fn displaced(
-        &self,
-        is_meant: impl Fn(&RecordKind) -> bool,
-    ) -> Option<(&RecordKind, &RecordKind)> {
-        let mut newest = self.records.values().rev().map(|signed| &signed.record);
-        let displaced = newest.find(|record| is_meant(&record.kind))?;
-        let carried = self
-            .succession()
-            .find(|record| record.succeeds == displaced.succeeds)?;
-        let is_displaced = carried.number != displaced.number
-            && displaced.expiry_height > Some(carried.base_height);
-        (is_displaced && self.pending.is_none()).then_some((&displaced.kind, &carried.kind))
+    /// Returns all proposals, newest first.
+    pub fn proposals(&self) -> impl Iterator<Item = Proposal<'_>> {
+        self.motions
+            .keys()
+            .rev()
+            .filter_map(|epoch| self.proposal(*epoch))
+    }
+
+    /// Returns the proposal, or the withdrawal, that waits for a block. A change of the validators may have been signed since.
+    pub fn open_proposal(&self) -> Option<Proposal<'_>> {
+        self.proposals()
+            .next()
+            .filter(|proposal| proposal.fate == Fate::Open)
+    }
+
+    /// Returns that proposal, if it is a parameter record.
+    pub fn waiting_params(&self) -> Option<(&EpochRecord, &ParamsChange)> {
+        let record = &self.open_proposal()?.signed.record;
+        Some((record, record.kind.params()?))
+    }
+
+    /// Returns the records after an epoch that changed who may appoint the registry, oldest first.
+    pub fn owner_changes(&self, after: Epoch) -> Vec<&SignedRecord> {
+        let epochs: BTreeSet<Epoch> = self.successors.values().copied().collect();
+        let pairs = epochs
+            .iter()
+            .zip(epochs.iter().skip(1))
+            .filter(|(_, epoch)| **epoch > after);
+        pairs
+            .filter_map(|(old, epoch)| {
+                let signed = self.records.get(epoch)?;
+                changes_owners(self.sets.get(old)?, &signed.record).then_some(signed)
+            })
+            .collect()
     }
 
     /// Returns the newest fork that a node must know to follow the chain, once every signed record is in force.
@@ -268,11 +334,20 @@ impl Chain {
         records.flat_map(|signed| &signed.record.members)
     }
 
-    /// Returns the owners in force, then those of the pending record.
+    /// Returns the owners in force, then those that are proposed.
     pub fn ownerships(&self) -> impl Iterator<Item = &Ownership> {
-        let pending = self.pending.as_ref();
-        let pending = pending.and_then(|signed| signed.record.ownership.as_deref());
-        self.validators.ownership().into_iter().chain(pending)
+        let proposed = self.proposals().take(1).filter(|proposal| {
+            proposal.is_alive() && matches!(proposal.motion, Motion::Owners { .. })
+        });
+        let proposed = proposed.filter_map(|proposal| proposal.signed.record.ownership.as_deref());
+        self.validators.ownership().into_iter().chain(proposed)
+    }
+
+    /// Whether the charter bars a node, or the owner of its last seat has revoked it.
+    pub fn bars(&self, node: &PublicKey) -> bool {
+        self.validators
+            .ownership()
+            .is_some_and(|owned| owned.bars(node, self.tenures.seats.get(node)))
     }
 
     /// Returns the pending record if it waits for its signature.
@@ -344,42 +419,51 @@ impl Chain {
         head: Height,
         settings: &Settings,
     ) -> Option<SignedRecord> {
-        let pending = self.pending.as_ref().map(|signed| &signed.record);
-        // A parameter record may wait for an approval that never comes.
-        let has_them = |record: &EpochRecord| {
-            let awaits_approval = record.kind.params().is_some()
-                || (record.kind.changes_rules() && ownership.is_some());
-            record.members == members && record.ownership == ownership && !awaits_approval
+        let record = self.next_record(RecordKind::Planned, members, ownership, head, settings);
+        // A proposal may wait for an approval that never comes.
+        let has_them = |pending: &EpochRecord| {
+            let awaits_approval = pending.kind.params().is_some()
+                || (pending.kind.changes_rules() && record.ownership.is_some());
+            (&pending.members, &pending.ownership) == (&record.members, &record.ownership)
+                && !awaits_approval
         };
-        if pending.is_some_and(|record| record.kind.stands_alone() || has_them(record)) {
+        let pending = self.pending.as_ref().map(|signed| &signed.record);
+        if pending.is_some_and(|pending| pending.kind.stands_alone() || has_them(pending)) {
             return None;
         }
-        // Records expire in the order in which they were signed.
-        let head = pending.map_or(head, |record| head.max(record.base_height));
-        Some(self.sign_owned(RecordKind::Planned, members, ownership, head, settings))
+        Some(settings.sign(&self.document.chain(), record))
     }
 
-    /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` when another record
-    /// is pending: only a parameter record replaces one, which must expire no later, and be a parameter record too unless
-    /// one is withdrawn.
+    /// Signs a record that changes the forks or parameters of the chain, and no validator. Returns `None` while a change of the
+    /// validators is pending, which only a withdrawal does not wait for.
     pub fn sign_rules(
         &self,
         kind: RecordKind,
         head: Height,
         settings: &Settings,
     ) -> Option<SignedRecord> {
-        let members = self.validators.members().to_vec();
-        let Some(pending) = self.pending.as_ref().map(|signed| &signed.record) else {
-            return Some(self.sign(kind, members, head, settings));
+        let may_follow = |pending: &SignedRecord| {
+            !pending.signature.is_missing()
+                && match kind {
+                    RecordKind::Params(ParamsChange::Withdraw) => pending.record.kind.is_planned(),
+                    _ => pending.record.kind.params().is_some(),
+                }
         };
-        let head = head.max(pending.base_height);
-        let replaces = kind.params().is_some()
-            && (pending.kind.params().is_some()
-                || (pending.kind.is_planned()
-                    && kind == RecordKind::Params(ParamsChange::Withdraw)))
-            && self.unsigned().is_none()
-            && pending.expiry_height <= Some(self.expiry(&kind, head));
-        replaces.then(|| self.sign(kind, members, head, settings))
+        if !self.pending.as_ref().is_none_or(may_follow) {
+            return None;
+        }
+        let ownership = self
+            .validators
+            .ownership()
+            .map(|owned| Box::new(owned.continued()));
+        let record = self.next_record(
+            kind,
+            self.validators.members().to_vec(),
+            ownership,
+            head,
+            settings,
+        );
+        Some(settings.sign(&self.document.chain(), record))
     }
 
     /// Returns the height from which a record that is signed now is void.
@@ -402,25 +486,19 @@ impl Chain {
         Height(head.0 + lifetime).min(void_from.unwrap_or(Height(MAX_HEIGHT)))
     }
 
-    fn sign(
-        &self,
-        kind: RecordKind,
-        members: Vec<Member>,
-        head: Height,
-        settings: &Settings,
-    ) -> SignedRecord {
-        let ownership = self.validators.ownership().map(Ownership::continued);
-        self.sign_owned(kind, members, ownership.map(Box::new), head, settings)
-    }
-
-    fn sign_owned(
+    fn next_record(
         &self,
         kind: RecordKind,
         members: Vec<Member>,
         ownership: Option<Box<Ownership>>,
         head: Height,
         settings: &Settings,
-    ) -> SignedRecord {
+    ) -> EpochRecord {
+        // Records expire in the order in which they were signed, unless one names a height.
+        let head = self
+            .pending
+            .as_ref()
+            .map_or(head, |pending| head.max(pending.record.base_height));
         let newest = self.records.keys().next_back().copied().unwrap_or_default();
         let expiry = self.expiry(&kind, head);
         let mut record = EpochRecord {
@@ -433,15 +511,26 @@ impl Chain {
             handover: None,
             ownership,
         };
-        if record.kind == RecordKind::Planned {
+        complete_charter(
+            &mut record,
+            self.validators.ownership(),
+            settings.appointment.as_deref(),
+        );
+        if matches!(
+            record.kind,
+            RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw)
+        ) {
             let approval = deciders(&self.validators, &record).map_or(0, |_| APPROVAL_BLOCKS);
             // A proposal that this record replaces may still be carried, and is tracked only while this one is pending.
-            let replaced = self.pending.as_ref().map(|signed| &signed.record);
-            let replaced = replaced.filter(|replaced| replaced.ownership.is_some());
-            let inherited = replaced.and_then(|replaced| replaced.expiry_height);
+            let replaced = self
+                .proposals()
+                .take_while(|proposal| proposal.old.epoch() == self.validators.epoch());
+            let inherited = replaced
+                .filter_map(|proposal| proposal.signed.record.expiry_height)
+                .max();
             record.expiry_height = Some(Height(expiry.0 + approval)).max(inherited);
         }
-        settings.sign(&self.document.chain(), record)
+        record
     }
 
     /// Returns how many validators must report something before it counts as true: one more than may lie.
@@ -507,6 +596,11 @@ impl Chain {
         let ahead: Vec<Epoch> = ahead.map(|report| report.epoch).collect();
         let is_true = ahead.len() >= self.enough(self.validators.len());
         ahead.into_iter().max().filter(|_| is_true)
+    }
+
+    /// Whether owners or offline keys decide, and not the operator alone.
+    pub fn is_governed(&self) -> bool {
+        self.authorities.offline.is_some() || self.validators.ownership().is_some()
     }
 
     /// Returns the keys that may sign this chain's records.

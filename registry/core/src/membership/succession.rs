@@ -53,7 +53,10 @@ impl Succession {
             && record.number > in_force.epoch()
             && signed.size() < MAX_RECORD_BYTES
             && check_members(record).is_ok()
-            && chain.authorities().signer(&reference, &signed).is_some();
+            && chain
+                .authorities()
+                .signer_among(&reference, chain.epochs().sets, &signed)
+                .is_some();
         if !fits {
             tracing::debug!(%key, epoch = %record.number, "an answer about the next epoch does not fit");
             return None;

@@ -75,7 +75,7 @@ fn store(state: &State, control: &ControlPlane) -> Replicated {
 }
 
 /// Returns the zone of a URL's host, if the trusted nodes on that host agree on one.
-fn zone_at(state: &State, url: &str) -> Option<Zone> {
+pub(crate) fn zone_at(state: &State, url: &str) -> Option<Zone> {
     let authority = url.split('/').nth(2)?;
     let host = match authority.strip_prefix('[') {
         Some(literal) => literal.split(']').next()?,

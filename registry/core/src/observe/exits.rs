@@ -3,7 +3,7 @@
 //! Only a validator that somebody stopped or removed counts: nothing will start it again. One that crashed, was evicted or is being
 //! upgraded is restarted first, and silence proves nothing. The validators' own veto is not affected.
 
-use axolotl_common::{Member, recovery::fewest_survivors};
+use axolotl_common::Member;
 
 use crate::{
     Now, mutant,
@@ -37,7 +37,7 @@ pub(super) fn are_proven(state: &State, now: Now) -> bool {
     chain.document.axolotl().timing.exit_veto_ms.is_some()
         && is_operator_done
         && has_one_engine
-        && set.members().iter().filter(has_exited).count() >= fewest_survivors(set)
+        && set.members().iter().filter(has_exited).count() >= set.blocking()
 }
 
 /// Returns whether validators that are being restarted would complete a quorum. Their peers have seen them exit, so on a chain with

@@ -43,21 +43,28 @@ pub(crate) fn observed(state: &State, candidates: &[Candidate]) -> Option<NodeOw
     let seated = seats.map(|(member, seat)| (member.public_key, seat.owner.clone()));
     // Any record voids a proposal. An owner key that the proposal removes must not be able to cause one, by failing its validator
     // or by revoking a node.
-    let newest = chain.ownerships().last().unwrap_or(ownership);
+    let pending = chain.open_proposal().map(|proposal| proposal.signed);
+    let newest = pending
+        .and_then(|signed| signed.record.ownership.as_deref())
+        .unwrap_or(ownership);
     let spares = candidates.iter().filter_map(|candidate| {
         let member = candidate.member.as_ref()?;
         let owner = state.endorsements.endorser(ownership, member)?;
         newest.owner_with(&owner.key)?;
         Some((member.public_key, owner.name.clone()))
     });
-    let mut staying = newest
+    let mut staying = ownership
         .owners
         .iter()
-        .filter(|owner| ownership.owner_with(&owner.key).is_some());
-    let pending = chain.pending.as_ref();
+        .filter(|owner| newest.owner_with(&owner.key).is_some());
+
     Some(NodeOwners {
         by_key: seated.chain(spares).collect(),
         has_revocations: staying.any(|owner| state.endorsements.unrecorded(owner).next().is_some()),
+        is_unanchored: ownership
+            .charter
+            .as_ref()
+            .is_some_and(|charter| charter.generation() < state.generation),
         awaits_approval: pending
             .is_some_and(|signed| deciders(&chain.validators, &signed.record).is_some()),
     })

@@ -22,9 +22,15 @@ pub(crate) fn of_new_nodes(state: &State) -> Option<&Notice> {
     fault.filter(|_| !mutant!(RefusalIgnored))
 }
 
-/// Returns the refusal that an operator should see.
+/// Returns the refusal that an operator should see. A machine under maintenance is expected to refuse.
 pub(crate) fn shown(state: &State) -> Option<&Notice> {
-    let mut managed = state.fleet.managed().values();
+    let mut managed = state.fleet.managed().values().filter(|managed| {
+        managed.refusal().is_some()
+            && state
+                .nodes
+                .node_run_by(&managed.record.label)
+                .is_none_or(|node| !state.is_under_maintenance(&node.record.label))
+    });
     state
         .fleet
         .preflight_fault()

@@ -2,7 +2,7 @@
 
 use axolotl_common::{
     Fork, ForkActivation, ForkChange, Height, NodeId, ParamsChange, Versions,
-    membership::RecordKind, params::FixedParams,
+    params::{FixedParams, ParamsFault},
 };
 
 use crate::{
@@ -15,38 +15,6 @@ use crate::{
 /// Fewest blocks from the head to a height that a record names. A record is in one of the next blocks; a busy chain has
 /// made some more by then.
 const NOTICE_BLOCKS: u64 = 10;
-
-/// Returns the change of forks or parameters that is to be signed again, because another record was carried in its place.
-pub(crate) fn displaced(state: &State, now: Now) -> Option<SeatChange> {
-    // The owners' approvals are void by then, and the operator may have withdrawn the change.
-    let chain = state
-        .membership
-        .chain()
-        .filter(|chain| chain.validators.ownership().is_none())?;
-    let forks = chain.displaced(|kind| matches!(kind, RecordKind::Fork(_)));
-    let of_params = chain.displaced(|kind| kind.params().is_some());
-    let mut changes = forks
-        .into_iter()
-        .chain(of_params)
-        .filter_map(|kinds| match kinds {
-            (RecordKind::Fork(change), _) => Some(SeatChange::Fork { change: *change }),
-            // The withdrawal came too late.
-            (
-                RecordKind::Params(ParamsChange::Withdraw),
-                RecordKind::Params(ParamsChange::Set(_)),
-            ) => {
-                let change = state.params(chain).cancellation();
-                Some(SeatChange::Params { change })
-            }
-            (RecordKind::Params(change), _) if *change != ParamsChange::Withdraw => {
-                Some(SeatChange::Params {
-                    change: change.clone(),
-                })
-            }
-            _ => None,
-        });
-    changes.find(|change| check(state, change, now).is_ok())
-}
 
 /// Checks that the forks or parameters of the chain may be changed like this.
 pub(crate) fn check(state: &State, change: &SeatChange, now: Now) -> Result<(), Refusal> {
@@ -88,17 +56,21 @@ fn check_params(
     change: &ParamsChange,
     head: Height,
 ) -> Result<(), Refusal> {
+    // A withdrawal may be about a fork, on validators that know no parameter records.
+    let withdraws_fork = *change == ParamsChange::Withdraw
+        && state.params_version(chain) == 0
+        && chain.ownerships().next().is_none();
+    let nodes = lacking(state, chain, |versions| versions.params < change.version());
+    if !nodes.is_empty() && (withdraws_fork || change.request().is_some()) {
+        return Err(Refusal::ParamsUnknown { nodes });
+    }
     if let Some(request) = change.request() {
-        let nodes = lacking(state, chain, |versions| versions.params < change.version());
-        if !nodes.is_empty() {
-            return Err(Refusal::ParamsUnknown { nodes });
-        }
         if let Some(height) = request.height
             && let Some(earliest) = too_soon(height, head)
         {
             return Err(Refusal::ParamsTooSoon { height, earliest });
         }
-        // A record expires at its height, and must outlast the one that it replaces.
+        // A record expires at its height. Validators without charters would then return to the one that it replaces.
         let replaced = chain
             .waiting_params()
             .and_then(|(record, _)| record.expiry_height);
@@ -106,8 +78,16 @@ fn check_params(
             .height
             .zip(replaced)
             .filter(|(height, earliest)| height < earliest)
+            && !lacking(state, chain, |versions| !versions.charter).is_empty()
         {
             return Err(Refusal::ParamsTooSoon { height, earliest });
+        }
+        if change.replaces_administrators(&state.params(chain).at(head.next()))
+            && !chain.is_governed()
+        {
+            return Err(Refusal::ParamsRefused {
+                fault: ParamsFault::PermissionsOn,
+            });
         }
     }
     let changed =
@@ -119,7 +99,11 @@ fn check_params(
 }
 
 /// Returns the validators whose release is too old, or unknown.
-fn lacking(state: &State, chain: &Chain, is_old: impl Fn(&Versions) -> bool) -> Vec<NodeId> {
+pub(crate) fn lacking(
+    state: &State,
+    chain: &Chain,
+    is_old: impl Fn(&Versions) -> bool,
+) -> Vec<NodeId> {
     let members = chain.validators.occupants();
     let lack = members.filter(|member| {
         let node = state.nodes.by_key(&member.public_key);

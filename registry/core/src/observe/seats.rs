@@ -25,7 +25,7 @@ use crate::{
     fleet::lifecycle::Managed,
     nodes::{
         Node,
-        liveness::{Verdict, Verdicts},
+        liveness::{Facts, RuntimeFact, Verdict, Verdicts, judge},
     },
     planner::observed::{Condition, Seat},
     state::State,
@@ -58,6 +58,8 @@ pub(crate) fn seat(
         condition = failed(Reason::Vacant, false);
     } else if owners::is_revoked(state, member) {
         condition = failed(Reason::RevokedByOwner, condition.votes());
+    } else if node.is_none() && is_gone(state, member, reached, now) {
+        condition = failed(Reason::Unregistered, false);
     }
     Seat {
         number: node.map_or_else(
@@ -79,6 +81,22 @@ pub(crate) fn seat(
         instance: managed.map(|managed| managed.record.label.clone()),
         member: member.clone(),
     }
+}
+
+/// Whether a member that an adopted or restored store has never heard from counts as failed. It may have died before the take-over.
+fn is_gone(state: &State, member: &Member, reached: Option<Now>, now: Now) -> bool {
+    let facts = Facts {
+        superseded: None,
+        runtime: RuntimeFact::Unmanaged,
+        heard: None,
+        beat: false,
+        syncing: false,
+        reached,
+    };
+    let timings = &state.rules.timings;
+    // One that the runtime has is started, and registers then.
+    !state.fleet.managed().contains_key(&member.node_id)
+        && judge(&facts, now, timings.unhealthy_after, timings.peer_word).state == NodeState::Failed
 }
 
 fn condition(

@@ -6,7 +6,7 @@ use axolotl_common::{NodeId, QuorumRule, Zone, registry_api::NodeState};
 
 use super::{
     archives, brakes, candidates, candidates::stage, exits, expiry, forming, handover, history,
-    load, owners, places, rollout, rule_changes, seats, spares,
+    load, owners, places, proposals, reservation, rollout, seats, spares,
 };
 use crate::{
     Now,
@@ -93,7 +93,7 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
                 replaceable_at: chain.replaceable_at(),
             })
         }),
-        displaced_rules: rule_changes::displaced(state, now),
+        follow_up: None,
         recovering: state.recovering.clone(),
         owners: owners::observed(state, &candidates),
         candidates,
@@ -116,9 +116,12 @@ pub(crate) fn observe(state: &State, now: Now, fence: Option<Fence>) -> Observed
         rules: state.rules.clone(),
         kept: expiry::kept_places(state, &verdicts, now),
         silent: None,
+        maintenance: None,
     };
+    reservation::apply(state, &mut observed);
     observed.review_silence(state.conduct.last_swap(), now);
     archives::reserve_seat(state, &mut observed);
+    observed.follow_up = proposals::follow_up(state, &observed, now).and_then(Result::ok);
     observed
 }
 
@@ -238,10 +241,14 @@ pub(crate) fn zones_for(state: &State, label: &NodeId, now: Now) -> Vec<Zone> {
     let coming = coming.filter(|managed| !managed.record.observer);
     let coming = coming.map(|managed| managed.zone().cloned());
     let coming: Vec<Option<Zone>> = coming.collect();
-    order(
+    let mut zones = order(
         &observed,
         state.membership.target(),
         &coming,
         &state.rules.zones,
-    )
+    );
+    if let Some(hold) = observed.reserved() {
+        zones.retain(|zone| *zone != hold.zone);
+    }
+    zones
 }

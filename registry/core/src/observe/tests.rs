@@ -118,6 +118,7 @@ fn beat_reaching(state: &mut State, now: Now, i: u8, height: u64, others: &[u8])
         tx_pool_size: 0,
         tx_pool_queued: 0,
         base_fee: None,
+        proposal: None,
         pool_epoch: None,
         state: None,
         data_lost: false,

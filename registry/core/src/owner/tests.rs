@@ -5,6 +5,7 @@ mod departures;
 mod engine;
 mod hand_started;
 mod late_calls;
+mod maintenance;
 mod monitoring;
 mod owners;
 mod readiness;

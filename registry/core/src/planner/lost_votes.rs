@@ -68,10 +68,7 @@ impl Observed {
             .find(|seat| is_gone(&seat.condition));
         let another = another.map(|seat| seat.member.node_id.clone());
         let has_quorum = self.voting_lately() >= self.quorum_now();
-        let is_proposal = self
-            .owners
-            .as_ref()
-            .is_some_and(|owned| owned.awaits_approval);
+        let is_proposal = self.awaits_approval();
         let is_busy = (self.pending.is_some() && !is_proposal) || self.recovering.is_some();
         let Some(seat) = self.seats.get_mut(place) else {
             return;

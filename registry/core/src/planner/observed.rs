@@ -18,6 +18,7 @@ use crate::{
     membership::votes::Silence,
     types::{
         instance::Origin,
+        maintenance::ReservationStage,
         plan::{Recovering, Waiting},
         reason::{Reason, Removal},
         rules::Rules,
@@ -63,6 +64,11 @@ pub enum Condition {
 }
 
 impl Condition {
+    /// Whether the validator does not vote, and is not expected back.
+    pub(crate) fn is_lost(&self) -> bool {
+        !self.votes() && !matches!(self, Self::Waiting { .. })
+    }
+
     /// Whether the validator is expected to vote.
     pub fn votes(&self) -> bool {
         match self {
@@ -100,6 +106,12 @@ pub struct Seat {
     pub running: Option<bool>,
     /// Label of the validator's instance, if the registry's runtime runs one.
     pub instance: Option<NodeId>,
+}
+
+impl Seat {
+    pub(crate) fn is_in(&self, zone: &Zone) -> bool {
+        self.zone.as_ref() == Some(zone)
+    }
 }
 
 /// Progress of a node that does not vote.
@@ -207,8 +219,8 @@ pub struct Observed {
     pub seats: Vec<Seat>,
     /// The newest signed record, if no block carries it yet.
     pub pending: Option<PendingChange>,
-    /// The change of forks or parameters that is to be signed again, because another record was carried in its place.
-    pub displaced_rules: Option<crate::types::plan::SeatChange>,
+    /// The record that the newest proposal needs next, since it came to nothing.
+    pub follow_up: Option<crate::types::plan::SeatChange>,
     /// The recovery under way: it decides about the members, the planner prepares replacements.
     pub recovering: Option<Recovering>,
     /// Nodes that may become validators, in the order in which they are used.
@@ -235,9 +247,25 @@ pub struct Observed {
     pub spares: SpareLimits,
     /// The upgrade under way.
     pub rollout: Option<Rollout>,
+    /// The maintenance under way.
+    pub maintenance: Option<ZoneHold>,
 }
 
 impl Observed {
+    /// Returns the maintenance until its zone is released.
+    pub(crate) fn reserved(&self) -> Option<&ZoneHold> {
+        self.maintenance
+            .as_ref()
+            .filter(|hold| hold.stage != ReservationStage::Rebalancing)
+    }
+
+    /// Whether a proposal waits for the owners. Any record would void its approvals.
+    pub(crate) fn awaits_approval(&self) -> bool {
+        self.owners
+            .as_ref()
+            .is_some_and(|owners| owners.awaits_approval)
+    }
+
     /// Returns how many votes finalise a block in the epoch in force.
     pub fn quorum_now(&self) -> usize {
         self.quorum.quorum(self.seats.len())
@@ -315,6 +343,8 @@ pub struct NodeOwners {
     pub has_revocations: bool,
     /// Whether the pending record waits for the owners, which may take days.
     pub awaits_approval: bool,
+    /// Whether the owners have appointed this registry, and no record says so yet.
+    pub is_unanchored: bool,
 }
 
 impl NodeOwners {
@@ -355,6 +385,19 @@ pub struct ObserverFleet {
     pub wanted: usize,
     /// Those that run, or are started again.
     pub present: Vec<Observer>,
+}
+
+/// A maintenance, as the planner sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneHold {
+    /// The zone.
+    pub zone: Zone,
+    /// How far the maintenance is.
+    pub stage: ReservationStage,
+    /// Instances that are kept although they are down.
+    pub instances: BTreeSet<NodeId>,
+    /// Spares that return with the zone.
+    pub spares: usize,
 }
 
 /// The upgrade, as the planner sees it.

@@ -52,14 +52,20 @@ pub(super) fn change(observed: &Observed, owners: &NodeOwners, victims: &[&Seat]
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
         let members = swapped(observed, seat, newcomer);
         propose(observed, members, SeatChange::Replaced { node, by }, plan);
-    } else if owners.has_revocations && observed.voting_lately() >= observed.quorum_now() {
+    } else if (owners.has_revocations || owners.is_unanchored)
+        && observed.voting_lately() >= observed.quorum_now()
+    {
         plan.actions.push(Action::Propose {
             members: observed
                 .seats
                 .iter()
                 .map(|seat| seat.member.clone())
                 .collect(),
-            why: SeatChange::Revocations,
+            why: if owners.has_revocations {
+                SeatChange::Revocations
+            } else {
+                SeatChange::Anchor
+            },
         });
     }
 }

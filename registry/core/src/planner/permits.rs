@@ -97,6 +97,8 @@ pub enum Brake {
     Recovering,
     /// The epoch in force has not finalised a block, so any volume may still be needed.
     FirstBlock,
+    /// A zone is reserved, and may go at any moment.
+    Maintenance,
     /// The store was restored or adopted. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
@@ -132,6 +134,7 @@ impl Brake {
                 Upgrade,
                 RemoveSurplus,
             ]),
+            Self::Maintenance => is(&[Rebalance, Upgrade]),
             Self::FirstBlock => removes || operation == AddObserver,
         }
     }
@@ -155,6 +158,7 @@ impl Brake {
                 | Self::SpareMayReturn { .. }
                 | Self::Recovering
                 | Self::FirstBlock
+                | Self::Maintenance
         )
     }
 }
@@ -178,6 +182,7 @@ impl fmt::Display for Brake {
                 f.write_str("a node that is down may still return as a spare")
             }
             Self::Recovering => f.write_str("a lost quorum is being recovered"),
+            Self::Maintenance => f.write_str("a zone is under maintenance"),
             Self::FirstBlock => f.write_str("no block of the current epoch has been reported yet"),
             Self::Unconfirmed(fence) | Self::Fenced(fence) => fence.fmt(f),
         }
@@ -196,6 +201,7 @@ impl Permits {
         let holds = |brake: &&Brake| brake.until().is_none_or(|until| now < until);
         brakes.extend(observed.brakes.iter().filter(holds).cloned());
         brakes.extend(observed.recovering.as_ref().map(|_| Brake::Recovering));
+        brakes.extend(observed.reserved().map(|_| Brake::Maintenance));
         let mut permits = Self(brakes);
         if permits.fence().is_none() && observed.is_isolated(now) {
             permits.0.push(Brake::Fenced(Fence::CutOff));

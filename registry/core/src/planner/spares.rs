@@ -7,12 +7,12 @@
 //! A spare takes a seat in whichever zone it runs. If that zone then holds more validators than may fail, the next spare, which
 //! is started in the emptiest zone, takes a seat back there. So does a hand-started node that returns after a reboot.
 
-use axolotl_common::NodeId;
+use axolotl_common::{Member, NodeId};
 
 use super::{
     View,
     desired::Desired,
-    is_victim,
+    is_victim, maintenance,
     observed::{Candidate, Condition, Observed, Seat, Stage},
     permits::Operation,
     placement::Occupancy,
@@ -86,6 +86,9 @@ fn replenish(view: View<'_>, plan: &mut Plan) {
     let Some(have) = there.checked_sub(for_seats(desired, observed)) else {
         return;
     };
+    // Spares in a reserved zone return, and each validator that leaves its seat there becomes one.
+    let reserved = observed.reserved().map_or(0, |hold| hold.spares);
+    let have = have + reserved + maintenance::moves(observed);
     if have >= wanted || !view.may(Operation::AddSpare, plan) {
         return;
     }
@@ -116,36 +119,55 @@ fn rebalance(view: View<'_>, plan: &mut Plan) {
     } = view;
     let votes = |seat: &Seat| seat.lately && seat.condition == Condition::Live;
     let is_at_rest = observed.pending.is_none()
-        // Any record would void the approvals of a proposal.
-        && observed.owners.as_ref().is_none_or(|owners| !owners.awaits_approval)
-        && observed.rollout.is_none()
+        && may_rebalance(desired, observed)
         && plan
             .actions
             .iter()
             .all(|action| matches!(action, Action::Dismiss(_)))
-        && observed.seats.len() == desired.validators
         && observed.seats.iter().all(votes);
     if !is_at_rest {
         return;
     }
-    let occupancy = Occupancy::of(&observed.seats, observed.quorum, desired.validators);
-    // Hand-started nodes are never removed, so they stand by whatever `SPARE_NODES` says.
-    let by_hand = observed
-        .candidates
-        .iter()
-        .filter(|one| one.instance.is_none());
-    let mut spares = kept(desired, observed).chain(by_hand);
-    let found = spares.find_map(|spare| {
-        let newcomer = ready_member(spare)?;
-        Some((displaced_by(spare, observed, &occupancy)?, newcomer))
-    });
-    if let Some((seat, newcomer)) = found
+    if let Some((seat, newcomer)) = next_move(desired, observed)
         && view.may(Operation::Rebalance, plan)
     {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
         let members = swapped(observed, seat, newcomer);
         propose(observed, members, SeatChange::Moved { node, by }, plan);
     }
+}
+
+/// Whether nothing lasting stands in the way of a move.
+fn may_rebalance(desired: &Desired, observed: &Observed) -> bool {
+    !observed.awaits_approval()
+        && observed.rollout.is_none()
+        && observed.seats.len() == desired.validators
+        && !observed.seats.iter().any(is_victim)
+}
+
+/// Whether a spare is about to take a seat: that of a validator which is replaced, or one in a zone that is too full.
+pub(crate) fn is_unsettled(desired: &Desired, observed: &Observed) -> bool {
+    let has_spare = |seat: &Seat| {
+        let mut all = observed.candidates.iter();
+        all.any(|spare| spare.stage == Stage::Ready && observed.may_take(spare, seat))
+    };
+    victims(observed).into_iter().any(has_spare)
+        || (may_rebalance(desired, observed) && next_move(desired, observed).is_some())
+}
+
+/// Returns a seat, and the spare with which it would even out the zones.
+fn next_move<'a>(desired: &Desired, observed: &'a Observed) -> Option<(&'a Seat, &'a Member)> {
+    let occupancy = Occupancy::of(&observed.seats, observed.quorum, desired.validators);
+    // Hand-started nodes are never removed, so they stand by whatever `SPARE_NODES` says. So do those that a maintenance displaced.
+    let others = observed
+        .candidates
+        .iter()
+        .filter(|one| one.instance.is_none() || observed.maintenance.is_some());
+    let mut spares = kept(desired, observed).chain(others);
+    spares.find_map(|spare| {
+        let newcomer = ready_member(spare)?;
+        Some((displaced_by(spare, observed, &occupancy)?, newcomer))
+    })
 }
 
 /// Returns the validator whose seat is better off with this spare: in the fullest zone, a managed one, a follower, the newest.

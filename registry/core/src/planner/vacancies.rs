@@ -1,6 +1,6 @@
 //! How many nodes without a seat are needed.
 
-use super::{desired::Desired, is_victim, observed::Observed};
+use super::{desired::Desired, is_victim, maintenance, observed::Observed};
 
 /// Returns how many seats are to be given to nodes that have none. Leaving seats beyond the desired number
 /// are not filled, unless a lost quorum is being recovered: then the new set is as large as the old one.
@@ -10,7 +10,7 @@ pub(super) fn newcomers(desired: &Desired, observed: &Observed, victims: usize) 
         Some(_) => desired.validators.max(n),
         None => desired.validators,
     };
-    (victims + wanted).saturating_sub(n)
+    (victims + wanted).saturating_sub(n) + maintenance::moves(observed)
 }
 
 /// Returns how many seats of the record on which survivors are locked have no survivor in them. A recovery must fill them all,

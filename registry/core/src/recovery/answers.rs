@@ -6,7 +6,8 @@ use axolotl_common::{
     Epoch, EpochRecord, Height, NodeId, PublicKey, SignedRecord, ValidatorSet,
     membership::leaves_room,
     recovery::{
-        Acknowledgement, Ballot, RegistryStart, SignedStatement, Statement, StatementError,
+        Acknowledgement, Ballot, Handover, RegistryStart, SignedStatement, Statement,
+        StatementError,
     },
     registry_api::{Notice, RecoveryAnswer, SealPreview, StagedDraft},
 };
@@ -38,6 +39,8 @@ pub(super) struct Said {
     pub(super) position: Option<Position>,
     /// Number of a record that the node reports, and that this store can neither find nor verify.
     pub(super) unverified: Option<Epoch>,
+    /// Number of a reported record whose signer unknown owners may have appointed.
+    pub(super) of_other_owners: Option<Epoch>,
     /// Why the node did not carry out the last directive.
     pub(super) refusal: Option<Notice>,
 }
@@ -110,6 +113,10 @@ impl Answers {
         let record = answer
             .record
             .filter(|record| !is_oversized(record) || is_member(epochs, &key));
+        let of_other_owners = record
+            .as_ref()
+            .filter(|signed| may_have_other_owners(epochs, signed))
+            .map(|signed| signed.record.number);
         let unverified = record.and_then(|record| self.learn(epochs, *record, &mut faults));
         // A member of a record that the store still lacks counts from the answer that brings the record.
         let is_named = self.unstored(epochs).any(|signed| {
@@ -135,6 +142,7 @@ impl Answers {
         said.promised = said.promised.max(answer.promised);
         said.sealed = said.sealed.max(answer.sealed);
         said.unverified = said.unverified.max(unverified);
+        said.of_other_owners = said.of_other_owners.max(of_other_owners);
         said.refusal = refusal;
         let number = answer.staged.as_ref().map(|staged| staged.draft.number);
         said.staged_number = number.or(said.staged_number);
@@ -195,8 +203,14 @@ impl Answers {
         if number <= epochs.in_force || epochs.set_of(signed.record.hash(&epochs.chain)).is_some() {
             return None;
         }
-        if epochs.authorities.signer(&epochs.chain, &signed).is_none() {
-            faults.push(AnswerFault::Authority { epoch: number });
+        if epochs
+            .authorities
+            .signer_among(&epochs.chain, epochs.sets, &signed)
+            .is_none()
+        {
+            if !may_have_other_owners(epochs, &signed) {
+                faults.push(AnswerFault::Authority { epoch: number });
+            }
             return None;
         }
         if epochs.sets.contains_key(&number) || !(epochs.proves(&signed) || mutant!(ReportBelieved))
@@ -303,6 +317,27 @@ impl Answers {
         (starts.collect(), ballots)
     }
 
+    /// Returns the handover of the valid draft with the highest adopted block, among those that the given nodes have staged.
+    pub(super) fn staged_block(
+        &self,
+        counts: impl Fn(&PublicKey) -> bool,
+        holds: impl Fn(&EpochRecord) -> bool,
+    ) -> Option<&Handover> {
+        let staged = self
+            .said
+            .iter()
+            .filter(|(key, _)| counts(key))
+            .filter_map(|(_, said)| said.staged.as_ref());
+        let highest = staged
+            .filter(|staged| holds(&staged.draft))
+            .max_by_key(|staged| (staged.draft.base_height, staged.ballot))?;
+        highest
+            .draft
+            .handover
+            .as_deref()
+            .filter(|handover| handover.adopted)
+    }
+
     /// Returns the valid draft that was staged under the highest ballot. Only drafts of members are kept.
     pub(super) fn highest_staged(
         &self,
@@ -313,6 +348,13 @@ impl Answers {
             .filter(|staged| holds(&staged.draft))
             .max_by_key(|staged| staged.ballot)
     }
+}
+
+fn may_have_other_owners(epochs: &Epochs<'_>, signed: &SignedRecord) -> bool {
+    epochs.set_of(signed.record.hash(&epochs.chain)).is_none()
+        && epochs
+            .governing()
+            .is_some_and(|set| set.ownership().is_some() && signed.may_have_other_owners(set))
 }
 
 fn is_member(epochs: &Epochs<'_>, key: &PublicKey) -> bool {

@@ -149,7 +149,7 @@ impl Recovery {
         let nodes = self.countable(&reached, now);
         let statements = self.surveyed(&intent, &steady, now);
         let known = self.check_no_unknown_record(seen, &intent);
-        match known.and_then(|()| draft::prospect(seen, &intent, &statements, &nodes)) {
+        match known.and_then(|()| draft::prospect(seen, &intent, &statements, &nodes, None)) {
             Ok(prospect) => return sealing(Milestone::SealOrdered(prospect.arithmetic)),
             Err(lack) => self.show_lack(seen, &intent, set, RecoveryPhase::Surveying, lack),
         }

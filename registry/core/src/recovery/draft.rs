@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{
-    Epoch, EpochRecord, Member, PublicKey, ValidatorSet,
+    Epoch, EpochRecord, Hash, Member, PublicKey, ValidatorSet,
     membership::{MAX_DRAFT_BYTES, RecordKind},
     owners::{Ownership, placeholder},
     recovery::{
@@ -36,18 +36,19 @@ fn least_margin(seen: &Seen<'_>, intent: &Intent, set: &ValidatorSet) -> i64 {
     if intent.consent || intent.forced {
         return i64::MIN;
     }
-    seen.trust.least_margin(set.rule(), set.len())
+    i64::try_from(seen.trust.liars(set.rule(), set.len())).unwrap_or(i64::MAX)
 }
 
 /// Checks whether a recovery with these statements, one of each author, could be completed. `reached` are the
-/// nodes that count as reachable.
+/// nodes that count as reachable, and `staged` is a block that one of them has staged.
 pub(super) fn prospect(
     seen: &Seen<'_>,
     intent: &Intent,
     statements: &[&Statement],
     reached: &Reached,
+    staged: Option<Hash>,
 ) -> Result<Prospect, Lack> {
-    let (finding, used) = served(seen, intent, statements, reached)?;
+    let (finding, used) = served(seen, intent, statements, reached, staged)?;
     let succeeded = finding.succeeded();
     let sets = seen.epochs.sets;
     let old = sets
@@ -133,6 +134,7 @@ fn served<'s>(
     intent: &Intent,
     statements: &[&'s Statement],
     reached: &Reached,
+    staged: Option<Hash>,
 ) -> Result<(Finding, Vec<&'s Statement>), Lack> {
     let mut used = statements.to_vec();
     let can_serve = |height| {
@@ -162,7 +164,10 @@ fn served<'s>(
         let before = used.len();
         if !can_serve(finding.head) && !used.iter().any(tops) {
             used.retain(|s| s.head != finding.head);
-        } else if finding.adopted.is_some()
+        } else if finding
+            .adopted
+            .as_ref()
+            .is_some_and(|lock| Some(lock.block()) != staged)
             && !finding.holders.iter().any(|key| reached.contains(key))
         {
             used.retain(|s| !finding.holders.contains(&s.author));

@@ -188,6 +188,10 @@ impl Recovery {
         let owes = |key: &PublicKey| {
             met(key).is_none_or(|met| met != start && self.memory.starts.contains(&met))
                 || self.answers.unverified(key, in_force).is_some()
+                || self
+                    .answers
+                    .of(key)
+                    .is_some_and(|said| said.of_other_owners > Some(in_force))
         };
         let due = |key: &PublicKey, since: Now| {
             let last = self.reminded.get(key);
@@ -538,8 +542,7 @@ impl Recovery {
             .members()
             .iter()
             .partition(|member| self.is_present(seen, set, &member.public_key));
-        let least = usize::try_from(seen.trust.least_margin(set.rule(), set.len())).unwrap_or(0);
-        let needed = fewest_survivors(set) + least;
+        let needed = fewest_survivors(set).max(seen.trust.survivors(set.rule(), set.len()));
         let missing = needed.saturating_sub(here.len());
         (missing > 0).then(|| Summary::TooFew {
             missing,

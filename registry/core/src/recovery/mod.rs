@@ -37,6 +37,9 @@ use std::{
     time::Duration,
 };
 
+use axolotl_common::FaultModel;
+use axolotl_common::membership::RecordKind;
+use axolotl_common::recovery::is_binding;
 use axolotl_common::{
     Authorities, ChainRef, Epoch, EpochRecord, Hash, Height, Member, NodeId, PublicKey,
     SignedRecord, ValidatorSet,
@@ -53,7 +56,7 @@ pub use self::{
 };
 use crate::{
     endorsements::Endorsements,
-    types::{ledger::Ledger, milestone::Milestone, reason::Fence, rules::Trust},
+    types::{ledger::Ledger, milestone::Milestone, reason::Fence},
 };
 
 /// A directive without an answer is sent again after this time.
@@ -102,6 +105,12 @@ impl Epochs<'_> {
             .next_back()
             .copied()
             .unwrap_or(self.in_force)
+    }
+
+    /// Whether nodes that staged this draft acknowledge no other one, because the owners chose `byzantine`.
+    pub fn binds(&self, draft: &EpochRecord) -> bool {
+        draft.kind == RecordKind::Recovery
+            && self.governing().is_some_and(|set| is_binding(set, draft))
     }
 
     /// Returns the validators in force.
@@ -153,7 +162,7 @@ pub struct Seen<'a> {
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
     /// How far survivors are trusted.
-    pub trust: Trust,
+    pub trust: FaultModel,
     /// Whether the runtime proves that too many validators have exited for a quorum: then there is no probe.
     pub exits_proven: bool,
     /// Whether validators that are being restarted would complete a quorum: then the probe goes on.

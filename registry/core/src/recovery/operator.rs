@@ -217,6 +217,10 @@ impl Recovery {
         // A take-over continues with the draft that an earlier registry staged; where that cannot be
         // completed, accepting a loss of data is the only way. The same holds if too few members of a locked record survive.
         let is_stuck = intent.take_over
+            || self
+                .answers
+                .highest_staged(|draft| seen.epochs.binds(draft))
+                .is_some()
             || self.locked(seen).is_some_and(|signed| {
                 let planned = ValidatorSet::new(&seen.epochs.chain, &signed.record, set.rule());
                 self.present(seen, &planned) < fewest_survivors(&planned)

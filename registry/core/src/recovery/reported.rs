@@ -6,7 +6,7 @@
 use axolotl_common::{
     Hash, Height, Round, SignedRecord, ValidatorSet,
     membership::{MAX_EPOCH_STEP, MAX_RECORD_BYTES, check_members, check_planned, leaves_room},
-    recovery::{Sets, Statement, check_acknowledgements, check_draft},
+    recovery::{Sets, Statement, check_acknowledgements, check_draft, check_witnesses},
 };
 
 use super::Epochs;
@@ -47,7 +47,10 @@ impl Epochs<'_> {
             && check_draft(chain, record, self.sets)
                 .ok()
                 .and_then(|found| self.sets.get(&found.governing))
-                .is_some_and(|lost| self.authorities.consent_to(chain, signed, lost))
+                .is_some_and(|lost| {
+                    self.authorities.consent_to(chain, signed, lost)
+                        && check_witnesses(&self.chain, signed, lost).is_ok()
+                })
     }
 
     /// Returns the position of a statement's author. Whether `locked` is really in the block is checked by the nodes that stage it.

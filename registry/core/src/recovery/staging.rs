@@ -14,7 +14,7 @@ use super::{
     report::{Lack, Objection, Summary},
 };
 use crate::{
-    Now,
+    Now, mutant,
     types::{
         ledger::Intent,
         milestone::{Milestone, Opening, Staging},
@@ -103,26 +103,47 @@ impl Recovery {
             let follows = check_draft(&seen.epochs.chain, draft, seen.epochs.sets);
             follows.is_ok_and(|finding| finding.succeeded() >= seen.epochs.in_force)
         };
-        if intent.take_over
-            && !intent.forced
+        if !intent.forced
             && let Some(staged) = self.answers.highest_staged(holds)
+            && (intent.take_over || seen.epochs.binds(&staged.draft))
+            && !mutant!(StagedDraftDropped)
         {
             return Ok(held(
                 (*staged.draft).clone(),
                 reached.iter().copied().collect(),
             ));
         }
-        let statements: Vec<&Statement> = self
-            .memory
-            .statements
+        // The staged draft may bind its nodes to its block, which they can serve even if the validators locked on it are lost.
+        let mut signed = self.memory.statements.clone();
+        let kept = self
+            .answers
+            .staged_block(|key| intent.forced && self.reach.contains_key(key), holds);
+        if let Some(handover) = kept {
+            for earlier in &handover.statements {
+                let (was, own) = (&earlier.statement, signed.get(&earlier.statement.author));
+                if was.lock.is_some() && own.is_none_or(|own| own.statement.head <= was.head) {
+                    signed.insert(was.author, earlier.clone());
+                }
+            }
+        }
+        let statements: Vec<&Statement> = signed
             .values()
             .map(|signed| &signed.statement)
             .filter(|s| s.sealed >= seen.epochs.in_force && s.ballot <= intent.ballot)
             .collect();
         let nodes: Reached = self.reach.keys().copied().collect();
-        let prospect = draft::prospect(seen, intent, &statements, &nodes)?;
-        let record = draft::record(seen, intent, &prospect, &self.memory.statements)?;
-        Ok(held(record, prospect.finding.holders))
+        let prospect = draft::prospect(
+            seen,
+            intent,
+            &statements,
+            &nodes,
+            kept.map(|handover| handover.base),
+        )?;
+        let record = draft::record(seen, intent, &prospect, &signed)?;
+        let holders = kept.map_or(prospect.finding.holders, |_| {
+            reached.iter().copied().collect()
+        });
+        Ok(held(record, holders))
     }
 
     /// Checks that no validator holds a record, or after a take-over a draft, that this store cannot verify. If it is genuine, it
@@ -133,19 +154,25 @@ impl Recovery {
         intent: &Intent,
     ) -> Result<(), Lack> {
         let epochs = &seen.epochs;
-        let staged = |key| {
-            let said = self.answers.of(key)?;
-            let number = said
-                .staged_number
-                .filter(|number| *number > epochs.in_force)?;
-            let staged = said.staged.as_ref();
-            let succeeded = staged.and_then(|staged| epochs.set_of(staged.draft.succeeds));
-            (succeeded.is_none() && intent.take_over && !intent.forced).then_some(number)
+        // One liar can claim these, so they hold up nothing but a take-over, until data loss is accepted.
+        let claimed = |key| {
+            let said = self
+                .answers
+                .of(key)
+                .filter(|_| intent.take_over && !intent.forced)?;
+            let succeeded = said
+                .staged
+                .as_ref()
+                .and_then(|staged| epochs.set_of(staged.draft.succeeds));
+            let staged = said.staged_number.filter(|_| succeeded.is_none());
+            staged
+                .max(said.of_other_owners)
+                .filter(|number| *number > epochs.in_force)
         };
         for member in Self::concerned(seen, intent).flat_map(ValidatorSet::members) {
             let key = &member.public_key;
             let reported = self.answers.unverified(key, epochs.in_force);
-            if let Some(epoch) = reported.or_else(|| staged(key)) {
+            if let Some(epoch) = reported.or_else(|| claimed(key)) {
                 let node = member.node_id.clone();
                 return Err(Lack::UnknownRecord { node, epoch });
             }
@@ -170,6 +197,7 @@ impl Recovery {
         // After a take-over the draft may be in force somewhere: no other one may take its place.
         if let Some(start) = self.start()
             && !intent.take_over
+            && !seen.epochs.binds(&draft.record)
             && draft.record.members.iter().any(is_revoked)
         {
             return self.open(intent, start, Opening::MemberRevoked);
@@ -217,7 +245,9 @@ impl Recovery {
         if staging.is_enough() {
             // The record has room for those that nodes count.
             let is_new = |key| draft.record.members.iter().any(|m| m.public_key == key);
-            acknowledgements.retain(|a| old.contains(&a.member) || is_new(a.member));
+            if draft.record.charter().is_none() {
+                acknowledgements.retain(|a| old.contains(&a.member) || is_new(a.member));
+            }
             return Step::Write {
                 change: Change::Record {
                     ballot: draft.ballot,

@@ -23,13 +23,17 @@ pub struct StoredBackup {
     pub summary: BackupSummary,
 }
 
-/// When a backup is overdue.
+/// When a backup is overdue or lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupRules {
     /// Age above which the newest one is too old.
     pub max_age: Duration,
     /// Whether a chain without any is overdue, too.
     pub is_required: bool,
+    /// Whether the registry runs an archiver, so that lag counts even without a report.
+    pub is_continuous: bool,
+    /// Time for which a continuous backup may be behind, or fail.
+    pub max_lag: Duration,
 }
 
 impl BackupRules {
@@ -37,10 +41,12 @@ impl BackupRules {
     pub const DEFAULT: Self = Self {
         max_age: Duration::from_secs(36 * 3_600),
         is_required: false,
+        is_continuous: false,
+        max_lag: Duration::from_secs(30),
     };
     /// No backup is ever overdue.
     pub const OFF: Self = Self {
         max_age: Duration::MAX,
-        is_required: false,
+        ..Self::DEFAULT
     };
 }

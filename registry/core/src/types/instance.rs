@@ -220,6 +220,8 @@ pub struct SpawnSpec {
     pub home: Option<Machine>,
     /// Zones for a node that has no such machine, the best first; none where the runtime knows no zones.
     pub zones: Vec<Zone>,
+    /// The zone under maintenance, for a runtime that chooses zones itself.
+    pub reserved: Option<Zone>,
     /// Path of the node's program, or its image; `None`: the one of the settings.
     pub release: Option<String>,
 }

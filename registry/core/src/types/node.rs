@@ -70,6 +70,7 @@ impl NodeRecord {
             standing: Standing::Undecided,
             leaving: None,
             requested_label: None,
+            needs_endorsement: false,
             archive: false,
             full_copy: false,
             full_copy_bytes: 0,
@@ -163,6 +164,9 @@ pub struct NodeRecord {
     /// Decision about the node's right to be a validator.
     #[serde(default)]
     pub standing: Standing,
+    /// Whether an endorsement admitted the node, and no token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_endorsement: bool,
     /// Set when the operator removes the node from the validators, and then stops it.
     #[serde(default)]
     pub leaving: Option<Leaving>,

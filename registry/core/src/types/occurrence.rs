@@ -17,6 +17,7 @@ use super::{
     disks::DiskEvent,
     instance::Crash,
     kept::DataStep,
+    maintenance::MaintenanceEvent,
     milestone::Milestone,
     node::Leaving,
     observers::ObserverEvent,
@@ -364,6 +365,10 @@ pub enum Occurrence {
     #[serde(untagged)]
     #[strum(transparent)]
     Upgrade(UpgradeEvent),
+    /// A maintenance took a step, which provides the code.
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Maintenance(MaintenanceEvent),
     /// A recovery took a step, which provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
@@ -404,6 +409,7 @@ impl Occurrence {
             Self::Disk(_) => EventKind::Decision,
             Self::Observers(event) => event.kind(),
             Self::Upgrade(event) => event.kind(),
+            Self::Maintenance(event) => event.kind(),
             Self::Leads { .. } => EventKind::Leader,
             Self::Spawned { .. } => EventKind::Spawned,
             Self::Restarted { .. } | Self::StartedByHand { .. } => EventKind::Restarted,
@@ -484,6 +490,7 @@ impl Occurrence {
             | Self::Scaled { .. }
             | Self::ShuttingDown { .. }
             | Self::Observers(_)
+            | Self::Maintenance(_)
             | Self::Endorsed { .. }
             | Self::EndorsementRevoked { .. }
             | Self::JoinTokenReplaced
@@ -686,6 +693,7 @@ impl fmt::Display for Occurrence {
             Self::Disk(event) => event.fmt(f),
             Self::Observers(event) => event.fmt(f),
             Self::Upgrade(event) => event.fmt(f),
+            Self::Maintenance(event) => event.fmt(f),
             Self::Recovery(milestone) => milestone.fmt(f),
             Self::Waiting(waiting) => waiting.fmt(f),
         }

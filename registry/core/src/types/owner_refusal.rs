@@ -40,9 +40,9 @@ pub enum OwnerRefusal {
     /// The change is none.
     #[error("this would change nothing")]
     Unchanged,
-    /// Validators run a release that knows no owners.
+    /// Validators run a release that knows no owners, or no charter.
     #[error(
-        "{} must first be upgraded to a release that supports owners",
+        "{} must first be upgraded to a release that supports this change of the owners",
         names(nodes, ", ")
     )]
     Unsupported {
@@ -77,6 +77,7 @@ pub enum OwnerRefusal {
         /// That owner.
         owner: OwnerName,
     },
+
     /// The owner has revoked the node.
     #[error("the node is revoked for good; give it a new key")]
     Revoked,

@@ -26,6 +26,8 @@ pub enum Need {
     Genesis,
     /// A recovery continues from a change of the validators, which leaves more seats to fill.
     LockedRecord,
+    /// The node takes a seat from a zone that is reserved for maintenance.
+    Maintenance,
     /// The node replaces a validator that failed.
     Failed {
         /// The validator.
@@ -65,6 +67,7 @@ impl fmt::Display for Need {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LockedRecord => f.write_str("quorum was lost during a validator set change; the recovery needs one more validator"),
+            Self::Maintenance => f.write_str("takes a seat from the zone under maintenance"),
             Self::Genesis => f.write_str("required for the genesis"),
             Self::Failed { node, why } => write!(f, "replaces {node}: {why}"),
             Self::Leaving { node } => write!(f, "replaces {node}, which is leaving"),
@@ -99,6 +102,13 @@ pub enum SeatChange {
         /// The spare.
         by: NodeId,
     },
+    /// A spare takes the place of a validator whose zone is reserved for maintenance.
+    Evacuated {
+        /// The validator.
+        node: NodeId,
+        /// The spare.
+        by: NodeId,
+    },
     /// A node is added.
     Added {
         /// The node.
@@ -118,6 +128,13 @@ pub enum SeatChange {
         /// What changes.
         change: OwnerChange,
     },
+    /// A change of the owners is issued again.
+    Reissued {
+        /// The record that another one has voided.
+        voided: Epoch,
+    },
+    /// The members stay the same: the record anchors this registry's appointment.
+    Anchor,
     /// The members stay the same: the record lists nodes that their owners have revoked.
     Revocations,
     /// The members stay the same: under a new number a validator that sealed the old epoch votes again.
@@ -153,11 +170,16 @@ impl fmt::Display for SeatChange {
             Self::Moved { node, by } => {
                 write!(f, "{by} replaces {node}, whose zone holds too many validators")
             }
+            Self::Evacuated { node, by } => {
+                write!(f, "{by} replaces {node}, whose zone is under maintenance")
+            }
             Self::Added { node } => write!(f, "{node} joins"),
             Self::Surplus { node, have, wanted } => {
                 write!(f, "{node} leaves: {have} validators, {wanted} desired")
             }
             Self::Owners { change } => change.fmt(f),
+            Self::Reissued { voided } => write!(f, "proposal {voided} is issued again, and needs new approvals"),
+            Self::Anchor => f.write_str("the appointment of this registry is recorded"),
             Self::Revocations => f.write_str("the owners' revocations are recorded"),
             Self::Renumbered => f.write_str(
                 "same validator set under a new epoch number, so that a sealed validator can vote again",
@@ -220,6 +242,18 @@ pub enum QuorumLack {
         /// Validators.
         n: usize,
         /// Quorum.
+        quorum: usize,
+    },
+    /// The new validators would need the zone that is under maintenance.
+    #[error(
+        "{outside} of the {n} new validators would be outside the zone under maintenance (quorum {quorum})"
+    )]
+    Maintenance {
+        /// New validators in other zones.
+        outside: usize,
+        /// New validators.
+        n: usize,
+        /// Quorum of the new validators.
         quorum: usize,
     },
     /// Fewer validators would be left than allowed, and this registry starts no other one.

@@ -154,6 +154,8 @@ pub enum Reason {
     Restarting,
     /// The node is being restarted with another release.
     Upgrading,
+    /// The node's zone is reserved for maintenance.
+    Maintenance,
     /// The node caught up a moment ago.
     JustCaughtUp,
     /// The node is some blocks behind.
@@ -223,6 +225,7 @@ impl fmt::Display for Reason {
             Self::Starting => f.write_str("starting"),
             Self::Restarting => f.write_str("restarting"),
             Self::Upgrading => f.write_str("restarting with another release"),
+            Self::Maintenance => f.write_str("its zone is under maintenance"),
             Self::JustCaughtUp => f.write_str("just caught up"),
             Self::Behind => f.write_str("not caught up"),
             Self::OtherProtocol => f.write_str(

@@ -9,7 +9,10 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::{owner_refusal::OwnerRefusal, reason::Fence, rights::MAX_TOKENS, text::names};
+use super::{
+    maintenance::MaintenanceRefusal, owner_refusal::OwnerRefusal, reason::Fence,
+    rights::MAX_TOKENS, text::names,
+};
 use crate::MAX_NODES_KNOWN;
 
 /// Why a node's call is refused.
@@ -31,6 +34,11 @@ pub enum Refusal {
          `axolotl registry tokens list` shows the valid ones. On a chain with owners, `axolotl owner endorse` admits a node too"
     )]
     JoinToken,
+    /// The key is barred.
+    #[error(
+        "this node's key is barred: it was revoked, or its owner has left; a node with a new key can be admitted"
+    )]
+    Barred,
     /// The node is a validator, or is about to become one.
     #[error("{node} is a validator; drain it first")]
     HasSeat {
@@ -350,6 +358,16 @@ pub enum Refusal {
         /// Cause.
         why: OwnerRefusal,
     },
+    /// A proposal about something else is open.
+    #[error(
+        "proposal {epoch} ({change}) is open, and only one can be; wait for it, or withdraw it with `axolotl registry owners withdraw`"
+    )]
+    ProposalOpen {
+        /// Number of its record.
+        epoch: Epoch,
+        /// What it changes.
+        change: String,
+    },
     /// Another record waits for a block, or the registry must sign none.
     #[error(
         "a validator set change is in progress, or this registry is fenced; GET /status shows why, and when to retry"
@@ -383,6 +401,11 @@ pub enum Refusal {
     #[serde(untagged)]
     #[strum(transparent)]
     Recovery(#[from] crate::types::refusal::Refused),
+    /// A zone cannot be reserved. The reason provides the code.
+    #[error(transparent)]
+    #[serde(untagged)]
+    #[strum(transparent)]
+    Maintenance(#[from] MaintenanceRefusal),
 }
 
 /// A fault in a field of a call.

@@ -2,6 +2,8 @@
 
 use axolotl_common::registry_api::ReplicaStatus;
 
+use crate::Now;
+
 /// A member of the etcd cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreMember {
@@ -13,6 +15,13 @@ pub struct StoreMember {
     pub votes: bool,
     /// Its health.
     pub health: MemberHealth,
+}
+
+impl StoreMember {
+    /// Whether the member is known to be down.
+    pub fn is_down(&self) -> bool {
+        matches!(self.health, MemberHealth::Down { .. })
+    }
 }
 
 /// The result of probing a member of etcd.
@@ -36,4 +45,6 @@ pub struct ControlPlane {
     pub replicas: Vec<ReplicaStatus>,
     /// The members of etcd; none until they have been listed.
     pub store: Vec<StoreMember>,
+    /// When the probe of these members started.
+    pub probed_at: Now,
 }

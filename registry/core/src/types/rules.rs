@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use axolotl_common::{PublicKey, QuorumRule, Zone};
+use axolotl_common::FaultModel;
+use axolotl_common::{PublicKey, Zone};
 
 use super::{backup::BackupRules, observers::ObserverRules, timings::Timings};
 use crate::Now;
@@ -29,7 +30,7 @@ pub struct Rules {
     /// registry does.
     pub genesis_timeout: Duration,
     /// How far the survivors of a lost quorum are trusted.
-    pub trust: Trust,
+    pub trust: FaultModel,
     /// Whether unknown keys may register without the join token.
     pub open_registration: bool,
     /// Whether other machines can call by plain HTTP although no operator has said that they are meant to.
@@ -70,7 +71,7 @@ impl Rules {
             genesis_nodes: n,
             timings: Timings::PRODUCTION,
             genesis_timeout: Duration::ZERO,
-            trust: Trust::Crash,
+            trust: FaultModel::Crash,
             open_registration: false,
             plain_http: false,
             template_differences: None,
@@ -95,31 +96,5 @@ impl Rules {
     /// Whether a report of this time is no older than a heartbeat, with some slack.
     pub fn is_news(&self, at: Now, now: Now) -> bool {
         now.saturating_sub(at) < self.timings.heartbeat_interval + SILENCE_SLACK
-    }
-}
-
-/// How far survivors are trusted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Trust {
-    /// Survivors stop and come back, but do not lie: a recovery runs by itself at a margin of 0.
-    #[default]
-    Crash,
-    /// As many survivors may lie as the chain tolerates: a recovery runs by itself at a margin of f.
-    Byzantine,
-}
-
-impl Trust {
-    /// Returns the least margin at which a recovery of `n` validators runs by itself.
-    pub fn least_margin(self, rule: QuorumRule, n: usize) -> i64 {
-        match self {
-            Self::Crash => 0,
-            Self::Byzantine => i64::try_from(rule.byzantine_faults(n)).unwrap_or(i64::MAX),
-        }
-    }
-
-    /// Whether a recovery takes as many survivors as a quorum, so that none ever runs by itself.
-    pub fn never_at(self, rule: QuorumRule, n: usize) -> bool {
-        let least = usize::try_from(self.least_margin(rule, n)).unwrap_or(usize::MAX);
-        n - rule.quorum(n) + 1 + least >= rule.quorum(n)
     }
 }

@@ -19,6 +19,7 @@ use super::{
     instance::ManagedRecord,
     kept::KeptData,
     ledger::{Ledger, Memory},
+    maintenance::Reservation,
     node::{Equivocation, NodeRecord, Swap},
     rights::ValidatorToken,
     upgrade::Upgrade,
@@ -58,6 +59,11 @@ pub struct StoredTarget {
     pub target: usize,
     /// The setting at that time: if the setting changes later, it takes precedence.
     pub setting: usize,
+}
+
+impl StoredTarget {
+    /// Stands for the setting of the next start, in a store that a restore made. No real setting is 0.
+    pub const NEXT_SETTING: usize = 0;
 }
 
 /// The epoch in force, and the record that waits for a block.
@@ -141,6 +147,8 @@ pub enum Write {
     Endorsements(Endorsements),
     /// The last upgrade.
     Upgrade(Box<Upgrade>),
+    /// The reservation of a zone, or its end.
+    Maintenance(Option<Reservation>),
     /// The epoch in force, and the record that waits for a block.
     Epoch(StoredEpoch),
     /// A signed record, once per number, with the resulting state of the epochs.
@@ -168,7 +176,7 @@ pub enum Write {
         /// The resulting state of the epochs.
         epoch: StoredEpoch,
     },
-    /// The pending record with its signature, which was made outside.
+    /// A stored record with more signatures: that of the authority, which was made outside, or approvals.
     Signature(Box<SignedRecord>),
     /// Intent and ballots of recoveries.
     Ledger(Ledger),
@@ -241,6 +249,8 @@ pub struct Stored {
     pub endorsements: Endorsements,
     /// The last upgrade, under way or over.
     pub upgrade: Option<Upgrade>,
+    /// The reservation of a zone.
+    pub maintenance: Option<Reservation>,
 }
 
 impl Stored {
@@ -320,6 +330,7 @@ impl Stored {
             Write::Endorsements(all) => self.endorsements = all.clone(),
             Write::Backup(backup) => self.backup = Some(backup.clone()),
             Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
+            Write::Maintenance(reservation) => self.maintenance.clone_from(reservation),
             Write::Epoch(epoch) => self.epoch = *epoch,
             Write::Record { signed, epoch } => self.put_record(signed, *epoch)?,
             Write::Learned { signed, epoch } => {

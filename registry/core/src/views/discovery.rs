@@ -11,7 +11,7 @@ use axolotl_common::{
 use crate::{
     Now, Timings,
     nodes::Node,
-    observe::candidates,
+    observe::{access, candidates},
     planner::observed::Stage,
     state::State,
     types::{
@@ -176,7 +176,9 @@ pub(crate) fn peers(state: &State) -> Vec<PeerEntry> {
         .all()
         .values()
         .map(|node| &node.record)
-        .filter(|record| record.superseded_by.is_none())
+        .filter(|record| {
+            record.superseded_by.is_none() && access::check_access(state, record).is_ok()
+        })
         .collect();
     records.sort_by_key(|record| record.number);
     let entry = |record: &NodeRecord| PeerEntry {
@@ -184,6 +186,17 @@ pub(crate) fn peers(state: &State) -> Vec<PeerEntry> {
         multiaddrs: dialled_at(state, record),
     };
     records.into_iter().map(entry).collect()
+}
+
+/// Returns the registered keys that every peer is to refuse.
+pub(crate) fn barred(state: &State) -> Vec<PublicKey> {
+    state
+        .nodes
+        .labels()
+        .keys()
+        .filter(|key| access::is_barred(state, key))
+        .copied()
+        .collect()
 }
 
 /// Returns the addresses at which others are to dial a node. A node without the right to vote dials them: its

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use axolotl_common::{
     Fork, Height, NodeId, PublicKey, Versions,
     registry_api::{
-        Coded, Event, NodeState, NodeStatus, Notice, ProposalFaultReport, ProposalFaults,
-        Readiness, RecoveryStatus, ReplicaStatus, Role, SpareStatus, StatusResponse, UpgradeStatus,
-        ZonesStatus,
+        Coded, Event, MaintenanceStatus, NodeState, NodeStatus, Notice, ProposalFaultReport,
+        ProposalFaults, Readiness, RecoveryStatus, ReplicaStatus, Role, SpareStatus,
+        StatusResponse, UpgradeStatus, ZonesStatus,
     },
 };
 
-use super::{discovery::first_address, params::params};
+use super::{discovery::first_address, params::params, proposals};
 use crate::{
     Now,
     fleet::lifecycle::Managed,
@@ -61,6 +61,8 @@ pub(crate) struct Overview {
     pub(crate) readiness: Readiness,
     /// What the loss of each zone means.
     pub(crate) zones: Option<ZonesStatus>,
+    /// The maintenance of a zone.
+    pub(crate) maintenance: Option<MaintenanceStatus>,
 }
 
 /// Formats a reason for people. For an unfit node, which its state already shows, that is the node's own
@@ -227,6 +229,13 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
     let mut nodes = BTreeMap::new();
     let verdicts = state.verdicts(now);
     let observers = load::observers_shown(state, &verdicts, now);
+    let proposals = proposals::shown(state, now);
+    let mut warnings = overview.warnings;
+    warnings.extend(
+        proposals::warning(state, &proposals)
+            .as_ref()
+            .map(Notice::from),
+    );
     let owners = owners::shown(state, &verdicts, now);
     let spares = SpareStatus {
         target: state.rules.spare_nodes,
@@ -289,7 +298,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
             .chain()
             .map(|chain| chain.document.chain().id.0),
         forming: forming::awaited(state).as_ref().map(Notice::from),
-        warnings: overview.warnings,
+        warnings,
         plan: overview.plan,
         decisions: overview.decisions,
         kept_data: expiry::kept_shown(state, now),
@@ -298,9 +307,16 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         readiness: overview.readiness,
         zones: overview.zones,
         owners,
+        proposals,
+        fault_model: state
+            .membership
+            .ownership()
+            .and_then(|owned| owned.fault_model()),
         upgrade: upgrade_shown(state),
+        maintenance: overview.maintenance,
         replicas: overview.replicas,
         backup: state.backups.shown(),
+        archive: state.archive_lag.shown(now),
         nodes,
     }
 }

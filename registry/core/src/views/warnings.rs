@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use axolotl_common::FaultModel;
 use axolotl_common::{
-    NodeId, QuorumRule, Zone,
+    Epoch, NodeId, QuorumRule, ValidatorSet, Zone,
     owners::OwnerName,
     registry_api::{Notice, ZoneLoss},
 };
@@ -17,7 +18,6 @@ use crate::{
     state::State,
     types::{
         replicas::{ControlPlane, MemberHealth},
-        rules::Trust,
         text::names,
     },
 };
@@ -56,6 +56,11 @@ pub enum Warning {
         /// Why the chain would not recover by itself.
         why: Notice,
     },
+    /// A reservation ran out before its maintenance had ended.
+    MaintenanceExpired {
+        /// The zone.
+        zone: Zone,
+    },
     /// A member of etcd is down.
     StoreDegraded {
         /// Its name in etcd.
@@ -80,6 +85,15 @@ pub enum Warning {
         seats: usize,
         /// All seats.
         n: usize,
+    },
+    /// The owners have no charter.
+    NoCharter,
+    /// A proposal was voided with its approvals, and has a new record.
+    ApproveAgain {
+        /// Epoch of that record.
+        epoch: Epoch,
+        /// What it changes.
+        change: String,
     },
     /// The template in the settings is not the one that the chain was formed from.
     TemplateIgnored {
@@ -140,6 +154,11 @@ impl fmt::Display for Warning {
                 }
                 write!(f, ", the chain halts until an operator steps in ({why}); see docs/readiness.md")
             }
+            Self::MaintenanceExpired { zone } => write!(
+                f,
+                "the maintenance of zone {zone} has expired, so its nodes are replaced if they are down; run \
+                 `axolotl maintenance end {zone}`, or `begin` to renew it"
+            ),
             Self::StoreDegraded { member, cause } => write!(
                 f,
                 "etcd member {member} is down ({cause}), and healing stops if etcd loses its quorum; start the member, or \
@@ -162,8 +181,8 @@ impl fmt::Display for Warning {
             ),
             Self::TrustNeverMet { validators } => write!(
                 f,
-                "RECOVERY_TRUST=byzantine: with {validators} validators a recovery requires a full quorum of survivors, so it \
-                 never runs automatically; use `axolotl recover --accept-data-loss`"
+                "byzantine fault model (RECOVERY_TRUST or the charter): with {validators} validators a recovery requires a full quorum of survivors, so it \
+                 never runs automatically. Should a quorum be lost for good, it takes `axolotl recover --accept-data-loss`"
             ),
             Self::FullZone {
                 zone,
@@ -208,6 +227,15 @@ impl fmt::Display for Warning {
                 "{owner} owns {seats} of {n} seats: with a third or more, one owner can block every change of the owners, \
                  and the chain does not tolerate its faults; add owners, or move a seat with `axolotl registry owners move`"
             ),
+            Self::NoCharter => f.write_str(
+                "the owners could not replace this registry; let them adopt a charter with \
+                 `axolotl registry owners set-fault-model crash`",
+            ),
+            Self::ApproveAgain { epoch, change } => write!(
+                f,
+                "another record voided a proposal and any approvals of it; it is issued again as epoch {epoch} ({change}). \
+                 Review and approve it: `axolotl owner changes`, or `axolotl authority changes`"
+            ),
             Self::ShutDown => {
                 f.write_str("shut down: no node is started until the registry restarts")
             }
@@ -215,7 +243,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// Conditions that the shell observes. They are shown as warnings, and affect no decision.
+/// Conditions that the shell observes. They are shown as warnings, and affect no healing.
 #[derive(Debug, Default)]
 pub(crate) struct ShellReports {
     /// Why the last alert was not delivered, if it was not.
@@ -254,13 +282,17 @@ impl ShellReports {
 
 /// Returns a warning when `RECOVERY_TRUST` does not fit the number of validators.
 pub(crate) fn trust_warning(state: &State) -> Option<Warning> {
-    if state.rules.trust != Trust::Byzantine {
-        return None;
-    }
     let set = state.membership.chain().map(|chain| &chain.validators);
     let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
     let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
-    let never = Trust::Byzantine.never_at(rule, validators);
+    let enforced = set.map(ValidatorSet::fault_model).unwrap_or_default();
+    let needed = state
+        .rules
+        .trust
+        .survivors(rule, validators)
+        .max(enforced.enforced_survivors(rule, validators));
+    let never = [state.rules.trust, enforced].contains(&FaultModel::Byzantine)
+        && needed >= rule.quorum(validators);
     never.then_some(Warning::TrustNeverMet { validators })
 }
 
@@ -291,6 +323,7 @@ pub(crate) fn warnings(state: &State) -> Vec<Warning> {
         .values()
         .filter(|node| node.has_lost_data() && state.is_trusted(&node.record));
     let nodes: Vec<NodeId> = lost.map(|node| node.record.label.clone()).collect();
+    let expired = state.maintenance.reservation().filter(|one| one.expired);
     let warnings = [
         refusals::shown(state).map(|fault| Warning::CannotHeal {
             fault: fault.clone(),
@@ -299,6 +332,14 @@ pub(crate) fn warnings(state: &State) -> Vec<Warning> {
         open.then_some(Warning::OpenRegistration),
         state.rules.plain_http.then_some(Warning::PlainHttp),
         trust_warning(state),
+        expired.map(|one| Warning::MaintenanceExpired {
+            zone: one.zone.clone(),
+        }),
+        state
+            .membership
+            .ownership()
+            .filter(|owned| owned.charter.is_none())
+            .map(|_| Warning::NoCharter),
         state
             .rules
             .template_differences

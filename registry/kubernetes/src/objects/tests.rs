@@ -45,6 +45,8 @@ fn options() -> KubernetesOptions {
         access_mode: "ReadWriteOnce".to_owned(),
         memory: "512Mi".to_owned(),
         cpus: None,
+        ipv6: false,
+        assigned_user_ids: false,
         prefix: "axolotl-".to_owned(),
         store_id: "5e1f".to_owned(),
         registry_url: "https://registry:9443".to_owned(),
@@ -75,6 +77,7 @@ fn spec() -> SpawnSpec {
         observer: false,
         archive: false,
         home: None,
+        reserved: None,
         zones: Vec::new(),
         release: None,
     }
@@ -202,6 +205,43 @@ fn the_kubelet_expands_nothing_in_a_setting() {
 }
 
 #[test]
+fn with_ipv6_a_node_listens_on_the_address_that_it_advertises() {
+    let ipv6 = KubernetesOptions {
+        ipv6: true,
+        ..options()
+    };
+    let pod = ipv6.pod(&spec(), "0b1e", "d16e");
+    let variables = pod["spec"]["containers"][0]["env"].as_array().unwrap();
+    // The kubelet expands only variables that are defined earlier.
+    assert_eq!(variables[0]["name"], "POD_IP");
+    for name in ["BIND_ADDR", "ADVERTISE_ADDR"] {
+        let last = variables.iter().rfind(|one| one["name"] == name).unwrap();
+        assert_eq!(last["value"], "$(POD_IP)", "{name}");
+    }
+    assert_ne!(ipv6.digest(), options().digest());
+}
+
+#[test]
+fn no_pod_names_the_ids_that_the_cluster_assigns() {
+    let assigned = KubernetesOptions {
+        assigned_user_ids: true,
+        ..options()
+    };
+    let expected = json!({
+        "runAsNonRoot": true,
+        "fsGroupChangePolicy": "OnRootMismatch",
+        "seccompProfile": { "type": "RuntimeDefault" },
+    });
+    for pod in [
+        assigned.pod(&spec(), "0b1e", "d16e"),
+        assigned.key_pod(&spec().node, "0b1e"),
+    ] {
+        assert_eq!(pod["spec"]["securityContext"], expected);
+    }
+    assert_ne!(assigned.digest(), options().digest());
+}
+
+#[test]
 fn only_pods_whose_role_changed_are_labelled() {
     let nodes: Vec<NodeId> = (1..=5).map(NodeId::numbered).collect();
     let has = [
@@ -221,4 +261,19 @@ fn only_pods_whose_role_changed_are_labelled() {
     let expected = [("node2", Role::Validator), ("node3", Role::Other)];
     let expected = expected.map(|(pod, role)| (pod.to_owned(), role));
     assert_eq!(due_roles(pods, &validators, &others), expected);
+}
+
+#[test]
+fn a_new_pod_stays_out_of_the_zone_under_maintenance() {
+    assert_eq!(outside(json!({}), None), json!({}));
+    let zone: Zone = "a".parse().unwrap();
+    let pod = outside(avoiding(json!({}), &BTreeSet::from(["m1"])), Some(&zone));
+    let affinity = &pod["spec"]["affinity"]["nodeAffinity"];
+    assert_eq!(
+        affinity["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"],
+        json!([{
+            "matchFields": [{ "key": "metadata.name", "operator": "NotIn", "values": ["m1"] }],
+            "matchExpressions": [{ "key": "topology.kubernetes.io/zone", "operator": "NotIn", "values": ["a"] }],
+        }])
+    );
 }

@@ -226,6 +226,9 @@ fn of_a_node_the_pod_that_takes_over_counts() {
         .collect();
     let gone = Some(Exit::Crash(Crash::Gone));
     assert_eq!(seen, [(2, Origin::Given, None), (0, Origin::Given, gone)]);
+    let restored = json!({ "metadata": { "labels": { "node": "node1" } } });
+    let found = instances(&[], &[serde_json::from_value(restored).unwrap()], "own");
+    assert_eq!(found[0].origin, Origin::Registry);
     let retired = made(
         &json!({ "labels": { "node": "node3", "role": "retired" } }),
         &json!({}),

@@ -52,6 +52,7 @@ pub(super) async fn make(
             let NodeSettings { environment, files } = config.nodes.clone();
             let options = KubernetesOptions {
                 cpus: config.limits.node_cpus,
+                ipv6: config.listen.is_ipv6(),
                 files,
                 ..config
                     .kubernetes

@@ -41,7 +41,7 @@ pub struct AlertArgs {
     #[arg(long, env = "ALERT_WEBHOOK_CA_FILE", value_name = "FILE")]
     #[arg(add = Input::File, add = NonEmpty)]
     pub alert_webhook_ca_file: Option<PathBuf>,
-    /// Proxy for alerts to an https receiver, such as http://proxy:3128. No other traffic uses it.
+    /// Proxy for alerts to an https receiver and for BACKUP_URL, such as http://proxy:3128. No other traffic uses it.
     #[arg(long, env = "HTTPS_PROXY", value_name = "URL")]
     pub https_proxy: Option<String>,
     /// Hosts that are reached without HTTPS_PROXY, separated by commas.

@@ -1,13 +1,17 @@
 //! Settings of online backups.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use axolotl_registry::http::BackupConfig;
 use axolotl_registry_core::types::backup::BackupRules;
 use axolotl_service::{password, user_file};
 use axolotl_settings::{
-    Faults,
+    Faults, Sources,
     marks::{Input, NonEmpty, Security},
+    saved::SettingsOrigin,
     value,
 };
 use clap::Args;
@@ -18,11 +22,12 @@ use super::absolute;
 #[derive(Debug, Args)]
 pub struct OnlineBackupArgs {
     /// File whose first line is the password that encrypts the authority key and the store for `axolotl backup`. Needed unless
-    /// that runs as the registry's user on its machine.
+    /// that runs as the registry's user on its machine, and for BACKUP_URL.
     #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
     #[arg(add = Input::File, add = Security, add = NonEmpty)]
     pub backup_password_file: Option<PathBuf>,
-    /// Warn when there is no backup younger than this; `off` never warns [default: 36h, once there is a backup].
+    /// Warn when there is no backup younger than this; `off` never warns [default: 36h or 1.5 times BACKUP_EVERY, whichever
+    /// is longer, once there is a backup].
     #[arg(long, env = "BACKUP_MAX_AGE", value_name = "TIME")]
     #[arg(value_parser = value::expecting("a time from 1s, such as 36h, or off", max_age))]
     pub backup_max_age: Option<BackupRules>,
@@ -33,7 +38,12 @@ pub struct OnlineBackupArgs {
 }
 
 impl OnlineBackupArgs {
-    pub(super) fn read(&self, faults: &mut Faults) -> BackupConfig {
+    pub(super) fn read(
+        &self,
+        sources: &Sources,
+        data_dir: &Path,
+        faults: &mut Faults,
+    ) -> BackupConfig {
         let file = self.backup_password_file.as_deref();
         faults.load("BACKUP_PASSWORD_FILE", file, |file| {
             anyhow::ensure!(
@@ -45,6 +55,7 @@ impl OnlineBackupArgs {
         BackupConfig {
             password_file: file.map(absolute),
             ca_file: self.ca_file.as_deref().map(absolute),
+            settings: SettingsOrigin::of_registry(sources, data_dir),
         }
     }
 }
@@ -57,5 +68,6 @@ fn max_age(text: &str) -> Option<BackupRules> {
     (max_age >= Duration::from_secs(1)).then_some(BackupRules {
         max_age,
         is_required: true,
+        ..BackupRules::DEFAULT
     })
 }

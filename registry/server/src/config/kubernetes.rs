@@ -10,7 +10,7 @@ use axolotl_settings::{
     marks::{Chart, Input, Unused},
     value,
 };
-use clap::Args;
+use clap::{ArgAction, Args};
 
 /// Access modes that let one machine, or one pod, use a volume.
 const ACCESS_MODES: [(&str, &str); 2] = [
@@ -55,6 +55,10 @@ pub struct KubernetesArgs {
     #[arg(long, env = "KUBERNETES_NODE_MEMORY", default_value = "512Mi")]
     #[arg(value_parser = value::text(A_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.memory"))]
     pub kubernetes_node_memory: String,
+    /// RUNTIME=kubernetes: whether the cluster assigns the user and group ids of pods, as OpenShift does: true or false.
+    #[arg(long, env = "KUBERNETES_ASSIGNED_USER_IDS", default_value = "false", value_name = "BOOL", action = ArgAction::Set)]
+    #[arg(value_parser = value::boolean(), add = Unused::KUBERNETES, add = Chart("assignedUserIds"))]
+    pub kubernetes_assigned_user_ids: bool,
     /// RUNTIME=kubernetes: name prefix of the objects that the registry creates.
     #[arg(long, env = "KUBERNETES_PREFIX", default_value = "axolotl-")]
     #[arg(value_parser = value::text("at most 30 lower-case letters, digits and '-', starting with a letter", is_prefix), add = Unused::KUBERNETES)]
@@ -116,6 +120,8 @@ impl KubernetesConfig {
             access_mode: args.kubernetes_access_mode.to_owned(),
             memory: args.kubernetes_node_memory,
             cpus: None,
+            ipv6: false,
+            assigned_user_ids: args.kubernetes_assigned_user_ids,
             prefix: args.kubernetes_prefix,
             store_id,
             registry_url,
@@ -214,6 +220,18 @@ mod tests {
             let args = Check::parse_from(["check", "--kubernetes-storage-limit", limit]).args;
             assert_eq!(args.read().is_ok(), is_valid, "{limit}");
         }
+    }
+
+    #[test]
+    fn user_ids_are_left_to_the_cluster_only_on_request() {
+        let assigned = |line: &[&str]| {
+            let config = Check::parse_from(line.iter().copied()).args.read().unwrap();
+            let tokens = TokenKey::derive(&KeyPair::generate());
+            let options = config.options(String::new(), String::new(), tokens, Vec::new());
+            options.assigned_user_ids
+        };
+        assert!(!assigned(&["check"]));
+        assert!(assigned(&["check", "--kubernetes-assigned-user-ids=true"]));
     }
 
     #[test]

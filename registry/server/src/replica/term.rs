@@ -40,6 +40,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for blocking work to end after the term.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// When a probe of etcd started, and what it found.
+type StoreProbe = (Instant, Vec<StoreMember>);
+
 /// Runs the registry until the term is lost or `stop` is cancelled.
 ///
 /// # Errors
@@ -53,7 +56,7 @@ pub(super) async fn run(
     let ended = CancellationToken::new();
     let members = watch::Sender::new(Vec::new());
     let responsive = watch::Sender::new(Instant::now());
-    let store_members = watch::Sender::new(Vec::new());
+    let store_members = watch::Sender::new((Instant::now(), Vec::new()));
     let term = Term {
         store_members: store_members.subscribe(),
         replica: Arc::clone(replica),
@@ -118,14 +121,14 @@ async fn hold(
 }
 
 /// Publishes the health of etcd's members, and logs each change.
-async fn probe_store(replica: &Replica, members: &watch::Sender<Vec<StoreMember>>) -> ! {
-    let is_down = |member: &StoreMember| matches!(member.health, MemberHealth::Down { .. });
+async fn probe_store(replica: &Replica, members: &watch::Sender<StoreProbe>) -> ! {
     loop {
+        let started = Instant::now();
         // If no member responds, the term ends for that reason.
         if let Ok(found) = etcd::members::probe(&replica.etcd).await {
-            let before = members.send_replace(found.clone());
+            let (_, before) = members.send_replace((started, found.clone()));
             for StoreMember { name, health, .. } in found {
-                let was_down = before.iter().any(|old| old.name == name && is_down(old));
+                let was_down = before.iter().any(|old| old.name == name && old.is_down());
                 match health {
                     MemberHealth::Down { cause } if !was_down => {
                         tracing::warn!("etcd member {name} is down: {cause}");
@@ -145,7 +148,7 @@ struct Term {
     ended: CancellationToken,
     stop: CancellationToken,
     members: watch::Receiver<Vec<Member>>,
-    store_members: watch::Receiver<Vec<StoreMember>>,
+    store_members: watch::Receiver<StoreProbe>,
     /// When the registry last took an input.
     responsive: watch::Sender<Instant>,
 }
@@ -215,10 +218,11 @@ impl Term {
                 url: member.announcement.url.clone(),
                 active: member.lease == self.lease,
             });
-            let store = self.store_members.borrow().clone();
+            let (probed, store) = self.store_members.borrow().clone();
             let control = ControlPlane {
                 replicas: shown.collect(),
                 store,
+                probed_at: registry.now().saturating_sub(probed.elapsed()),
             };
             registry
                 .note(move |core| core.note_control_plane(control))

@@ -2,7 +2,10 @@ use std::collections::BTreeMap;
 
 use axolotl_common::{
     Epoch, Height, Versions,
-    registry_api::{NodeStatus, Notice, ObserverStatus, Role, SpareStatus, Symptom},
+    registry_api::{
+        MaintenancePhase, MaintenanceStatus, NodeStatus, Notice, ObserverStatus, Role, SpareStatus,
+        Symptom,
+    },
 };
 
 use super::*;
@@ -61,6 +64,8 @@ fn status(failed: u64) -> StatusResponse {
     let nodes: BTreeMap<_, _> = (1..=4).map(|n| node(n, state(n))).collect();
     StatusResponse {
         owners: Vec::new(),
+        proposals: Vec::new(),
+        fault_model: None,
         total_nodes: 4,
         healthy_nodes: 4 - failed as usize,
         min_nodes: 2,
@@ -88,8 +93,10 @@ fn status(failed: u64) -> StatusResponse {
         readiness: Default::default(),
         zones: None,
         upgrade: None,
+        maintenance: None,
         replicas: Vec::new(),
         backup: None,
+        archive: None,
         nodes,
     }
 }
@@ -178,6 +185,7 @@ fn warnings_have_the_severity_of_their_kind() {
         ("alerts_undelivered", Severity::Warning),
         ("backup_overdue", Severity::Warning),
         ("backup_failed", Severity::Warning),
+        ("backup_lagging", Severity::Warning),
         ("not_there", Severity::Warning),
     ];
     for (code, severity) in table {
@@ -263,4 +271,29 @@ fn an_event_is_not_repeated_at_once() {
     for (kind, code) in table {
         assert_eq!(book.event(3 * SECOND, &event(kind, code)), None, "{code}");
     }
+}
+
+#[test]
+fn a_maintenance_excuses_its_own_nodes_only() {
+    let table: [(u64, u64, &[&str]); 3] = [
+        (1, 4, &[]),
+        (1, 1, &["margin_used_up", "node_failed"]),
+        (2, 4, &["quorum_lost", "node_failed"]),
+    ];
+    for (failed, reserved, expected) in table {
+        let mut status = status(failed);
+        status.maintenance = Some(MaintenanceStatus {
+            zone: "a".parse().unwrap(),
+            phase: MaintenancePhase::Ready,
+            until: String::new(),
+            nodes: vec![NodeId::numbered(reserved)],
+            waiting: None,
+        });
+        let found: Vec<String> = conditions(&status)
+            .into_iter()
+            .map(|one| one.code)
+            .collect();
+        assert_eq!(found, expected);
+    }
+    assert_eq!(severity_of_warning(MAINTENANCE_EXPIRED), Severity::Warning);
 }

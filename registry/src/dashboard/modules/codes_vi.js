@@ -24,6 +24,7 @@ export const codes = {
   full_zone: "{validators} trên {n} validator nằm trong vùng {zone}, mà cần {quorum} để quyết định một khối: nếu vùng này hỏng, chuỗi đứng yên",
   alerts_undelivered: "webhook không nhận cảnh báo: {cause}; hãy kiểm tra bằng axolotl registry alerts test",
   backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",
+  backup_lagging: "sao lưu liên tục chưa theo kịp chuỗi hoặc đang gặp lỗi (trễ {lag_seconds} giây); hãy chạy axolotl status để xem nguyên nhân",
   stale_settings: "{nodes} đang chạy với cấu hình cũ; hãy khởi động lại lần lượt từng nút bằng SIGKILL hoặc kubectl delete pod, hoặc chạy axolotl down rồi up",
   open_registration: "đăng ký đang mở: ai đến được cổng này cũng vào được; hãy đặt REGISTRATION=token", shut_down: "đã tắt: không khởi động gì cho đến khi registry chạy lại",
 
@@ -61,6 +62,9 @@ export const codes = {
   // Owners
   vacant: "ghế đang trống", revoked_by_owner: "đã bị chủ sở hữu thu hồi", revocations: "ghi nhận các nút mà chủ sở hữu đã thu hồi",
   seat_waits: "ghế của {node} đang chờ chủ sở hữu {owner}, hiện không có nút dự phòng nào đang chạy; {owner} có thể bảo chứng một nút bằng `axolotl owner endorse`",
+  reissued: "đề xuất {voided} được phát hành lại và cần duyệt lại", anchor: "ghi nhận việc bổ nhiệm registry này",
+  no_charter: "các chủ sở hữu không thể thay registry này; hãy thông qua điều lệ bằng `axolotl registry owners set-fault-model crash`",
+  approve_again: "một đề xuất đã mất hiệu lực cùng các chữ ký duyệt, và được phát hành lại ở epoch {epoch} ({change}); hãy duyệt lại",
   owner_share: "{owner} sở hữu {seats} trên {n} ghế: với từ một phần ba trở lên, một chủ sở hữu có thể chặn mọi thay đổi về chủ sở hữu, và chuỗi không chịu được lỗi của họ",
   endorsed: "{owner} đã bảo chứng nút {key}", endorsement_revoked: "{owner} đã thu hồi nút {key}",
 

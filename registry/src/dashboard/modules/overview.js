@@ -74,6 +74,19 @@ function ownersTable(rows) {
   return el("div", { id: "owners" }, table([t("owner"), t("seats_voting"), `#${t("owner_spares")}`, t("key")], rows.map(row), t("owners")));
 }
 
+const PROPOSAL_BADGES = { in_force: "good", approved: "good", waiting_for_quorum: "bad", issued_again: "bad" };
+
+function proposalsTable(proposals) {
+  const row = ({ epoch, record, change, state, approved_by, waits_for }) => [
+    el("span", { title: record }, number(epoch)),
+    el("span", { class: `badge ${PROPOSAL_BADGES[state] ?? ""}`, "data-state": state }, t(`proposal_${state}`)),
+    approved_by.map((who) => (who.startsWith("0x") ? short(who) : who)).join(", ") || "–",
+    el("span", { lang: "en" }, waits_for ? `${change} (${waits_for.message})` : change),
+  ];
+  const heads = ["epoch", "proposal", "approved_by", "proposed_change"].map((key) => t(key));
+  return el("div", { id: "proposals" }, table(heads, proposals.map(row), t("proposals")));
+}
+
 export function showQuorum(status) {
   const parent = byId("quorum");
   const numbers = quorum(status);
@@ -81,7 +94,7 @@ export function showQuorum(status) {
   const seats = members.sort((one, other) => other.voting - one.voting || byLabel(one, other));
   const owned = owners(status);
   // Drawn only when a figure changes: what did not change is not announced or selected away.
-  const state = JSON.stringify([document.documentElement.lang, numbers, owned, !!status.forming]);
+  const state = JSON.stringify([document.documentElement.lang, numbers, owned, status.proposals, !!status.forming]);
   if (parent.dataset.state === state) return;
   parent.dataset.state = state;
   if (status.forming) {
@@ -93,6 +106,7 @@ export function showQuorum(status) {
     el("div", { class: "seats", "aria-hidden": "true" }, seats.map((node) => el("i", { class: node.voting ? "votes" : null }))),
     el("p", { class: numbers.spare < 0 ? "notice bad" : numbers.spare === 0 ? "notice" : "muted" }, tolerance(numbers)),
     ...(owned.length ? [ownersTable(owned)] : []),
+    ...(status.proposals?.length ? [proposalsTable(status.proposals)] : []),
   );
 }
 
@@ -176,6 +190,8 @@ export function showNotices(status, connection, since) {
   const notices = [];
   if (connection === "cut") notices.push({ key: "cut", kind: "bad", text: t("cut_notice", { time: since }) });
   if (connection === "locked") notices.push({ key: "locked", kind: "", text: t("locked_notice") });
+  const reserved = status?.maintenance;
+  if (reserved && reserved.phase !== "expired") notices.push({ key: "maintenance", kind: "", text: t("maintenance_notice", { zone: reserved.zone }) });
   const ofRegistry = [...(status?.warnings ?? []), status?.forming].filter(Boolean);
   // What blocks healing, unless a warning says it already.
   const blocked = status?.readiness?.blocked.find((why) => ofRegistry.every((shown) => shown.code !== why.code));

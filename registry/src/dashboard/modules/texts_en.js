@@ -18,7 +18,7 @@ export const texts = {
   tolerates: "Tolerates {count} more failures.", tolerates_one: "Tolerates 1 more failure.", tolerates_none: "Tolerates 0 more failures: the next one halts the chain until it is recovered.",
   quorum_lost: "{count} votes are missing: no block can be finalised.",
   forming: "The genesis is not formed yet.",
-  at_rest: "No operations in progress.",
+  at_rest: "No operations in progress.", maintenance_notice: "Zone {zone} is under maintenance.",
   copies_state: "{node} is syncing state: {percent} %, {accounts} accounts", fetches_blocks: "{node} is syncing blocks: {have} of {head}", fetches_history: "{node} is backfilling older blocks: {count} left",
   remaining: "about {seconds} s left", joining: "{node} is joining",
   recovery: "Recovery of epoch {epoch}", recovery_numbers: "{survivors} of {validators} validators respond, {needed} required; {margin} of them may be Byzantine.",
@@ -26,6 +26,9 @@ export const texts = {
   upgrade: "Upgrade", upgrading: "{upgraded} of {nodes} nodes run {release}",
 
   owners: "Owners", owner: "Owner", seats_voting: "Seats voting", owner_spares: "Spares", key: "Key",
+  proposals: "Proposals", proposal: "Proposal", approved_by: "Approved by", proposed_change: "Change",
+  proposal_proposed: "proposed", proposal_issued_again: "issued again", proposal_approved: "approved", proposal_waiting_for_quorum: "waiting for a quorum",
+  proposal_in_force: "in force", proposal_withdrawing: "withdrawing", proposal_withdrawn: "withdrawn", proposal_void: "void",
 
   incidents: "Incidents", no_incidents: "No validator failures on record.", earlier_incidents: "Earlier incidents ({count})", all_steps: "All {count} steps",
   ongoing: "ongoing", resolved_in: "resolved {time} after detection", validators: "the validators",

@@ -18,7 +18,7 @@ export const texts = {
   tolerates: "Chịu được thêm {count} nút hỏng.", tolerates_one: "Chịu được thêm 1 nút hỏng.", tolerates_none: "Chịu được thêm 0 nút hỏng: thêm một nút hỏng là chuỗi dừng cho đến khi được khôi phục.",
   quorum_lost: "Thiếu {count} phiếu: không khối nào được chốt.",
   forming: "Khối khởi nguyên chưa được tạo.",
-  at_rest: "Không có thao tác nào đang chạy.",
+  at_rest: "Không có thao tác nào đang chạy.", maintenance_notice: "Vùng {zone} đang được bảo trì.",
   copies_state: "{node} đang sao chép trạng thái: {percent} %, {accounts} tài khoản", fetches_blocks: "{node} đang tải khối: {have} trên {head}", fetches_history: "{node} đang tải các khối cũ hơn: còn {count}",
   remaining: "còn khoảng {seconds} giây", joining: "{node} đang tham gia",
   recovery: "Khôi phục kỷ nguyên {epoch}", recovery_numbers: "{survivors} trên {validators} validator trả lời, cần {needed}; {margin} trong số đó có thể nói sai mà không gây hại.",
@@ -26,6 +26,9 @@ export const texts = {
   upgrade: "Nâng cấp", upgrading: "{upgraded} trên {nodes} nút chạy {release}",
 
   owners: "Các chủ sở hữu", owner: "Chủ sở hữu", seats_voting: "Ghế bỏ phiếu", owner_spares: "Dự phòng", key: "Khóa",
+  proposals: "Các đề xuất", proposal: "Đề xuất", approved_by: "Bên đã duyệt", proposed_change: "Thay đổi",
+  proposal_proposed: "đã đề xuất", proposal_issued_again: "đã phát hành lại", proposal_approved: "đã duyệt", proposal_waiting_for_quorum: "chờ đủ túc số",
+  proposal_in_force: "có hiệu lực", proposal_withdrawing: "đang rút", proposal_withdrawn: "đã rút", proposal_void: "vô hiệu",
 
   incidents: "Sự cố", no_incidents: "Chưa ghi nhận sự cố validator nào.", earlier_incidents: "Sự cố trước đó ({count})", all_steps: "Toàn bộ {count} bước",
   ongoing: "đang diễn ra", resolved_in: "khắc phục {time} sau khi phát hiện", validators: "các validator",

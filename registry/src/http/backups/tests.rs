@@ -1,4 +1,4 @@
-use axolotl_common::{Hash, KeyPair, Signature};
+use axolotl_common::{KeyPair, Signature};
 use axum::{Router, routing::get};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -14,10 +14,7 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     let alive = format!("http://{}", listener.local_addr().unwrap());
     let router: Router = Router::new().route(SNAPSHOT_PATH, get(|| async { "the chain" }));
     let server = tokio::spawn(async move { axum::serve(listener, router).await });
-    let access = BackupAccess::new(BackupConfig {
-        password_file: None,
-        ca_file: None,
-    });
+    let access = BackupAccess::new(BackupConfig::default());
     let ticket = SnapshotTicket {
         genesis: Hash([7; 32]),
         node: KeyPair::from_seed(&[1; 32]).public(),
@@ -29,13 +26,19 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     };
 
     let urls = [dead.clone(), alive.clone()];
-    let response = ask(&access, &urls, &ticket).await.unwrap();
+    let response = ask(&access, &urls, Export::Chain, &ticket).await.unwrap();
     assert_eq!(response.text().await.unwrap(), "the chain");
+    let old = ask(&access, &urls, Export::Blocks(1), &ticket).await;
+    let text = old.unwrap_err().to_string();
+    assert!(text.contains("has no continuous backup"), "{text}");
 
     let urls = [dead, format!("{alive}/older-release")];
-    let text = ask(&access, &urls, &ticket).await.unwrap_err().to_string();
+    let text = ask(&access, &urls, Export::Chain, &ticket)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(text.contains("has no online backups"), "{text}");
-    let text = ask(&access, &urls[..1], &ticket)
+    let text = ask(&access, &urls[..1], Export::Chain, &ticket)
         .await
         .unwrap_err()
         .to_string();

@@ -17,7 +17,7 @@ use tokio::{io::unix::AsyncFd, time::sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One process, identified by pid and start time.
-pub(super) struct ProcessHandle {
+pub struct ProcessHandle {
     pid: Pid,
     start_time: u64,
     pidfd: Option<AsyncFd<OwnedFd>>,
@@ -25,7 +25,10 @@ pub(super) struct ProcessHandle {
 
 impl ProcessHandle {
     /// Returns `None` if the process has exited.
-    pub(super) fn open(pid: u32, start_time: u64) -> io::Result<Option<Self>> {
+    ///
+    /// # Errors
+    /// When `/proc` cannot be read.
+    pub fn open(pid: u32, start_time: u64) -> io::Result<Option<Self>> {
         let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
             return Ok(None);
         };
@@ -52,7 +55,7 @@ impl ProcessHandle {
     }
 
     /// Waits until the process has exited.
-    pub(super) async fn exited(&self) {
+    pub async fn exited(&self) {
         if let Some(pidfd) = &self.pidfd
             && pidfd.readable().await.is_ok()
         {

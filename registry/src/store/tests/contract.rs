@@ -13,6 +13,10 @@ use axolotl_registry_core::{
 
 use super::*;
 
+/// A reservation as it is stored. Later releases must read it.
+const RESERVATION: &str =
+    r#"{"zone":"m1","stage":"held","until_ms":7,"expired":false,"nodes":["node1"],"replicas":3}"#;
+
 /// Returns writes of every kind, of which a store refuses four.
 fn writes() -> Vec<Write> {
     let chain = ChainRef {
@@ -136,6 +140,9 @@ fn writes() -> Vec<Write> {
         }),
         Write::Target(target),
         Write::Observers(2),
+        Write::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
+        Write::Maintenance(None),
+        Write::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
         Write::Epoch(epoch(0)),
         Write::Record {
             signed: signed(1),

@@ -106,6 +106,7 @@ pub(crate) fn spec(number: u64) -> SpawnSpec {
         observer: false,
         archive: false,
         home: None,
+        reserved: None,
         zones: Vec::new(),
         release: None,
     }

@@ -24,7 +24,14 @@ fn a_validator_that_lies_at_every_take_over_uses_up_no_counters() {
             let highest = (own.counter..).take_while(is_believed).last().unwrap();
             assert!(highest > own.counter + 800, "{take_over}: {highest}");
             own = start(highest + 1);
-            let met = Promises::default().meet_appointed(generation, &[own], true);
+            let met = Promises::default().meet_appointed(
+                axolotl_common::Mandate {
+                    generation,
+                    unanchored: None,
+                },
+                &[own],
+                true,
+            );
             assert!(met.is_ok(), "{take_over}: {met:?}");
         }
     }

@@ -45,8 +45,8 @@ fn a_removed_node_leaves_the_status_and_keeps_its_standing() {
         site.register(5, 5, 5, 1).is_err(),
         "a copy of its disk is refused"
     );
-    site.register(5, 5, 5, 2).unwrap();
-    assert!(!site.status().nodes[&label(5)].approved);
+    let refusal = site.register(5, 5, 5, 2).unwrap_err();
+    assert!(refusal.to_string().contains("is barred"), "{refusal}");
 }
 
 #[test]

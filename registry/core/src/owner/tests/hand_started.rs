@@ -15,23 +15,26 @@ pub(super) struct Site<'a> {
     life: Life<'a>,
     /// The count of starts of each node that runs.
     pub(super) running: BTreeMap<u8, u64>,
+    /// The epoch that the nodes report.
+    pub(super) epoch: u64,
 }
 
 impl<'a> Site<'a> {
     /// Starts one node for each entry, on that machine. The first ones form the genesis.
     pub(super) fn start(disk: &'a mut Disk, rules: Rules, machines: &[u8]) -> Self {
-        let life = Life::start_with(
-            disk,
-            1,
-            Settings {
-                rules,
-                ..settings()
-            },
-        )
-        .unwrap();
+        let settings = Settings {
+            rules,
+            ..settings()
+        };
+        Self::start_with(disk, settings, machines)
+    }
+
+    pub(super) fn start_with(disk: &'a mut Disk, settings: Settings, machines: &[u8]) -> Self {
+        let life = Life::start_with(disk, 1, settings).unwrap();
         let mut site = Self {
             life,
             running: BTreeMap::new(),
+            epoch: 0,
         };
         site.input(|core, at| core.observe(at, Vec::new(), true))
             .unwrap();
@@ -73,7 +76,7 @@ impl<'a> Site<'a> {
         let request = json!({
             "node_id": label(as_node), "volume_id": VolumeId([node; 16]), "incarnation": incarnation,
             "process": ProcessId([self.life.at.now.as_secs() as u8; 16]), "addresses": [format!("/dns4/m{machine}/tcp/{node}")],
-            "http_url": "http://node:1", "rpc_url": "http://node:2",
+            "http_url": "http://node:1", "rpc_url": "http://node:2", "versions": Versions::of_this_program(1),
         });
         let (request, signed) = (serde_json::from_value(request).unwrap(), self.signed(node));
         let token = self.core().state.tokens.join_token().cloned();
@@ -116,7 +119,7 @@ impl<'a> Site<'a> {
             for (node, incarnation) in self.running.clone() {
                 let signed = self.signed(node);
                 let beat = json!({
-                    "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": 7, "epoch": 0,
+                    "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": 7, "epoch": self.epoch,
                     "tx_pool_size": 0, "peers": 3, "voting": true,
                 });
                 self.input(|core, at| {
@@ -137,6 +140,7 @@ impl<'a> Site<'a> {
         Self {
             life,
             running: self.running,
+            epoch: self.epoch,
         }
     }
 }

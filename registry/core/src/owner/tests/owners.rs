@@ -19,7 +19,7 @@ fn founders() -> Vec<Founder> {
     (1..=NODES).map(founder).collect()
 }
 
-fn owned_settings() -> Settings {
+pub(super) fn owned_settings() -> Settings {
     let template = json!({ "config": chain_config(7), "axolotl": { "owners": founders() } });
     Settings {
         genesis: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
@@ -43,7 +43,7 @@ fn formed(disk: &mut Disk, settings: Settings) -> Life<'_> {
     life
 }
 
-fn node(number: u8) -> Member {
+pub(super) fn node(number: u8) -> Member {
     Member {
         node_id: NodeId::numbered(number.into()),
         public_key: key(number).public(),

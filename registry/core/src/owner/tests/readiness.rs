@@ -1,5 +1,6 @@
 //! What the status says about the next failure.
 
+use axolotl_common::FaultModel;
 use axolotl_common::{
     QuorumRule,
     registry_api::{
@@ -14,10 +15,7 @@ use super::{
     hand_started::{Site, label},
     *,
 };
-use crate::types::{
-    replicas::{MemberHealth, StoreMember},
-    rules::Trust,
-};
+use crate::types::replicas::{MemberHealth, StoreMember};
 
 fn codes(notices: &[Notice]) -> Vec<&str> {
     notices.iter().map(|notice| notice.code.as_str()).collect()
@@ -32,7 +30,7 @@ fn losses(status: &StatusResponse) -> Vec<ZoneLoss> {
         .collect()
 }
 
-fn status_of(validators: &[u8], spares: &[u8], trust: Trust) -> StatusResponse {
+fn status_of(validators: &[u8], spares: &[u8], trust: FaultModel) -> StatusResponse {
     let rules = Rules {
         trust,
         ..Rules::for_validators(validators.len())
@@ -63,7 +61,7 @@ fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
         ),
     ];
     for (validators, spares, expected) in table {
-        let status = status_of(validators, spares, Trust::Crash);
+        let status = status_of(validators, spares, FaultModel::Crash);
         assert_eq!(losses(&status), expected, "{validators:?} {spares:?}");
         assert_eq!(
             codes(&status.warnings).contains(&ZONE_AT_RISK),
@@ -72,11 +70,11 @@ fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
         assert_eq!(status.readiness.blocked, []);
     }
     assert_eq!(
-        losses(&status_of(&[1, 1, 2, 3], &[2, 3], Trust::Byzantine))[0],
+        losses(&status_of(&[1, 1, 2, 3], &[2, 3], FaultModel::Byzantine))[0],
         Stop
     );
     assert_eq!(
-        status_of(&[1; 4], &[1], Trust::Crash).warnings,
+        status_of(&[1; 4], &[1], FaultModel::Crash).warnings,
         [],
         "one machine is no choice of a place"
     );
@@ -134,6 +132,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
                 })
                 .collect(),
             store: store.iter().map(member).collect(),
+            probed_at: Now::ZERO,
         });
         let status = site.status();
         assert_eq!(
@@ -220,7 +219,7 @@ proptest! {
     /// Whichever zones fail, as many as are tolerated leave a quorum, and of one more some choice does not.
     #[test]
     fn so_many_zones_may_fail_whichever_they_are(machines in prop::collection::vec(0..7u8, 1..11)) {
-        let zones = status_of(&machines, &[], Trust::Crash).zones.unwrap();
+        let zones = status_of(&machines, &[], FaultModel::Crash).zones.unwrap();
         let quorum = QuorumRule::Byzantine.quorum(machines.len());
         let keeps_quorum = |lost: u32| machines.iter().filter(|machine| lost & (1 << **machine) == 0).count() >= quorum;
         let all_keep_it = |count: usize| (0..1u32 << 7).filter(|lost| lost.count_ones() as usize == count).all(keeps_quorum);

@@ -1,5 +1,6 @@
 //! One history each: every number of survivors, and a crash at every durable step.
 
+use axolotl_common::FaultModel;
 use axolotl_common::{
     Epoch, Hash, Height, QuorumRule,
     membership::RecordKind,
@@ -8,10 +9,7 @@ use axolotl_common::{
 };
 
 use super::world::{World, public};
-use crate::{
-    recovery::machine::Recovery,
-    types::{refusal::Refused, rules::Trust},
-};
+use crate::{recovery::machine::Recovery, types::refusal::Refused};
 
 /// A world that has been whole for a while, and lost all but `s` validators; learners come up.
 pub(super) fn lost(n: u8, s: u8) -> World {
@@ -237,7 +235,10 @@ fn an_operator_may_accept_a_loss_and_only_then() {
 #[test]
 fn trust_in_liars_takes_more() {
     let never: Vec<usize> = (1..=10)
-        .filter(|n| Trust::Byzantine.never_at(QuorumRule::Byzantine, *n))
+        .filter(|n| {
+            FaultModel::Byzantine.survivors(QuorumRule::Byzantine, *n)
+                >= QuorumRule::Byzantine.quorum(*n)
+        })
         .collect();
     assert_eq!(never, [1, 4, 7, 10]);
 }
@@ -259,7 +260,7 @@ fn the_block_of_the_latest_lock_is_adopted() {
 fn trust_says_how_many_must_survive() {
     for (s, by_itself) in [(2, false), (3, true)] {
         let mut world = lost(5, s);
-        world.trust = Trust::Byzantine;
+        world.trust = FaultModel::Byzantine;
         let recovered = world.until(120, |world| world.in_force > Epoch(0));
         assert_eq!(recovered, by_itself, "s = {s}");
         if by_itself {
@@ -458,4 +459,22 @@ fn observers_that_never_answer_hold_up_no_recovery() {
     }
     let recovered = world.until(120, |world| world.in_force > Epoch(0));
     assert!(recovered, "{:?}", world.registry.shown());
+}
+
+#[test]
+fn accepted_data_loss_keeps_a_staged_block_whose_lock_is_lost() {
+    let (mut world, block) = (lost(4, 2), Hash([2; 32]));
+    let copy = World::new(4).memory;
+    world.lock(2, 0, block);
+    assert!(world.until(120, |world| world.nodes[&1].staged.is_some()));
+    world.turn(2, false);
+    world.restore(copy, 2);
+    world.until(60, |_| false);
+    assert_eq!(world.recover(&super::take_over::ACCEPT), Ok(()));
+    assert!(world.until(200, |world| world.in_force > Epoch(0)));
+    let record = &world.records[&world.in_force].record;
+    assert_eq!(
+        (&record.kind, record.handover.as_ref().unwrap().base),
+        (&RecordKind::Forced, block)
+    );
 }

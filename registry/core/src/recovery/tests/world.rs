@@ -6,6 +6,7 @@ use std::{
     sync::OnceLock,
 };
 
+use axolotl_common::FaultModel;
 use axolotl_common::{
     Authorities, ChainId, ChainRef, Epoch, EpochRecord, Hash, Height, KeyPair, Member, NodeId,
     PublicKey, QuorumRule, Round, SignedRecord, ValidatorSet, VolumeId, VoteKind,
@@ -21,7 +22,7 @@ use axolotl_common::{
 use crate::{
     Now,
     recovery::{Change, Epochs, Facts, Seen, Step, machine::Recovery},
-    types::{ledger::Memory, refusal::Refused, rules::Trust},
+    types::{ledger::Memory, refusal::Refused},
 };
 
 pub(super) const CHAIN: ChainRef = ChainRef {
@@ -95,7 +96,7 @@ pub(super) struct World {
     pub(super) planned: Option<Epoch>,
     sets: Sets,
     bases: BTreeSet<(Height, Hash)>,
-    pub(super) trust: Trust,
+    pub(super) trust: FaultModel,
     /// The process.
     pub(super) registry: Recovery,
     /// Writes so far.
@@ -133,7 +134,7 @@ impl World {
             planned: None,
             sets: [(Epoch(0), set)].into(),
             bases: BTreeSet::new(),
-            trust: Trust::Crash,
+            trust: FaultModel::Crash,
             registry: Recovery::new(Memory::default(), crate::Timings::PRODUCTION),
             writes: 0,
             crash: None,

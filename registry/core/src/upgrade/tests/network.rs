@@ -345,6 +345,7 @@ impl Network {
             version: String::new(),
             zone: None,
             versions: Versions {
+                charter: false,
                 protocol_from: protocol,
                 protocol_to: protocol,
                 owners: true,
@@ -391,6 +392,7 @@ impl Network {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            proposal: None,
             pool_epoch: None,
             state: None,
             data_lost: false,

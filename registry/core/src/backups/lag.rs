@@ -1,0 +1,81 @@
+//! How far the continuous backup is behind the chain. Not durable.
+//!
+//! The lag grows with the registry's clock and only a report lowers it, so a dead archiver never looks healthy.
+
+use std::time::Duration;
+
+use axolotl_common::{
+    Height,
+    registry_api::{ArchiveProgress, ArchiveStatus},
+};
+
+use super::BackupWarning;
+use crate::{MAX_TEXT_LEN, Now, types::effect::Moment};
+
+/// What the archiver has reported.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ArchiveLag {
+    /// A time, and the lag at that time; `None` without a continuous backup.
+    measured: Option<(Now, Duration)>,
+    height: Option<Height>,
+    /// Since when every report has named a failure, and the newest cause.
+    failure: Option<(Now, String)>,
+}
+
+impl ArchiveLag {
+    /// Starts to count the lag, unless it counts already.
+    pub(crate) fn start(&mut self, now: Now) {
+        self.measured.get_or_insert((now, Duration::ZERO));
+    }
+
+    fn lag(&self, now: Now) -> Option<Duration> {
+        let (at, lag) = self.measured?;
+        Some(lag + now.saturating_sub(at))
+    }
+
+    /// Records a report. `head` is the chain's: the archiver's source may be behind without knowing it.
+    pub(crate) fn report(&mut self, at: Moment, head: Height, progress: ArchiveProgress) {
+        if let Some(block) = progress.archived {
+            let age = match block.at_head && block.height >= head {
+                true => Duration::ZERO,
+                false => Duration::from_millis(at.wall_ms)
+                    .saturating_sub(Duration::from_secs(block.timestamp)),
+            };
+            // Before the first block, the count began at this registry's start, and the archive may be far older.
+            let known = self
+                .lag(at.now)
+                .filter(|_| self.height.is_some() || block.at_head);
+            let lag = known.map_or(age, |known| known.min(age));
+            self.measured = Some((at.now, lag));
+            self.height = Some(block.height);
+        }
+        self.start(at.now);
+        let since = self.failure.as_ref().map_or(at.now, |(since, _)| *since);
+        self.failure = progress.failure.map(|mut cause| {
+            cause.truncate(cause.floor_char_boundary(MAX_TEXT_LEN));
+            (since, cause)
+        });
+    }
+
+    /// Returns the archive as `/status` shows it.
+    pub(crate) fn shown(&self, now: Now) -> Option<ArchiveStatus> {
+        Some(ArchiveStatus {
+            height: self.height,
+            lag_seconds: self.lag(now)?.as_secs(),
+        })
+    }
+
+    /// Returns a warning if the archive has been behind, or failing, for more than `max_lag`.
+    pub(crate) fn warning(&self, max_lag: Duration, now: Now) -> Option<BackupWarning> {
+        let (lag, failure) = (self.lag(now)?, self.failure.as_ref());
+        let keeps_failing = failure.is_some_and(|(since, _)| now.saturating_sub(*since) > max_lag);
+        (lag > max_lag || keeps_failing).then(|| BackupWarning::BackupLagging {
+            height: self.height,
+            lag_seconds: lag.as_secs(),
+            cause: failure.map(|(_, cause)| cause.clone()),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,77 @@
+use axolotl_common::registry_api::ArchivedBlock;
+
+use super::*;
+
+const MAX_LAG: Duration = Duration::from_secs(30);
+const HEAD: Height = Height(9);
+
+fn at(second: u64) -> Moment {
+    Moment {
+        now: Now::from_secs(second),
+        wall_ms: second * 1_000,
+    }
+}
+
+fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiveProgress {
+    let height = Height(height);
+    ArchiveProgress {
+        archived: Some(ArchivedBlock {
+            height,
+            timestamp,
+            at_head,
+        }),
+        failure: None,
+    }
+}
+
+#[test]
+fn lag_is_the_time_since_the_archive_was_last_complete() {
+    let mut archive = ArchiveLag::default();
+    assert_eq!(archive.shown(at(99).now), None);
+    assert_eq!(archive.warning(MAX_LAG, at(99).now), None);
+    for (case, second, report, lag) in [
+        ("the start", 100, None, 0),
+        ("no report", 131, None, 31),
+        ("the first base", 140, Some(ArchiveProgress::default()), 40),
+        ("an old block", 150, Some(block(2, 50, false)), 100),
+        ("catching up", 160, Some(block(5, 130, false)), 30),
+        ("a stale source", 170, Some(block(5, 130, true)), 40),
+        ("stale heartbeats", 175, Some(block(9, 140, false)), 35),
+        ("an idle chain", 180, Some(block(9, 140, true)), 0),
+        ("a dead archiver", 300, None, 120),
+        ("a clock ahead", 310, Some(block(10, u64::MAX, false)), 0),
+        ("dead again", 350, None, 40),
+    ] {
+        let now = at(second).now;
+        archive.start(now);
+        if let Some(report) = report {
+            archive.report(at(second), HEAD, report);
+        }
+        assert_eq!(archive.shown(now).unwrap().lag_seconds, lag, "{case}");
+        assert_eq!(archive.warning(MAX_LAG, now).is_some(), lag > 30, "{case}");
+    }
+}
+
+#[test]
+fn a_lasting_failure_warns_although_blocks_arrive() {
+    let mut archive = ArchiveLag::default();
+    for (second, cause, warns) in [
+        (0, Some("down"), false),
+        (31, Some("full"), true),
+        (32, None, false),
+        (33, Some("full"), false),
+    ] {
+        let cause = cause.map(str::to_owned);
+        let report = ArchiveProgress {
+            failure: cause.clone(),
+            ..block(9, 0, true)
+        };
+        archive.report(at(second), HEAD, report);
+        let expected = warns.then_some(BackupWarning::BackupLagging {
+            height: Some(HEAD),
+            lag_seconds: 0,
+            cause,
+        });
+        assert_eq!(archive.warning(MAX_LAG, at(second).now), expected);
+    }
+}

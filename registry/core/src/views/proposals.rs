@@ -1,0 +1,140 @@
+//! The life cycle of proposals in `/status`.
+
+use axolotl_common::{
+    Decision, Hash,
+    owners::deciders,
+    proposal::{Motion, approvers},
+    registry_api::{NO_LIVE_QUORUM, Notice, ProposalState, ProposalStatus},
+};
+
+use super::warnings::Warning;
+use crate::{
+    Now,
+    membership::{
+        chain::Chain,
+        proposals::{Fate, Proposal},
+    },
+    observe::{proposals, snapshot},
+    state::State,
+};
+
+/// Proposals in a status: the open one, and the end of those just before it. The chain has the history.
+const SHOWN: usize = 3;
+
+/// Returns the last proposals, newest first.
+pub(super) fn shown(state: &State, now: Now) -> Vec<ProposalStatus> {
+    let Some(chain) = state.membership.chain() else {
+        return Vec::new();
+    };
+    let own = chain.proposals().filter(|proposal| {
+        *proposal.motion != Motion::WITHDRAWAL && proposal.fate != Fate::Reissued
+    });
+    own.take(SHOWN)
+        .map(|proposal| status(state, chain, &proposal, now))
+        .collect()
+}
+
+/// Returns the warning that calls approvers to a proposal that was issued again.
+pub(super) fn warning(state: &State, proposals: &[ProposalStatus]) -> Option<Warning> {
+    state
+        .membership
+        .chain()
+        .filter(|chain| chain.is_governed())?;
+    let again = proposals
+        .iter()
+        .find(|proposal| proposal.state == ProposalState::IssuedAgain)?;
+    Some(Warning::ApproveAgain {
+        epoch: again.epoch,
+        change: again.change.clone(),
+    })
+}
+
+fn status(state: &State, chain: &Chain, proposal: &Proposal<'_>, now: Now) -> ProposalStatus {
+    let reference = chain.document.chain();
+    let record = proposal.signed.record.hash(&reference);
+    let (stage, waits_for) = match proposal.fate {
+        Fate::Open => {
+            let why = objection(state, chain, record, now);
+            (progress(chain, proposal, record, why), why.cloned())
+        }
+        Fate::InForce => (ProposalState::InForce, None),
+        Fate::Superseded if proposals::is_withdrawing(proposal, state.head(now)) => {
+            (ProposalState::Withdrawing, None)
+        }
+        Fate::Superseded | Fate::Withdrawn => (ProposalState::Withdrawn, None),
+        Fate::Displaced(_) => {
+            let follow_up = proposals::follow_up(state, &snapshot::observe(state, now, None), now);
+            (
+                ProposalState::Void,
+                follow_up.and_then(Result::err).as_ref().map(Notice::from),
+            )
+        }
+        Fate::Reissued | Fate::Expired => (ProposalState::Void, None),
+    };
+    ProposalStatus {
+        epoch: proposal.epoch(),
+        succeeds: proposal.old.epoch(),
+        record,
+        change: proposal.describe(),
+        state: stage,
+        approved_by: approvers(
+            &reference,
+            chain.authorities().offline.as_ref(),
+            proposal.old,
+            proposal.signed,
+        ),
+        waits_for,
+    }
+}
+
+fn progress(
+    chain: &Chain,
+    open: &Proposal<'_>,
+    hash: Hash,
+    objection: Option<&Notice>,
+) -> ProposalState {
+    let owners_decide =
+        open.old.ownership().is_some() && deciders(open.old, &open.signed.record).is_some();
+    let offline = || {
+        chain.authorities().approve(
+            &chain.document.chain(),
+            &Decision::Record { hash },
+            &open.signed.approvals,
+        )
+    };
+    let is_approved = !open.lacks_owners() && (owners_decide || offline() != Some(false));
+    match objection {
+        Some(why) if is_approved && why.code == NO_LIVE_QUORUM => ProposalState::WaitingForQuorum,
+        _ if is_approved => ProposalState::Approved,
+        _ if chain
+            .proposals()
+            .nth(1)
+            .is_some_and(|before| before.fate == Fate::Reissued) =>
+        {
+            ProposalState::IssuedAgain
+        }
+        _ => ProposalState::Proposed,
+    }
+}
+
+/// Returns the reason that most validators have lately given for not voting for a record, in its newest wording.
+fn objection<'a>(state: &'a State, chain: &Chain, record: Hash, now: Now) -> Option<&'a Notice> {
+    let reasons = chain.validators.members().iter().filter_map(|member| {
+        let (at, beat) = state.nodes.by_key(&member.public_key)?.live.beat.as_ref()?;
+        let report = beat
+            .proposal
+            .as_ref()
+            .filter(|report| report.record == record && state.rules.is_news(*at, now))?;
+        Some((*at, report.waits_for.as_ref()?))
+    });
+    let support = |why: &Notice| {
+        reasons
+            .clone()
+            .filter(|(_, other)| other.code == why.code)
+            .count()
+    };
+    reasons
+        .clone()
+        .max_by_key(|(at, why)| (support(why), *at))
+        .map(|(_, why)| why)
+}

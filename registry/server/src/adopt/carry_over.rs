@@ -1,0 +1,95 @@
+//! Copies the decisions of operators and owners from a lost store into the store of a restarted chain.
+//!
+//! Nodes, instances and ballots stay behind: they describe the lost site, and would fence the new registry.
+
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use axolotl_common::NodeId;
+use axolotl_registry::store::{self, Store};
+use axolotl_registry_core::{
+    stored::{Stored, StoredTarget, Write},
+    types::{node::NodeRecord, rights::Standing},
+};
+
+/// Copies the number of observers, tokens, endorsements, revocations and bars from `old` into the store that
+/// [`adopt_restart`](super::adopt_restart) made; with `keeps_target`, also the number of validators that an operator requested.
+///
+/// The call can be repeated. Once a registry has run on the new store it changes nothing, since that would undo later decisions.
+///
+/// # Errors
+/// When the store cannot be written, or belongs to another chain.
+pub fn carry_over(data_dir: &Path, old: &Stored, keeps_target: bool) -> anyhow::Result<()> {
+    let mut store = Store::open(&store::directory(data_dir))?;
+    let new = store.load()?;
+    let place = data_dir.display();
+    let genesis = new.genesis.as_ref();
+    let genesis = genesis.with_context(|| format!("the store in {place} has adopted no chain"))?;
+    if let Some(lost) = &old.genesis {
+        ensure!(
+            lost.read()?.hash() == genesis.read()?.hash(),
+            "the store in {place} belongs to another chain than the backup; choose an empty directory"
+        );
+    }
+    if new.starts.is_empty() {
+        for write in writes(old, &new, keeps_target) {
+            store.write(&write)?;
+        }
+    }
+    Ok(())
+}
+
+fn writes(old: &Stored, new: &Stored, keeps_target: bool) -> Vec<Write> {
+    // A node that survived keeps its label, so no new node may get it.
+    let mut highest = highest_number(old).max(highest_number(new));
+    let mut writes = vec![
+        Write::Nodes(tombstones(old, new, &mut highest)),
+        Write::HighestNumber(highest),
+        Write::Observers(old.observers),
+        Write::Endorsements(old.endorsements.clone()),
+    ];
+    if let Some(requested) = old.target.filter(|_| keeps_target) {
+        writes.push(Write::Target(StoredTarget {
+            setting: StoredTarget::NEXT_SETTING,
+            ..requested
+        }));
+    }
+    writes.extend(old.join_token.clone().map(Write::JoinToken));
+    let unused = old.tokens.values().filter(|token| token.used_by.is_none());
+    writes.extend(unused.cloned().map(Write::Token));
+    let proven = old.equivocations.values().cloned();
+    writes.extend(proven.map(Box::new).map(Write::Equivocation));
+    writes
+}
+
+/// Returns the highest number that a store has given to a node.
+fn highest_number(stored: &Stored) -> u64 {
+    let nodes = stored.nodes.values().map(|node| node.number);
+    let managed = stored.managed.values().map(|node| node.number);
+    nodes.chain(managed).fold(stored.highest_number, u64::max)
+}
+
+/// Returns the records that keep revoked and expelled keys out. One whose label a new validator has gets the next number.
+fn tombstones(old: &Stored, new: &Stored, highest: &mut u64) -> Vec<NodeRecord> {
+    let mut records = Vec::new();
+    for lost in old.nodes.values() {
+        let is_same = |node: &NodeRecord| node.public_key == lost.public_key;
+        if lost.standing != Standing::Revoked || new.nodes.values().any(is_same) {
+            continue;
+        }
+        let mut member = lost.as_member();
+        let collides = |node: &NodeRecord| node.label == lost.label || node.number == lost.number;
+        if new.nodes.values().any(collides) {
+            *highest += 1;
+            member.node_id = NodeId::numbered(*highest);
+        }
+        records.push(NodeRecord {
+            instance: None,
+            standing: lost.standing,
+            leaving: lost.leaving,
+            needs_endorsement: lost.needs_endorsement,
+            ..NodeRecord::of_member(&member, lost.number)
+        });
+    }
+    records
+}

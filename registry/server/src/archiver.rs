@@ -1,0 +1,145 @@
+//! Runs `axolotl backup --follow` as a child of the active registry, and restarts it when it exits.
+//!
+//! A process of its own keeps its memory, and storage that hangs, away from healing. It exits when its standard input closes, so
+//! it does not outlive a registry that is killed.
+
+use std::{
+    ffi::OsString,
+    fmt, io,
+    path::PathBuf,
+    process::{ExitStatus, Stdio},
+    time::{Duration, Instant},
+};
+
+use axolotl_common::{registry_api::ArchiveProgress, text::printable};
+use axolotl_registry::service::{Registry, ServiceError};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader},
+    process::{ChildStderr, Command},
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+/// Delay of the first restart; it doubles with each further one.
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+/// Longest delay: blocks are unprotected meanwhile. A run that lasts this long resets the back-off.
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// Time for the archiver to exit, after which it is killed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval at which the genesis is looked for.
+const GENESIS_INTERVAL: Duration = Duration::from_millis(200);
+/// Longest line in the log; longer ones are split.
+const MAX_LINE_BYTES: u64 = 4 << 10;
+
+/// How the archiver is started.
+#[derive(Clone)]
+pub struct ArchiverCommand {
+    /// The program.
+    pub program: PathBuf,
+    /// Its arguments.
+    pub arguments: Vec<OsString>,
+    /// All its variables; some are secrets.
+    pub environment: Vec<(&'static str, String)>,
+}
+
+impl fmt::Debug for ArchiverCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ArchiverCommand")
+            .field("arguments", &self.arguments)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Keeps the archiver running from the genesis until the registry ends.
+pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
+    let ending = registry.ending();
+    let Some(Ok(())) = ending.run_until_cancelled(genesis(&registry)).await else {
+        return;
+    };
+    let mut backoff = FIRST_BACKOFF;
+    while !ending.is_cancelled() {
+        let started = Instant::now();
+        let cause = match run(&command, ending).await {
+            Ok(None) => return,
+            Ok(Some((status, Some(line)))) => {
+                format!("the archiver exited ({status}); its last message: {line}")
+            }
+            Ok(Some((status, None))) => format!("the archiver exited ({status})"),
+            Err(error) => format!("the archiver cannot be run: {error}"),
+        };
+        if started.elapsed() >= MAX_BACKOFF {
+            backoff = FIRST_BACKOFF;
+        }
+        tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
+        let progress = ArchiveProgress {
+            archived: None,
+            failure: Some(cause),
+        };
+        // It fails only when the registry is ending.
+        let _ = registry.archive_progressed(progress).await;
+        ending.run_until_cancelled(sleep(backoff)).await;
+        backoff = (backoff * 2).min(MAX_BACKOFF);
+    }
+}
+
+/// Waits until there is a chain to back up.
+async fn genesis(registry: &Registry) -> Result<(), ServiceError> {
+    loop {
+        sleep(GENESIS_INTERVAL).await;
+        let is_formed = registry.with_core(|core, _| core.state().membership.chain().is_some());
+        if is_formed.await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Runs the archiver once. Returns its exit status and last line; `None` if the registry ended first.
+async fn run(
+    command: &ArchiverCommand,
+    ending: &CancellationToken,
+) -> io::Result<Option<(ExitStatus, Option<String>)>> {
+    let mut child = Command::new(&command.program)
+        // Under the name `axolotl-registry` the program has other commands.
+        .arg0("axolotl")
+        .args(&command.arguments)
+        .env_clear()
+        .envs(command.environment.clone())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        // A replica that loses its term drops this task.
+        .kill_on_drop(true)
+        .spawn()?;
+    tracing::info!(pid = child.id(), "started the archiver");
+    // Waiting for the child would close it.
+    let input = child.stdin.take();
+    let errors = child.stderr.take().expect("it is piped");
+    let mut exited = Box::pin(async move {
+        let line = forward_log(errors).await;
+        child.wait().await.map(|status| (status, line))
+    });
+    if let Some(exit) = ending.run_until_cancelled(&mut exited).await {
+        return exit.map(Some);
+    }
+    drop(input);
+    if timeout(EXIT_TIMEOUT, exited).await.is_err() {
+        tracing::info!("killed the archiver, which did not exit in time");
+    }
+    Ok(None)
+}
+
+/// Logs the archiver's lines until it exits; returns the last one.
+async fn forward_log(errors: ChildStderr) -> Option<String> {
+    let (mut errors, mut last) = (BufReader::new(errors), None);
+    loop {
+        let (mut bounded, mut bytes) = ((&mut errors).take(MAX_LINE_BYTES), Vec::new());
+        let Ok(1..) = bounded.read_until(b'\n', &mut bytes).await else {
+            return last;
+        };
+        let line = printable(String::from_utf8_lossy(&bytes).trim()).into_owned();
+        if !line.is_empty() {
+            tracing::info!("archiver: {line}");
+            last = Some(line);
+        }
+    }
+}

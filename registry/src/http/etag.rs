@@ -1,0 +1,19 @@
+//! Entity tags, for answers that a client may hold already.
+
+use axum::http::{HeaderMap, header};
+use sha2::{Digest, Sha256};
+
+/// Returns the tag of a body.
+pub(super) fn of(body: &str) -> String {
+    format!("\"{}\"", &hex::encode(Sha256::digest(body))[..32])
+}
+
+/// Returns whether the client holds the body with this tag.
+pub(super) fn is_cached(headers: &HeaderMap, current: &str) -> bool {
+    let cached = headers.get(header::IF_NONE_MATCH);
+    let cached = cached.and_then(|tags| tags.to_str().ok());
+    cached.is_some_and(|tags| {
+        let mut tags = tags.split(',').map(str::trim);
+        tags.any(|tag| tag.trim_start_matches("W/") == current)
+    })
+}
