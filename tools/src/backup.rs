@@ -1,4 +1,4 @@
-//! `axolotl backup`: writes chain and registry of a running system to a directory (decision 44).
+//! `axolotl backup`: writes chain and registry of a running system to a directory (decision 44), or to an archive (decision 57).
 //!
 //! ```text
 //! node ──snapshot──▶ registry ──snapshot, genesis, its own encrypted backup──▶ this command ──▶ DIR
@@ -7,7 +7,12 @@
 //! A backup gets its name only after it was synced, read back and verified; older ones are removed only after that. The
 //! registry is notified of each outcome, and warns when backups fail or stay away.
 
-pub(crate) mod archive;
+pub(crate) mod follow;
+pub(crate) mod inspect;
+mod session;
+pub(crate) mod single;
+mod source;
+pub(crate) mod stored;
 
 mod take;
 mod target;
@@ -15,14 +20,16 @@ mod target;
 mod tests;
 
 use std::{
-    env,
+    io,
     num::NonZeroUsize,
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
+use axolotl_archive::Store;
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
@@ -31,6 +38,7 @@ use axolotl_client::{
 };
 use axolotl_common::{NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
 use axolotl_service::{
+    backup_url::BackupUrl,
     password::{self, Password},
     user_file,
 };
@@ -39,11 +47,17 @@ use clap::{Args, Subcommand, value_parser};
 use indicatif::DecimalBytes;
 use serde::Serialize;
 use tokio::{
+    runtime::Handle,
     signal::unix::{SignalKind, signal},
     time::sleep,
 };
 
-use self::archive::{Archive, Manifest};
+use self::{
+    inspect::InspectArgs,
+    session::Session,
+    single::{Manifest, detached},
+    stored::{AccessArgs, NEEDS_PASSWORD, plain_directory, url_of},
+};
 use crate::{
     locate::{ChainArgs, Purpose, Target},
     up::SiteArgs,
@@ -62,16 +76,22 @@ const MIN_RATE: u64 = 1 << 20;
 pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// Directory of the backups; each becomes a subdirectory.
-    #[arg(value_name = "DIR", required = true)]
+    /// A directory, or s3://BUCKET/PREFIX (outside AWS with ?endpoint=https://HOST).
+    #[arg(value_name = "TARGET", required = true)]
     directory: Option<PathBuf>,
-    /// Keep running, and take a backup at this interval.
+    /// Keep running, and archive each block within seconds.
+    #[arg(long, conflicts_with = "state_only")]
+    follow: bool,
+    /// For the registry: exit when standard input closes, and on no error.
+    #[arg(long, hide = true, requires = "follow")]
+    supervised: bool,
+    /// Keep running, and take a backup at this interval; with --follow, a base snapshot [default there: 24h].
     #[arg(long, value_name = "TIME", value_parser = interval)]
     every: Option<Duration>,
     #[command(flatten)]
     options: TakeArgs,
     #[command(flatten)]
-    password: BackupPasswordArgs,
+    access: AccessArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -102,31 +122,16 @@ struct TakeArgs {
     max_rate: u64,
 }
 
-#[derive(Args, Clone, Debug)]
-struct BackupPasswordArgs {
-    /// File whose first line is the password of the backup. A registry with BACKUP_PASSWORD_FILE encrypts with that, and this
-    /// one is only checked.
-    #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
-    password_file: Option<PathBuf>,
-}
-
 #[derive(Subcommand, Clone, Debug)]
 enum BackupCommand {
-    /// Verify a backup again. Needs no running chain.
+    /// Show the heights that can be restored. Needs no running chain.
+    #[command(after_help = "Example:
+  axolotl backup list s3://backups/chain --password-file backup.pass --credentials-file s3.env")]
+    List(InspectArgs),
+    /// Verify an archive or one backup against the validators' signatures. Needs no running chain.
     #[command(after_help = "Example:
   axolotl backup verify backups/axolotl-20260101T030000Z --password-file backup.pass")]
-    Verify(VerifyArgs),
-}
-
-#[derive(Args, Clone, Debug)]
-struct VerifyArgs {
-    /// Directory of one backup.
-    backup: PathBuf,
-    /// File whose first line is the password of the backup. Without it, the encrypted part is checked for damage only.
-    #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
-    password_file: Option<PathBuf>,
-    #[command(flatten)]
-    output: OutputArgs,
+    Verify(InspectArgs),
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
@@ -218,10 +223,21 @@ impl Outcome {
 /// # Errors
 /// When a single backup fails or is interrupted. Nothing of it is left then.
 pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    if let Some(BackupCommand::Verify(args)) = &args.command {
-        return verify(args).await;
+    match &args.command {
+        Some(BackupCommand::List(args)) => return inspect::list(args, sources),
+        Some(BackupCommand::Verify(args)) => return inspect::verify(args, sources).await,
+        None => {}
     }
-    let directory = args.directory.as_deref();
+    let url = url_of(args.directory.as_deref().unwrap_or(Path::new("")))?;
+    let password = read_password(args.access.password_file.as_deref())?;
+    if args.follow || plain_directory(&url).is_none() {
+        ensure!(password.is_some(), Usage(NEEDS_PASSWORD.to_owned()));
+        ensure!(
+            !args.options.state_only,
+            Usage("an archive holds all blocks; omit --state-only".to_owned())
+        );
+    }
+    let is_endless = args.follow || args.every.is_some();
     // Mistakes that no later attempt gets past.
     let remote = match args
         .chain
@@ -232,17 +248,18 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         Some(Ok(target @ Target::Url { .. })) => Some(args.chain.operator(&target)?),
         _ => None,
     };
-    let job = Job {
-        directory: directory.ok_or_else(|| Usage("name a directory for the backups".to_owned()))?,
-        password: read_password(args.password.password_file.as_deref())?,
-        args: &args,
-        sources,
-        remote: remote.filter(|_| args.every.is_none()),
-    };
+    let job = Arc::new(Job {
+        url,
+        password,
+        args,
+        sources: sources.clone(),
+        remote: remote.filter(|_| !is_endless),
+    });
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let work = async {
-        match args.every {
+        match job.args.every {
+            _ if job.args.follow => follow::run(Arc::clone(&job)).await,
             Some(interval) => job.repeat(interval).await,
             None => job.once().await,
         }
@@ -251,37 +268,102 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         ended = Box::pin(work) => return ended.map(|()| ExitCode::SUCCESS),
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
+        _ = detached(|| Ok(io::copy(&mut io::stdin(), &mut io::sink())?)), if job.args.supervised => {}
     }
-    match args.every {
-        Some(_) => Ok(ExitCode::SUCCESS),
-        None => bail!("interrupted; no unfinished backup is left"),
-    }
+    ensure!(is_endless, "interrupted; the backup was not completed");
+    Ok(ExitCode::SUCCESS)
 }
 
-struct Job<'a> {
-    args: &'a BackupArgs,
-    sources: &'a Sources,
+struct Job {
+    args: BackupArgs,
+    sources: Sources,
     /// The client of a single backup by URL, whose token may have come from a pipe.
     remote: Option<RegistryClient>,
-    directory: &'a Path,
+    url: BackupUrl,
     password: Option<Password>,
 }
 
-impl Job<'_> {
-    /// Takes a backup. The registry is looked for each time, since it may have a new address or token.
-    async fn take(&self) -> anyhow::Result<Outcome> {
+impl Job {
+    /// Looks for the registry, which may have a new address or token.
+    fn registry(&self) -> anyhow::Result<RegistryClient> {
         let chain = &self.args.chain;
-        let find = || chain.operator(&chain.find(self.sources, Purpose::Backup)?);
-        let registry = self
+        let find = || chain.operator(&chain.find(&self.sources, Purpose::Backup)?);
+        Ok(self
             .remote
             .clone()
             .map_or_else(find, Ok)?
-            .with_timeout(RESPONSE_TIMEOUT);
-        let (options, password) = (&self.args.options, self.password.as_ref());
-        Box::pin(take::take(&registry, self.directory, options, password)).await
+            .with_timeout(RESPONSE_TIMEOUT))
     }
 
-    async fn once(&self) -> anyhow::Result<()> {
+    /// Opens the archive, with the secrets as their files have them now.
+    async fn session(&self) -> anyhow::Result<Session> {
+        let (access, registry) = (&self.args.access, self.registry()?);
+        let password = read_password(
+            access
+                .password_file
+                .as_deref()
+                .filter(|file| file.is_file()),
+        )?;
+        let password = password
+            .or_else(|| self.password.clone())
+            .context(NEEDS_PASSWORD)?;
+        let store = Store::create(&self.url, &access.credentials(&self.url, &self.sources)?)?;
+        Box::pin(Session::open(
+            registry,
+            store,
+            password,
+            self.args.options.clone(),
+        ))
+        .await
+    }
+
+    /// Takes a backup, and notifies the registry of the outcome.
+    async fn take(self: &Arc<Self>) -> anyhow::Result<Outcome> {
+        let (registry, options) = (self.registry()?, &self.args.options);
+        if let Some(directory) = plain_directory(&self.url) {
+            return Box::pin(take::take(
+                &registry,
+                directory,
+                options,
+                self.password.as_ref(),
+            ))
+            .await;
+        }
+        let (job, started) = (Arc::clone(self), Instant::now());
+        let outcome = detached(move || Handle::current().block_on(job.add_base()))
+            .await
+            .with_context(|| self.url.to_string());
+        source::report(
+            &registry,
+            options,
+            started.into(),
+            outcome.as_ref().map(|outcome| &outcome.manifest.summary),
+        )
+        .await;
+        outcome
+    }
+
+    async fn add_base(&self) -> anyhow::Result<Outcome> {
+        let (time, started) = (SystemTime::now(), Instant::now());
+        let session = self.session().await?;
+        let new = Box::pin(session.take_base()).await?;
+        let has_key = session
+            .save_registry(new.base.holdings.position.timelines.current())
+            .await?;
+        session.retain(&new.base);
+        Ok(Outcome {
+            path: self.url.to_string().into(),
+            manifest: Manifest {
+                has_authority_key: Some(has_key),
+                ..Manifest::new(new.base.id, time, &session.spec, &new.contents, new.summary)
+            },
+            password_checked: true,
+            removed: Vec::new(),
+            seconds: started.elapsed().as_secs_f64(),
+        })
+    }
+
+    async fn once(self: &Arc<Self>) -> anyhow::Result<()> {
         let outcome = self.take().await?;
         match self.args.output.json {
             true => output::print_json(&outcome),
@@ -290,8 +372,9 @@ impl Job<'_> {
     }
 
     /// Takes backups for ever. A restarted schedule continues from the newest one in its directory.
-    async fn repeat(&self, interval: Duration) -> anyhow::Result<()> {
-        let newest = target::newest(self.directory, self.args.options.state_only);
+    async fn repeat(self: &Arc<Self>, interval: Duration) -> anyhow::Result<()> {
+        let newest = plain_directory(&self.url)
+            .and_then(|directory| target::newest(directory, self.args.options.state_only));
         let age = newest.and_then(|time| SystemTime::now().duration_since(time).ok());
         let mut wait = age.map_or(Duration::ZERO, |age| interval.saturating_sub(age));
         loop {
@@ -318,33 +401,4 @@ impl Job<'_> {
             };
         }
     }
-}
-
-async fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
-    let started = Instant::now();
-    let password = read_password(args.password_file.as_deref())?;
-    let archive = Archive::at(&args.backup);
-    let mut manifest = archive.manifest()?;
-    let spec = archive.read_genesis(env::temp_dir()).await?;
-    let has_key = archive.verify_registry(&spec, password.as_ref())?;
-    manifest.has_authority_key = has_key.or(manifest.has_authority_key);
-    let contents = archive.verify_chain(&spec, 100).await?;
-    if !manifest.describes(&spec, &contents) {
-        bail!(
-            "{}: its manifest describes another backup; its files were mixed up",
-            args.backup.display()
-        );
-    }
-    let outcome = Outcome {
-        path: args.backup.clone(),
-        manifest,
-        password_checked: password.is_some(),
-        removed: Vec::new(),
-        seconds: started.elapsed().as_secs_f64(),
-    };
-    match args.output.json {
-        true => output::print_json(&outcome)?,
-        false => output::print(&outcome.text("is valid"))?,
-    }
-    Ok(ExitCode::SUCCESS)
 }

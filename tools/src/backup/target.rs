@@ -12,13 +12,14 @@ use std::{
 };
 
 use anyhow::{anyhow, bail};
+use axolotl_archive::{SpaceError, check_space};
 use axolotl_client::output;
 use axolotl_common::Height;
 use axolotl_storage::files::{At, FileError, create_private_dir, sync_dir, write_atomic};
-use indicatif::DecimalBytes;
-use rustix::fs::{Advice, fadvise, statvfs};
 
-use super::archive::{Archive, FILES, MANIFEST, Manifest};
+use rustix::fs::{Advice, fadvise};
+
+use super::single::{FILES, MANIFEST, Manifest, Single};
 
 /// What the name of a backup begins with.
 const PREFIX: &str = "axolotl-";
@@ -26,32 +27,11 @@ pub(super) const PARTIAL: &str = ".axolotl-partial";
 const LOCK: &str = ".axolotl-lock";
 /// A file is synced whenever it has grown by this much: a validator on the same disk waits for those bytes with its next vote.
 const SYNC_BYTES: usize = 4 << 20;
-/// A backup leaves this part of its disk free, since validators may share the disk and exit when it is full …
-const RESERVED_PART: u64 = 20;
-/// … but no more than this, which a busy validator writes within hours.
-const MAX_RESERVED_BYTES: u64 = 2 << 30;
-
-/// Why the directory takes no more.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum TargetError {
-    #[error(transparent)]
-    File(#[from] FileError),
-    #[error(
-        "{}: the disk is nearly full: {} are left, and a backup leaves {} free. Free some space, delete older backups there, or use --state-only. --keep N needs room for N + 1 backups, since it removes one only after the next is verified",
-        path.display(), DecimalBytes(*free), DecimalBytes(*reserved)
-    )]
-    NoSpace {
-        path: PathBuf,
-        free: u64,
-        reserved: u64,
-    },
-}
-
 /// The directory, locked, with an unfinished backup that is removed on drop.
 #[derive(Debug)]
 pub(super) struct Target {
     path: PathBuf,
-    partial: Archive,
+    partial: Single,
     _lock: File,
 }
 
@@ -71,17 +51,17 @@ impl Target {
         }
         let target = Self {
             path: path.to_owned(),
-            partial: Archive::at(&path.join(PARTIAL)),
+            partial: Single::at(&path.join(PARTIAL)),
             _lock: lock,
         };
         target.clear_partial()?;
-        target.check_space()?;
+        check_space(path)?;
         create_private_dir(target.partial.path())?;
         Ok(target)
     }
 
     /// Returns the unfinished backup.
-    pub(super) fn partial(&self) -> &Archive {
+    pub(super) fn partial(&self) -> &Single {
         &self.partial
     }
 
@@ -92,26 +72,8 @@ impl Target {
         }
     }
 
-    fn check_space(&self) -> Result<(), TargetError> {
-        let disk = statvfs(&self.path).map_err(Into::into);
-        let disk = disk.at("look at", &self.path)?;
-        let [free, total] = [disk.f_bavail, disk.f_blocks].map(|n| n.saturating_mul(disk.f_frsize));
-        let (path, reserved) = (
-            self.path.clone(),
-            MAX_RESERVED_BYTES.min(total / RESERVED_PART),
-        );
-        match free < reserved {
-            true => Err(TargetError::NoSpace {
-                path,
-                free,
-                reserved,
-            }),
-            false => Ok(()),
-        }
-    }
-
     /// Creates a file of the unfinished backup, or empties it.
-    pub(super) fn create(&self, name: &str) -> Result<NewFile<'_>, TargetError> {
+    pub(super) fn create(&self, name: &str) -> Result<NewFile<'_>, SpaceError> {
         let (path, mut options) = (self.partial.file(name), File::options());
         let file = options.write(true).create(true).truncate(true).mode(0o600);
         Ok(NewFile {
@@ -208,11 +170,20 @@ fn backups_in(directory: &Path, state_only: bool) -> Vec<Manifest> {
         if !name.starts_with(PREFIX) || !entry.file_type().ok()?.is_dir() {
             return None;
         }
-        let manifest = Archive::at(&entry.path()).manifest().ok()?;
+        let manifest = Single::at(&entry.path()).manifest().ok()?;
         (manifest.name == name && manifest.summary.state_only == state_only).then_some(manifest)
     };
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(own).collect()
+}
+
+/// Returns the backups of both kinds in a directory, the newest last.
+pub(super) fn all_in(directory: &Path) -> Vec<Manifest> {
+    let mut all = [false, true]
+        .map(|state_only| backups_in(directory, state_only))
+        .concat();
+    all.sort_by(|a, b| a.time.cmp(&b.time));
+    all
 }
 
 /// Returns when the newest backup of one kind in a directory was started.
@@ -231,7 +202,7 @@ pub(super) struct NewFile<'a> {
 }
 
 impl NewFile<'_> {
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), TargetError> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), SpaceError> {
         self.file.write_all(bytes).at("write", &self.path)?;
         self.unsynced += bytes.len();
         match self.unsynced >= SYNC_BYTES {
@@ -241,11 +212,11 @@ impl NewFile<'_> {
     }
 
     /// Makes the bytes so far durable, and drops them from the page cache: so verification reads what is on the disk.
-    pub(super) fn sync(&mut self) -> Result<(), TargetError> {
+    pub(super) fn sync(&mut self) -> Result<(), SpaceError> {
         self.unsynced = 0;
         self.file.sync_all().at("sync", &self.path)?;
         // Only advice, which a file system may refuse.
         let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
-        self.target.check_space()
+        check_space(&self.target.path)
     }
 }

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    archive::{CHAIN, MANIFEST, REGISTRY},
+    single::{CHAIN, MANIFEST, REGISTRY},
     target::{PARTIAL, Target},
     *,
 };
@@ -193,7 +193,7 @@ fn a_node_with_fewer_blocks_is_a_source_only_where_none_has_all() {
             .zip(oldest)
             .map(|(number, oldest)| source(number, oldest));
         let expected: Vec<NodeId> = expected.iter().copied().map(NodeId::numbered).collect();
-        assert_eq!(take::candidates(sources.collect(), state_only), expected);
+        assert_eq!(source::candidates(sources.collect(), state_only), expected);
     }
 }
 
@@ -329,25 +329,21 @@ async fn verifying_again_finds_damage_in_each_file() {
     let taken = site.take(0, None).await.unwrap();
     let password_file = site.place.path("password");
     fs::write(&password_file, PASSWORD).unwrap();
-    let mut args = VerifyArgs {
-        backup: taken.path.clone(),
-        password_file: Some(password_file),
-        output: OutputArgs { json: true },
-    };
-    verify(&args).await.unwrap();
-    args.password_file = None;
-    for name in archive::FILES {
+    let verify =
+        async |password: Option<&Path>| inspect::verify_single(&taken.path, password).await;
+    verify(Some(&password_file)).await.unwrap();
+    for name in single::FILES {
         let path = taken.path.join(name);
         let bytes = fs::read(&path).unwrap();
         fs::write(&path, &bytes[..bytes.len() - 2]).unwrap();
-        let text = failure(verify(&args).await);
+        let text = failure(verify(None).await);
         assert!(text.contains(name), "{text}");
         fs::write(&path, bytes).unwrap();
     }
     let key = axolotl_common::KeyPair::from_seed(&[77; 32]);
     let foreign = registry_backup::encrypt(PASSWORD, Some(&key), b"{}");
     fs::write(taken.path.join(REGISTRY), foreign).unwrap();
-    args.password_file = Some(site.place.path("password"));
-    let text = failure(verify(&args).await);
+
+    let text = failure(verify(Some(&password_file)).await);
     assert!(text.contains("not the authority key"), "{text}");
 }

@@ -11,12 +11,13 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, LazyLock},
     thread,
+    time::SystemTime,
 };
 
 use anyhow::{Context, ensure};
-use axolotl_chain::{SnapshotContents, verify_snapshot};
+use axolotl_chain::{SnapshotContents, verify_epochs};
 use axolotl_client::output;
 use axolotl_common::{
     Appointment, Hash, Height, KeyPair, encrypted, registry_api::BackupSummary, registry_backup,
@@ -25,13 +26,17 @@ use axolotl_ledger::ChainSpec;
 use axolotl_service::{duty_cycle::DutyCycle, password::Password};
 use axolotl_storage::{files::At, genesis_file::read_genesis};
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::oneshot,
+};
 
+use crate::snapshot::Verified;
 use crate::snapshot::restart::{check_authority, read_json};
 
 pub(crate) const CHAIN: &str = "chain.snapshot";
 pub(crate) const GENESIS: &str = "genesis.json";
-pub(super) const REGISTRY: &str = "registry.backup";
+pub(crate) const REGISTRY: &str = "registry.backup";
 pub(super) const MANIFEST: &str = "manifest.json";
 /// Every file of a backup.
 pub(super) const FILES: [&str; 4] = [CHAIN, GENESIS, REGISTRY, MANIFEST];
@@ -58,26 +63,41 @@ pub(super) struct Manifest {
     pub(super) has_authority_key: Option<bool>,
 }
 
-/// Returns the lowest block in a snapshot.
-pub(super) fn oldest_block(contents: &SnapshotContents) -> Height {
-    Height(contents.height.0 - contents.older_blocks)
-}
-
 impl Manifest {
+    pub(super) fn new(
+        name: String,
+        started: SystemTime,
+        spec: &ChainSpec,
+        contents: &SnapshotContents,
+        summary: BackupSummary,
+    ) -> Self {
+        Self {
+            name,
+            time: humantime::format_rfc3339_millis(started).to_string(),
+            chain_id: spec.chain.id.0,
+            genesis_hash: spec.chain.genesis,
+            summary,
+            oldest_block: contents.oldest_block(),
+            accounts: contents.accounts,
+            slots: contents.slots,
+            has_authority_key: None,
+        }
+    }
+
     /// Whether it is the manifest of this snapshot.
     pub(super) fn describes(&self, spec: &ChainSpec, contents: &SnapshotContents) -> bool {
         self.genesis_hash == spec.chain.genesis
             && self.summary.height == contents.height
             && self.summary.state_root.0 == contents.state_root.0
-            && self.oldest_block == oldest_block(contents)
+            && self.oldest_block == contents.oldest_block()
     }
 }
 
 /// The directory of a backup, complete or not.
 #[derive(Clone, Debug)]
-pub(crate) struct Archive(PathBuf);
+pub(crate) struct Single(PathBuf);
 
-impl Archive {
+impl Single {
     pub(crate) fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
@@ -136,30 +156,37 @@ impl Archive {
     }
 
     /// Checks that the registry's part is intact; with the password also that its key is the chain's authority.
-    /// Returns whether it has a key, which only the password shows.
+    /// Returns whether it has a key, which only the password shows, and the appointment for [`Self::verify_chain`].
     pub(super) fn verify_registry(
         &self,
         spec: &ChainSpec,
         password: Option<&Password>,
-    ) -> anyhow::Result<Option<bool>> {
+    ) -> anyhow::Result<(Option<bool>, Option<Appointment>)> {
         let path = self.file(REGISTRY);
         let name = || path.display().to_string();
         let Some(password) = password else {
             let bytes = fs::read(&path).at("read", &path)?;
-            return encrypted::check(&bytes).map(|_| None).with_context(name);
+            return encrypted::check(&bytes)
+                .map(|_| (None, None))
+                .with_context(name);
         };
         let (key, appointment) = self.authority(password)?;
-        if let Some(key) = &key {
-            check_authority(spec, key, appointment.as_ref()).with_context(name)?;
+        let appointment = appointment.filter(|appointment| {
+            key.as_ref()
+                .is_some_and(|key| key.public() == appointment.key)
+        });
+        if let (Some(key), None) = (&key, &appointment) {
+            check_authority(spec, None, key.public(), None).with_context(name)?;
         }
-        Ok(Some(key.is_some()))
+        Ok((Some(key.is_some()), appointment))
     }
 
-    /// Verifies the snapshot against the validators' signatures, on this share of a core.
+    /// Verifies the snapshot against the validators' signatures, on this share of a core, and an appointment against its owners.
     pub(super) async fn verify_chain(
         &self,
         spec: &Arc<ChainSpec>,
         cpu_percent: u8,
+        appointment: Option<Appointment>,
     ) -> anyhow::Result<SnapshotContents> {
         let (path, spec) = (self.file(CHAIN), Arc::clone(spec));
         let file = File::open(&path).at("open", &path)?;
@@ -168,21 +195,44 @@ impl Archive {
         let file = bar.with_finish(CLEAR).wrap_read(file);
         detached(move || {
             let cycle = DutyCycle::new(cpu_percent);
-            verify_snapshot(&spec, &mut Throttled { file, cycle }).context(CHAIN)
+            let (contents, records) =
+                verify_epochs(&spec, &mut Throttled { file, cycle }).context(CHAIN)?;
+            let verified = Verified {
+                spec,
+                contents,
+                records,
+            };
+            if let Some(appointment) = &appointment {
+                verified
+                    .check_authority(appointment.key, Some(appointment))
+                    .context(REGISTRY)?;
+            }
+            Ok(verified.contents)
         })
         .await
     }
 }
 
 /// A progress display disappears when it is dropped.
-pub(super) const CLEAR: indicatif::ProgressFinish = indicatif::ProgressFinish::AndClear;
+pub(crate) const CLEAR: indicatif::ProgressFinish = indicatif::ProgressFinish::AndClear;
 
 /// Runs long work on a thread for which an interrupted command does not wait.
-async fn detached<T: Send + 'static>(
+pub(super) async fn detached<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     let (done, outcome) = oneshot::channel();
-    thread::Builder::new().spawn(move || drop(done.send(work())))?;
+    // The command's own runtime shuts down under such a thread, whose next timer would panic.
+    static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+    });
+    let runtime = RUNTIME.as_ref()?;
+    thread::Builder::new().spawn(move || {
+        let _entered = runtime.enter();
+        drop(done.send(work()));
+    })?;
     outcome.await?
 }
 

@@ -1,0 +1,533 @@
+//! Reads and writes the objects of an archive.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, Read, Write},
+    num::NonZeroUsize,
+    path::Path,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use axolotl_chain::{
+    Holdings, Position, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError, Timeline,
+    Timelines, verify_history,
+};
+use axolotl_common::{Hash, Height, crypto::random_bytes};
+use axolotl_ledger::ChainSpec;
+
+use crate::{
+    ArchiveError, Base, Catalog, Expired, Route, Segment, Store, TimelineId,
+    catalog::{BASES, BLOCKS},
+    key::{KEY, Key},
+    store::Download,
+};
+
+const GENESIS: &str = "genesis.age";
+const REGISTRY: &str = "registry";
+const MAX_KEY_BYTES: u64 = 4 << 10;
+/// Backups of the registry that each timeline keeps.
+const KEPT_REGISTRIES: usize = 3;
+/// An unfinished base that nobody has written to for this long is removed.
+const ABANDONED: Duration = Duration::from_secs(3_600);
+
+/// A timeline of an archive.
+#[derive(Clone, Debug)]
+pub struct Branch {
+    /// Which one.
+    pub id: TimelineId,
+    /// Its highest block, by the names of its objects.
+    pub end: Height,
+    /// Its highest block in an object that can be read.
+    pub newest: Option<Position>,
+}
+
+/// An archive whose key is unlocked. Every call may fail with an [`ArchiveError`].
+pub struct Archive {
+    store: Store,
+    key: Key,
+    /// The key's object, to notice when the archive is replaced.
+    locked_key: Vec<u8>,
+}
+
+fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
+    let mut download = match store.download(KEY) {
+        Err(missing @ ArchiveError::Missing { .. }) => {
+            // Unlike a read, a listing tells a missing bucket from a missing object on every server.
+            let is_empty = store.directories(BLOCKS)?.is_empty() && !store.has(GENESIS)?;
+            return Err(if is_empty {
+                ArchiveError::NoArchive
+            } else {
+                missing
+            });
+        }
+        download => download?,
+    };
+    let mut bytes = Vec::new();
+    let read = (&mut download).take(MAX_KEY_BYTES).read_to_end(&mut bytes);
+    read.map(|_| bytes).map_err(|error| {
+        download
+            .failure
+            .unwrap_or_else(|| ArchiveError::storage(error))
+    })
+}
+
+impl Archive {
+    /// Whether a directory holds an archive.
+    pub fn is_in(directory: &Path) -> bool {
+        [KEY, GENESIS]
+            .iter()
+            .any(|name| directory.join(name).exists())
+    }
+
+    /// Whether a store holds an archive.
+    pub fn exists(store: &Store) -> Result<bool, ArchiveError> {
+        match locked_key(store) {
+            Err(ArchiveError::NoArchive) => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
+    /// Opens an archive that exists.
+    pub fn open(store: Store, password: &str) -> Result<Self, ArchiveError> {
+        let locked_key = locked_key(&store)?;
+        Ok(Self {
+            key: Key::unlock(&locked_key, password)?,
+            store,
+            locked_key,
+        })
+    }
+
+    /// Opens the archive of a chain, or starts one.
+    pub fn create(store: Store, password: &str, genesis: Hash) -> Result<Self, ArchiveError> {
+        if !Self::exists(&store)? {
+            store.put_new(KEY, Key::generate(genesis, password))?;
+        }
+        let archive = Self::open(store, password)?;
+        match archive.genesis() {
+            found if found == genesis => Ok(archive),
+            found => Err(ArchiveError::OtherChain {
+                found,
+                expected: genesis,
+            }),
+        }
+    }
+
+    /// Returns the genesis hash of its chain.
+    pub fn genesis(&self) -> Hash {
+        self.key.genesis
+    }
+
+    /// Checks that the objects without which segments are useless are still there.
+    pub fn check_foundation(&self, base: &Base) -> Result<(), ArchiveError> {
+        if locked_key(&self.store)? != self.locked_key {
+            return Err(ArchiveError::damaged(KEY, "it was replaced"));
+        }
+        for name in [GENESIS.to_owned(), base.name(), base.manifest_name()] {
+            if !self.store.has(&name)? {
+                return Err(ArchiveError::Missing { name });
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes an object, unless `fill` fails. The inner result is that of `fill`.
+    fn write<T, E>(
+        &self,
+        name: &str,
+        fill: impl FnOnce(&mut dyn Write) -> Result<T, E>,
+    ) -> Result<Result<T, E>, ArchiveError> {
+        let mut upload = self.store.upload(name);
+        let written = self.key.writer(&mut upload).and_then(|mut writer| {
+            let filled = fill(&mut writer);
+            writer.finish()?.finish().map(|_| filled)
+        });
+        if let Some(failure) = upload.failure.take() {
+            return Err(failure);
+        }
+        let filled = written.map_err(ArchiveError::storage)?;
+        if filled.is_ok() {
+            upload.finish()?;
+        }
+        Ok(filled)
+    }
+
+    fn write_all(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
+        self.write(name, |object| object.write_all(bytes))?
+            .map_err(ArchiveError::storage)
+    }
+
+    /// Reads an object. What `take` returns counts only if the object was intact as far as it read.
+    fn read<T>(
+        &self,
+        mut download: Download,
+        take: impl FnOnce(&mut dyn Read) -> T,
+    ) -> Result<T, ArchiveError> {
+        let taken = self.key.reader(&mut download).ok().and_then(|reader| {
+            let mut watched = Watched {
+                reader,
+                has_failed: false,
+            };
+            let taken = take(&mut watched);
+            (!watched.has_failed).then_some(taken)
+        });
+        taken.ok_or_else(|| {
+            download
+                .failure
+                .unwrap_or_else(|| ArchiveError::damaged(&download.name, "it was cut or altered"))
+        })
+    }
+
+    fn read_all(&self, download: Download) -> Result<Vec<u8>, ArchiveError> {
+        let mut bytes = Vec::new();
+        self.read(download, |object| object.read_to_end(&mut bytes))?
+            .map_err(ArchiveError::storage)?;
+        Ok(bytes)
+    }
+
+    /// Whether it has the genesis document.
+    pub fn has_genesis(&self) -> Result<bool, ArchiveError> {
+        self.store.has(GENESIS)
+    }
+
+    /// Stores the genesis document. The inner error is that of `document`.
+    pub fn put_genesis(&self, document: &mut dyn Read) -> Result<io::Result<u64>, ArchiveError> {
+        self.write(GENESIS, |object| io::copy(document, object))
+    }
+
+    /// Copies the genesis document. The inner error is that of `file`.
+    pub fn copy_genesis(&self, file: &mut dyn Write) -> Result<io::Result<u64>, ArchiveError> {
+        self.read(self.store.download(GENESIS)?, |object| {
+            io::copy(object, file)
+        })
+    }
+
+    fn registries(&self) -> Result<BTreeMap<(TimelineId, u64), String>, ArchiveError> {
+        let parse = |name: &str| {
+            let mut parts = name.strip_suffix(".age")?.split('/');
+            Some((
+                (
+                    TimelineId::parse(parts.nth(1)?)?,
+                    parts.next()?.parse().ok()?,
+                ),
+                name.to_owned(),
+            ))
+        };
+        let mut found = BTreeMap::new();
+        self.store
+            .list(REGISTRY, None, &mut |name| found.extend(parse(name)))?;
+        Ok(found)
+    }
+
+    /// Stores a backup of the registry.
+    pub fn put_registry(&self, timeline: Timeline, backup: &[u8]) -> Result<(), ArchiveError> {
+        let (timeline, mut own) = (TimelineId::from(timeline), self.registries()?);
+        own.retain(|(other, _), _| *other == timeline);
+        // The time separates two writers. A clock that was set back must not hide the newest.
+        let after = own
+            .keys()
+            .next_back()
+            .map_or(0, |(_, number)| number.saturating_add(1));
+        let number = after.max(since_1970().as_millis() as u64);
+        self.write_all(&format!("{REGISTRY}/{timeline}/{number}.age"), backup)?;
+        // A bucket may forbid deletion.
+        let _ = self
+            .store
+            .delete(own.into_values().rev().skip(KEPT_REGISTRIES - 1).collect());
+        Ok(())
+    }
+
+    /// Returns the newest backup of the registry. An older one does not stand in for it, since it may lack a token.
+    pub fn registry(&self) -> Result<Vec<u8>, ArchiveError> {
+        let newest = self.registries()?.into_values().next_back();
+        let name = newest.ok_or_else(|| ArchiveError::Missing {
+            name: format!("{REGISTRY}/"),
+        })?;
+        self.read_all(self.store.download(&name)?)
+    }
+
+    /// Stores a snapshot as a base, and verifies it on the way. The inner error is that of the snapshot.
+    pub fn put_base(
+        &self,
+        spec: &Arc<ChainSpec>,
+        snapshot: &mut dyn Read,
+    ) -> Result<Result<(Base, SnapshotContents), SnapshotFileError>, ArchiveError> {
+        self.store.remove_unfinished(BASES, ABANDONED);
+        let taken = since_1970().as_secs();
+        let id = format!("{taken}-{:08x}", u32::from_le_bytes(random_bytes()));
+        let name = format!("{BASES}/{id}{}", Base::SNAPSHOT);
+        let (contents, history) = match self.write(&name, |copy| {
+            verify_history(
+                spec,
+                &mut Tee {
+                    reader: snapshot,
+                    copy,
+                },
+            )
+        })? {
+            Ok(verified) => verified,
+            Err(error) => return Ok(Err(error)),
+        };
+        let holdings = Holdings {
+            oldest_block: contents.oldest_block(),
+            position: history.position(),
+        };
+        let base = Base {
+            id,
+            taken,
+            holdings,
+        };
+        self.write_all(&base.manifest_name(), &json(&base))?;
+        Ok(Ok((base, contents)))
+    }
+
+    /// Reads the snapshot of a base.
+    pub fn read_base<T>(
+        &self,
+        base: &Base,
+        take: impl FnOnce(&mut dyn Read) -> T,
+    ) -> Result<T, ArchiveError> {
+        self.read(self.store.download(&base.name())?, take)
+    }
+
+    /// Stores verified, consecutive blocks of one timeline, which end at `position`. There is at least one.
+    pub(crate) fn put_segment(
+        &self,
+        position: &Position,
+        blocks: &[ServedBlock],
+    ) -> Result<(), ArchiveError> {
+        let bytes =
+            borsh::to_vec(&(json(position), blocks)).expect("writing to a Vec does not fail");
+        self.write_all(&segment_of(position, blocks).name(), &bytes)
+    }
+
+    fn read_segment(
+        &self,
+        download: Download,
+    ) -> Result<(Position, Vec<ServedBlock>), ArchiveError> {
+        let name = download.name.clone();
+        let bytes = self.read_all(download)?;
+        let decode = || {
+            let (position, blocks): (Vec<u8>, Vec<ServedBlock>) = borsh::from_slice(&bytes).ok()?;
+            let position = serde_json::from_slice(&position).ok()?;
+            let segment = segment_of(&position, &blocks);
+            let is_whole = blocks
+                .iter()
+                .map(|block| block.proof.height().0)
+                .eq(segment.first.0..=segment.last.0);
+            (is_whole && segment.name() == name).then_some((position, blocks))
+        };
+        decode()
+            .ok_or_else(|| ArchiveError::damaged(&name, "it does not hold the blocks in its name"))
+    }
+
+    /// Reads the blocks of a route above its base, segment by segment. They are not verified.
+    pub fn blocks<'a>(
+        &'a self,
+        route: &'a Route,
+    ) -> impl Iterator<Item = Result<Vec<RawBlock>, ArchiveError>> + 'a {
+        let downloads = self
+            .store
+            .downloads(route.legs.iter().map(|(segment, _)| segment.name()));
+        let mut done = route.base.height();
+        downloads
+            .zip(&route.legs)
+            .map(move |(download, (_, last))| {
+                let wanted = std::mem::replace(&mut done, *last).next()..=*last;
+                let blocks = self.read_segment(download?)?.1.into_iter();
+                Ok(blocks
+                    .filter(|block| wanted.contains(&block.proof.height()))
+                    .map(Into::into)
+                    .collect())
+            })
+    }
+
+    /// Lists the bases. Those that cannot be used go to `lost`.
+    fn bases(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
+        let (mut names, mut catalog) = (BTreeSet::new(), Catalog::default());
+        self.store
+            .list(BASES, None, &mut |name| names.extend([name.to_owned()]))?;
+        for name in names.iter().filter(|name| name.ends_with(Base::MANIFEST)) {
+            let bytes = self
+                .store
+                .download(name)
+                .and_then(|download| self.read_all(download));
+            let parse = |bytes: Vec<u8>| {
+                serde_json::from_slice::<Base>(&bytes)
+                    .map_err(|error| ArchiveError::damaged(name, error))
+            };
+            match bytes.and_then(parse) {
+                Ok(base) if base.manifest_name() != *name => {
+                    lost.push(ArchiveError::damaged(name, "it was renamed"));
+                }
+                Ok(base) if names.contains(&base.name()) => catalog.bases.push(base),
+                Ok(base) => lost.push(ArchiveError::Missing { name: base.name() }),
+                Err(error) if error.lost_object().is_some() => lost.push(error),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(catalog)
+    }
+
+    /// Lists the archive. Bases that cannot be used go to `lost`.
+    pub fn catalog(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
+        let mut catalog = self.bases(lost)?;
+        self.store.list(BLOCKS, None, &mut |name| {
+            catalog.segments.extend(Segment::parse(name));
+        })?;
+        Ok(catalog)
+    }
+
+    /// Lists what [`Catalog::resume`] needs, which does not grow with the chain.
+    pub fn recent(&self, line: &Timelines) -> Result<Catalog, ArchiveError> {
+        let mut catalog = self.bases(&mut Vec::new())?;
+        if let Some(from) = catalog.recent_bases(line).first().map(|base| base.height()) {
+            let stem = TimelineId::from(line.at(from)).stem(from);
+            self.store.list(BLOCKS, Some(&stem), &mut |name| {
+                catalog.segments.extend(Segment::parse(name));
+            })?;
+        }
+        Ok(catalog)
+    }
+
+    /// Returns the latest timeline that has a backup of the registry.
+    pub fn latest_timeline(&self) -> Result<Option<TimelineId>, ArchiveError> {
+        Ok(self
+            .registries()?
+            .into_keys()
+            .next_back()
+            .map(|(timeline, _)| timeline))
+    }
+
+    /// Returns the timelines of a catalog, the latest last. Segments that it finds damaged move to `lost`.
+    pub fn branches(
+        &self,
+        catalog: &mut Catalog,
+        lost: &mut Vec<ArchiveError>,
+    ) -> Result<Vec<Branch>, ArchiveError> {
+        let branch = |(id, end)| {
+            Ok(Branch {
+                id,
+                end,
+                newest: self.newest(catalog, id, lost)?,
+            })
+        };
+        let branches = catalog.ends().into_iter().map(branch).collect();
+        for name in lost.iter().filter_map(ArchiveError::lost_object) {
+            catalog.remove(name);
+        }
+        branches
+    }
+
+    fn newest(
+        &self,
+        catalog: &Catalog,
+        timeline: TimelineId,
+        lost: &mut Vec<ArchiveError>,
+    ) -> Result<Option<Position>, ArchiveError> {
+        let base = catalog
+            .bases
+            .iter()
+            .filter(|base| base.timeline() == timeline)
+            .max_by_key(|base| base.height());
+        let is_later = |segment: &&Segment| {
+            segment.timeline == timeline && Some(segment.last) > base.map(Base::height)
+        };
+        let mut segments: Vec<&Segment> = catalog.segments.iter().filter(is_later).collect();
+        segments.sort_by_key(|segment| segment.last);
+        for segment in segments.into_iter().rev() {
+            match self
+                .store
+                .download(&segment.name())
+                .and_then(|download| self.read_segment(download))
+            {
+                Err(error) if error.lost_object().is_some() => lost.push(error),
+                read => return Ok(Some(read?.0)),
+            }
+        }
+        Ok(base.map(|base| base.holdings.position.clone()))
+    }
+
+    /// Deletes what has [expired](Expired::of).
+    pub fn retain(&self, line: &Timelines, keep: NonZeroUsize) -> Result<(), ArchiveError> {
+        let mut catalog = self.catalog(&mut Vec::new())?;
+        let expired = Expired::of(&catalog, line, keep);
+        // What is about to be the only copy of some blocks is read once more.
+        catalog.bases.retain(|base| !expired.bases.contains(base));
+        let own = catalog
+            .bases_of(line)
+            .into_iter()
+            .filter(|base| base.timeline() == line.current().into());
+        let own: Vec<&Base> = own.collect();
+        for (index, base) in own.iter().enumerate() {
+            let next = own
+                .get(index + 1)
+                .map_or(Catalog::LATEST, |next| next.height());
+            let replaced = expired
+                .bases
+                .iter()
+                .map(Base::height)
+                .filter(|height| *height <= next && (index == 0 || *height > base.height()))
+                .max();
+            if let Some(height) = replaced {
+                self.read_base(base, |snapshot| io::copy(snapshot, &mut io::sink()))?
+                    .map_err(ArchiveError::storage)?;
+                self.blocks(&catalog.route_from(base, line, height))
+                    .try_for_each(|blocks| blocks.map(drop))?;
+            }
+        }
+        // In this order, an interruption leaves no base that lacks a part.
+        self.store
+            .delete(expired.bases.iter().map(Base::manifest_name).collect())?;
+        self.store
+            .delete(expired.bases.iter().map(Base::name).collect())?;
+        self.store
+            .delete(expired.segments.iter().map(Segment::name).collect())
+    }
+}
+
+fn segment_of(position: &Position, blocks: &[ServedBlock]) -> Segment {
+    Segment {
+        timeline: position.timelines.current().into(),
+        first: blocks
+            .first()
+            .map_or(position.height, |block| block.proof.height()),
+        last: position.height,
+        hash: position.hash,
+    }
+}
+
+fn since_1970() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+fn json(value: &impl serde::Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("plain data of ours is always JSON")
+}
+
+/// Copies what is read.
+struct Tee<'a> {
+    reader: &'a mut dyn Read,
+    copy: &'a mut dyn Write,
+}
+
+impl Read for Tee<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.reader.read(buffer)?;
+        self.copy.write_all(&buffer[..length]).map(|()| length)
+    }
+}
+
+/// Remembers a failed read.
+struct Watched<R> {
+    reader: R,
+    has_failed: bool,
+}
+
+impl<R: Read> Read for Watched<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.reader
+            .read(buffer)
+            .inspect_err(|_| self.has_failed = true)
+    }
+}

@@ -1,0 +1,295 @@
+//! What an archive holds, and which of its objects lead to a block. Pure.
+
+use std::{cmp::Reverse, collections::BTreeMap, fmt, ops::RangeInclusive};
+
+use axolotl_chain::{Holdings, Timeline, Timelines};
+use axolotl_common::{Epoch, Hash, Height};
+use serde::{Deserialize, Serialize};
+
+pub(crate) const BASES: &str = "bases";
+pub(crate) const BLOCKS: &str = "blocks";
+/// Heights whose segments share a directory.
+const GROUP_BLOCKS: u64 = 10_000;
+
+/// A timeline as the names of objects have it. Later ones sort higher.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TimelineId {
+    /// Its number.
+    pub epoch: Epoch,
+    /// The start of its record's hash, which separates two restarts with one number.
+    record: u64,
+}
+
+impl From<Timeline> for TimelineId {
+    fn from(timeline: Timeline) -> Self {
+        let record = timeline
+            .record
+            .0
+            .first_chunk()
+            .copied()
+            .map_or(0, u64::from_be_bytes);
+        Self {
+            epoch: timeline.epoch,
+            record,
+        }
+    }
+}
+
+impl TimelineId {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (epoch, record) = text.split_once('-')?;
+        Some(Self {
+            epoch: Epoch(epoch.parse().ok()?),
+            record: u64::from_str_radix(record, 16).ok()?,
+        })
+    }
+
+    /// Returns the start of the names of the segments that end at a height. Names sort by that height.
+    pub(crate) fn stem(self, Height(last): Height) -> String {
+        format!("{BLOCKS}/{self}/{:08}/{last:012}", last / GROUP_BLOCKS)
+    }
+}
+
+impl fmt::Display for TimelineId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08}-{:016x}", self.epoch.0, self.record)
+    }
+}
+
+/// Consecutive blocks of one timeline. Those of two writers may overlap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Segment {
+    /// The timeline.
+    pub timeline: TimelineId,
+    /// Its first block.
+    pub first: Height,
+    /// Its last block.
+    pub last: Height,
+    /// Hash of the last block.
+    pub hash: Hash,
+}
+
+impl Segment {
+    /// Returns the name of its object.
+    pub fn name(&self) -> String {
+        format!(
+            "{}-{:012}-{}.age",
+            self.timeline.stem(self.last),
+            self.first.0,
+            self.hash
+        )
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let mut parts = name.strip_suffix(".age")?.split('/');
+        let timeline = TimelineId::parse(parts.nth(1)?)?;
+        let mut fields = parts.nth(1)?.split('-');
+        let mut height = || {
+            fields
+                .next()
+                .filter(|digits| digits.len() == 12)?
+                .parse()
+                .ok()
+                .map(Height)
+        };
+        let (last, first) = (height()?, height()?);
+        let segment = Self {
+            timeline,
+            first,
+            last,
+            hash: fields.next()?.parse().ok()?,
+        };
+        (first <= last && segment.name() == name).then_some(segment)
+    }
+}
+
+/// A snapshot from which a restore can start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Base {
+    /// What the names of its objects share.
+    pub id: String,
+    /// When it was started, seconds since 1970.
+    pub taken: u64,
+    /// Its blocks.
+    pub holdings: Holdings,
+}
+
+impl Base {
+    pub(crate) const MANIFEST: &str = ".json.age";
+    pub(crate) const SNAPSHOT: &str = ".snapshot.age";
+
+    /// Returns the name of its snapshot.
+    pub fn name(&self) -> String {
+        format!("{BASES}/{}{}", self.id, Self::SNAPSHOT)
+    }
+
+    pub(crate) fn manifest_name(&self) -> String {
+        format!("{BASES}/{}{}", self.id, Self::MANIFEST)
+    }
+
+    /// Returns the height of its state.
+    pub fn height(&self) -> Height {
+        self.holdings.position.height
+    }
+
+    /// Returns its timeline.
+    pub fn timeline(&self) -> TimelineId {
+        self.holdings.position.timelines.current().into()
+    }
+}
+
+/// The objects that lead to a block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// Where it starts.
+    pub base: Base,
+    /// Segments, each with the last block that is taken from it.
+    pub legs: Vec<(Segment, Height)>,
+}
+
+impl Route {
+    /// Returns the block to which it leads.
+    pub fn end(&self) -> Height {
+        self.legs
+            .last()
+            .map_or(self.base.height(), |(_, last)| *last)
+    }
+
+    /// Returns the hash of that block, unless it lies inside a segment.
+    pub fn hash(&self) -> Option<Hash> {
+        match self.legs.last() {
+            Some((segment, last)) => (segment.last == *last).then_some(segment.hash),
+            None => Some(self.base.holdings.position.hash),
+        }
+    }
+}
+
+/// The objects of an archive.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    /// Its bases.
+    pub bases: Vec<Base>,
+    /// Its segments.
+    pub segments: Vec<Segment>,
+}
+
+impl Catalog {
+    /// A target above every block.
+    pub const LATEST: Height = Height(u64::MAX);
+
+    /// Returns each timeline with its highest block, whether or not a route leads there.
+    pub fn ends(&self) -> BTreeMap<TimelineId, Height> {
+        let of_bases = self
+            .bases
+            .iter()
+            .map(|base| (base.timeline(), base.height()));
+        let mut ends = BTreeMap::new();
+        for (timeline, height) in self
+            .segments
+            .iter()
+            .map(|segment| (segment.timeline, segment.last))
+            .chain(of_bases)
+        {
+            let end = ends.entry(timeline).or_insert(height);
+            *end = height.max(*end);
+        }
+        ends
+    }
+
+    /// Returns the bases that a chain went through, the lowest first.
+    pub fn bases_of(&self, line: &Timelines) -> Vec<&Base> {
+        let is_on_line =
+            |base: &&Base| line.includes(&base.holdings.position.timelines, base.height());
+        let mut bases: Vec<&Base> = self.bases.iter().filter(is_on_line).collect();
+        bases.sort_by_key(|base| (base.height(), base.taken));
+        bases
+    }
+
+    /// Returns the segments that continue a chain above a block without a gap, at most up to `target`.
+    pub(crate) fn legs(
+        &self,
+        line: &Timelines,
+        mut end: Height,
+        target: Height,
+    ) -> Vec<(Segment, Height)> {
+        let is_usable = |segment: &&Segment| {
+            segment.last > end && segment.timeline == line.at(segment.first).into()
+        };
+        let mut segments: Vec<&Segment> = self.segments.iter().filter(is_usable).collect();
+        segments.sort_by_key(|segment| (segment.first, Reverse(segment.last)));
+        let mut legs = Vec::new();
+        for segment in segments {
+            // Blocks above the start of a later timeline were abandoned.
+            let branches = line.0.iter().filter(|later| later.first > segment.first);
+            let last = branches
+                .map(|later| Height(later.first.0 - 1))
+                .fold(segment.last.min(target), Height::min);
+            if segment.first <= end.next() && last > end {
+                legs.push((*segment, last));
+                end = last;
+            }
+        }
+        legs
+    }
+
+    pub(crate) fn route_from(&self, base: &Base, line: &Timelines, target: Height) -> Route {
+        Route {
+            base: base.clone(),
+            legs: self.legs(line, base.height(), target),
+        }
+    }
+
+    /// Returns the route that comes nearest to `target`; of several, the one with most history, and then the shortest.
+    pub fn route(&self, line: &Timelines, target: Height) -> Option<Route> {
+        let bases = self
+            .bases_of(line)
+            .into_iter()
+            .filter(|base| base.height() <= target);
+        let routes = bases.map(|base| self.route_from(base, line, target));
+        routes.max_by_key(|route| (route.end(), Reverse(route.base.holdings.oldest_block)))
+    }
+
+    /// Returns the heights of a chain that can be restored.
+    pub fn ranges(&self, line: &Timelines) -> Vec<RangeInclusive<Height>> {
+        let mut ranges: Vec<RangeInclusive<Height>> = Vec::new();
+        for base in self.bases_of(line) {
+            if ranges
+                .last()
+                .is_none_or(|range| !range.contains(&base.height()))
+            {
+                let adjacent = ranges.pop_if(|range| range.end().next() == base.height());
+                let first = adjacent.map_or(base.height(), |range| *range.start());
+                ranges.push(first..=self.route_from(base, line, Self::LATEST).end());
+            }
+        }
+        ranges
+    }
+
+    /// Returns the route that a writer continues from nodes that hold the blocks from `oldest` on; `None` if it needs a new base.
+    /// It starts at the last base but one, so that a gap below the last base is filled too.
+    pub fn resume(&self, line: &Timelines, oldest: Height) -> Option<Route> {
+        let routes = self
+            .recent_bases(line)
+            .into_iter()
+            .map(|base| self.route_from(base, line, Self::LATEST));
+        routes
+            .into_iter()
+            .find(|route| route.end().next() >= oldest)
+    }
+
+    pub(crate) fn recent_bases(&self, line: &Timelines) -> Vec<&Base> {
+        let mut bases = self.bases_of(line);
+        // Retention may have deleted the segments that lead here from a parent timeline.
+        let timeline = bases.last().map(|base| base.timeline());
+        bases.retain(|base| Some(base.timeline()) == timeline);
+        bases.split_off(bases.len().saturating_sub(2))
+    }
+
+    /// Forgets an object; returns whether it was known.
+    pub fn remove(&mut self, name: &str) -> bool {
+        let (count, segment) = (self.bases.len() + self.segments.len(), Segment::parse(name));
+        self.bases.retain(|base| base.name() != name);
+        self.segments.retain(|other| Some(*other) != segment);
+        self.bases.len() + self.segments.len() < count
+    }
+}

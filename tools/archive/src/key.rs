@@ -1,0 +1,103 @@
+//! Encrypts and compresses objects.
+//!
+//! The password protects an age identity, so scrypt runs once and not for each object. The identity's public half is never
+//! stored: who lacks the password cannot forge an object either.
+
+use std::{
+    io::{self, Read, Write},
+    iter,
+};
+
+use age::{
+    DecryptError, Decryptor, Encryptor, scrypt, secrecy::ExposeSecret, stream::StreamWriter,
+    x25519::Identity,
+};
+use axolotl_common::Hash;
+use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use zeroize::Zeroizing;
+
+use crate::ArchiveError;
+
+/// Name of the key's object.
+pub(crate) const KEY: &str = "key.age";
+/// First line of the key, with the format version of the whole archive.
+const HEADING: &str = "# axolotl archive 1";
+const GENESIS: &str = "# genesis ";
+/// log2 of scrypt's N, which takes 64 MiB. The archiver shares the registry's container.
+const WORK_FACTOR: u8 = 16;
+/// What the `age` program uses, with which users may change the password.
+const MAX_WORK_FACTOR: u8 = 18;
+
+/// The key of one chain's archive.
+pub(crate) struct Key {
+    identity: Identity,
+    pub(crate) genesis: Hash,
+}
+
+impl Key {
+    /// Generates a key, and returns its object.
+    pub(crate) fn generate(genesis: Hash, password: &str) -> Vec<u8> {
+        #[allow(
+            deprecated,
+            reason = "a quantum computer needs the public half, which is secret; every age release reads this kind"
+        )]
+        let secret = Identity::generate().to_string();
+        let text = Zeroizing::new(format!(
+            "{HEADING}\n{GENESIS}{genesis}\n{}\n",
+            secret.expose_secret()
+        ));
+        let mut recipient = scrypt::Recipient::new(password.into());
+        recipient.set_work_factor(WORK_FACTOR);
+        age::encrypt(&recipient, text.as_bytes()).expect("writing to a Vec does not fail")
+    }
+
+    /// Decrypts the key's object.
+    pub(crate) fn unlock(object: &[u8], password: &str) -> Result<Self, ArchiveError> {
+        let mut identity = scrypt::Identity::new(password.into());
+        identity.set_max_work_factor(MAX_WORK_FACTOR);
+        let text = Zeroizing::new(age::decrypt(&identity, object).map_err(
+            |error| match error {
+                DecryptError::DecryptionFailed => ArchiveError::Password,
+                error => ArchiveError::damaged(KEY, error),
+            },
+        )?);
+        let parse = || {
+            let (genesis, identity) = str::from_utf8(&text)
+                .ok()?
+                .strip_prefix(&format!("{HEADING}\n{GENESIS}"))?
+                .split_once('\n')?;
+            Some(Self {
+                identity: identity.trim().parse().ok()?,
+                genesis: genesis.parse().ok()?,
+            })
+        };
+        parse().ok_or(ArchiveError::Version)
+    }
+
+    pub(crate) fn writer<W: Write>(&self, object: W) -> io::Result<FrameEncoder<StreamWriter<W>>> {
+        let recipient = self.identity.to_public();
+        let encryptor =
+            Encryptor::with_recipients(iter::once(&recipient as _)).map_err(io::Error::other)?;
+        let frames = FrameInfo::new().block_size(BlockSize::Max256KB);
+        Ok(FrameEncoder::with_frame_info(
+            frames,
+            encryptor.wrap_output(object)?,
+        ))
+    }
+
+    pub(crate) fn reader<R: Read>(&self, object: R) -> Result<impl Read, DecryptError> {
+        let plain = Decryptor::new(object)?.decrypt(iter::once(&self.identity as _))?;
+        Ok(FrameDecoder::new(Whole(plain)))
+    }
+}
+
+/// Reports a cut age file as invalid, since the LZ4 decoder takes an unexpected end for the end of its data.
+struct Whole<R>(R);
+
+impl<R: Read> Read for Whole<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0
+            .read(buffer)
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it was cut or altered"))
+    }
+}

@@ -1,0 +1,34 @@
+//! The archive of a continuous backup, in a directory or an S3 bucket (decision 57).
+//!
+//! | object | holds |
+//! |---|---|
+//! | `key.age` | the key of all other objects, under the password; the format version and the genesis hash |
+//! | `genesis.age` | the genesis document |
+//! | `bases/ID.snapshot.age` | a base: a snapshot file |
+//! | `bases/ID.json.age` | its [`Base`], written last |
+//! | `blocks/TIMELINE/GROUP/LAST-FIRST-HASH.age` | a [`Segment`]: borsh of its position (JSON) and its blocks |
+//! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
+//!
+//! Each but the key is an LZ4 frame in an age file. Objects appear whole and never change, so writers need no lock.
+//! All calls block, and need a multi-threaded tokio runtime.
+
+mod archive;
+mod catalog;
+mod credentials;
+mod error;
+mod key;
+mod retention;
+mod space;
+mod store;
+mod verify;
+mod writer;
+
+pub use archive::{Archive, Branch};
+pub use catalog::{Base, Catalog, Route, Segment, TimelineId};
+pub use credentials::{Credentials, CredentialsError};
+pub use error::ArchiveError;
+pub use retention::Expired;
+pub use space::{SpaceError, check_space};
+pub use store::Store;
+pub use verify::Verifier;
+pub use writer::{SegmentWriter, WriteError};

@@ -1,0 +1,10 @@
+//! The archive with real chains in a directory, and a simulation of its catalog.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod damage;
+mod fixture;
+mod simulation;
+#[path = "../../../../node/chain/src/tests/support/mod.rs"]
+mod support;
+mod writing;

@@ -1,0 +1,424 @@
+//! Random histories of an archive over the real [`Catalog`] and [`Expired`].
+//!
+//! The oracle knows which site decided each block, and reasons block by block. A mutant is the real code with one fact hidden
+//! from it, or with its result changed. `AXOLOTL_SEED` is the first seed, and `AXOLOTL_CASES` their number.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroUsize,
+};
+
+use axolotl_archive::{Base, Catalog, Expired, Segment};
+use axolotl_chain::{Holdings, Position, Timeline, Timelines};
+use axolotl_common::{Epoch, Hash, Height};
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+const SEEDS: u64 = 1_000;
+const STEPS: u64 = 80;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mutant {
+    None,
+    RoutesFromAnyBase,
+    RoutesPastBranch,
+    RoutesFromNearestBase,
+    RangesSpanGaps,
+    ExpiresNothing,
+    ExpiresBelowPrunedBase,
+    ExpiresAcrossGaps,
+    ExpiresStraddlingSegments,
+    ExpiresBelowLaterTimeline,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Violation {
+    AbandonedBlock,
+    WorseRoute,
+    WrongRanges,
+    OnlyCopyLost,
+    KeptPointLost,
+    OtherTimelineLost,
+    TooMuchKept,
+}
+
+fn require(holds: bool, violation: Violation) -> Result<(), Violation> {
+    holds.then_some(()).ok_or(violation)
+}
+
+/// Hashes in this world are the number of a site.
+fn hash_of(site: usize) -> Hash {
+    Hash([site as u8; 32])
+}
+
+fn site_of(hash: Hash) -> usize {
+    hash.0[0].into()
+}
+
+/// The original site, or a restored one. None ever stops.
+struct Site {
+    line: Timelines,
+    /// The site that decided each block, by height.
+    blocks: Vec<usize>,
+}
+
+impl Site {
+    fn head(&self) -> u64 {
+        self.blocks.len() as u64 - 1
+    }
+
+    fn author(&self, height: u64) -> Option<usize> {
+        self.blocks.get(height as usize).copied()
+    }
+
+    fn finds_in(&self, segment: &Segment, height: u64) -> bool {
+        (segment.first.0..=segment.last.0).contains(&height)
+            && self.author(height) == Some(site_of(segment.hash))
+    }
+}
+
+struct World {
+    sites: Vec<Site>,
+    catalog: Catalog,
+    random: ChaCha8Rng,
+    mutant: Mutant,
+}
+
+/// The oracle.
+impl World {
+    fn went_through(&self, site: &Site, base: &Base) -> bool {
+        let (source, height) = (site_of(base.holdings.position.hash), base.height().0);
+        let descends = source == 0
+            || site
+                .line
+                .0
+                .iter()
+                .any(|timeline| site_of(timeline.record) == source);
+        descends && site.author(height) == self.sites[source].author(height)
+    }
+
+    /// Returns each height that can be restored, with the oldest block that can come with it.
+    fn points(&self, site: &Site) -> BTreeMap<u64, Height> {
+        let Catalog { bases, segments } = &self.catalog;
+        let mut points = BTreeMap::<u64, Height>::new();
+        for height in 1..=site.head() {
+            let is_archived = segments
+                .iter()
+                .any(|segment| site.finds_in(segment, height));
+            let replayed = points.get(&(height - 1)).copied().filter(|_| is_archived);
+            let here = bases
+                .iter()
+                .filter(|base| base.height().0 == height && self.went_through(site, base));
+            let oldest = here
+                .map(|base| base.holdings.oldest_block)
+                .chain(replayed)
+                .min();
+            points.extend(oldest.map(|oldest| (height, oldest)));
+        }
+        points
+    }
+
+    /// Returns site, first and last block of each object.
+    fn objects(&self) -> Vec<(usize, u64, u64)> {
+        let bases = self.catalog.bases.iter().map(|base| {
+            (
+                site_of(base.holdings.position.hash),
+                base.holdings.oldest_block.0,
+                base.height().0,
+            )
+        });
+        let segments = self
+            .catalog
+            .segments
+            .iter()
+            .map(|segment| (site_of(segment.hash), segment.first.0, segment.last.0));
+        bases.chain(segments).collect()
+    }
+
+    /// Returns the blocks that have a copy.
+    fn copies(&self) -> BTreeSet<(Option<usize>, u64)> {
+        let mut copies = BTreeSet::new();
+        for (site, first, last) in self.objects() {
+            copies.extend((first..=last).map(|height| (self.sites[site].author(height), height)));
+        }
+        copies
+    }
+
+    /// Returns the bases that a site took, the newest first.
+    fn bases(&self, site: usize) -> Vec<Base> {
+        let bases = self.catalog.bases.iter().rev();
+        bases
+            .filter(|base| site_of(base.holdings.position.hash) == site)
+            .cloned()
+            .collect()
+    }
+}
+
+/// The events.
+impl World {
+    fn segment(&self, site: usize, first: u64, last: u64) -> Segment {
+        Segment {
+            timeline: self.sites[site].line.current().into(),
+            first: Height(first),
+            last: Height(last),
+            hash: hash_of(site),
+        }
+    }
+
+    /// Decides blocks, and stores a segment: where the archive ends, or anywhere as another writer might.
+    fn write(&mut self, index: usize) {
+        let site = &mut self.sites[index];
+        site.blocks
+            .extend(vec![index; self.random.random_range(0..3)]);
+        let first = match self.catalog.resume(&site.line, Height(1)) {
+            Some(route) if self.random.random_bool(0.7) => route.end().0 + 1,
+            _ => self.random.random_range(1..=site.head()),
+        };
+        let Some(author) = site.author(first) else {
+            return;
+        };
+        let length: u64 = self.random.random_range(1..6);
+        let last = (first..first + length).rfind(|height| site.author(*height) == Some(author));
+        let segment = self.segment(author, first, last.unwrap());
+        self.catalog.segments.push(segment);
+    }
+
+    fn take_base(&mut self, index: usize, taken: u64, is_pruned: bool) {
+        let site = &self.sites[index];
+        let position = Position {
+            genesis: hash_of(0),
+            timelines: site.line.clone(),
+            height: Height(site.head()),
+            hash: hash_of(index),
+            timestamp: 0,
+            epoch: site.line.current().epoch,
+            validators: Vec::new(),
+            quorum: 0,
+            fewest_survivors: 0,
+            generation: 0,
+            ownership: None,
+        };
+        let oldest_block = Height(if is_pruned {
+            self.random.random_range(1..=site.head())
+        } else {
+            1
+        });
+        self.catalog.bases.push(Base {
+            id: taken.to_string(),
+            taken,
+            holdings: Holdings {
+                oldest_block,
+                position,
+            },
+        });
+    }
+
+    /// Restores a site at any height, now and then under an epoch number that is taken.
+    fn restore(&mut self, parent: usize) {
+        let parent = &self.sites[parent];
+        let height = self.random.random_range(1..=parent.head());
+        // A snapshot may hold the record above its block.
+        let reach = height + u64::from(self.random.random_bool(0.5));
+        let mut line = parent.line.clone();
+        line.0.retain(|timeline| timeline.first.0 <= reach);
+        let highest = self.sites[self.sites.len() - 1].line.current().epoch;
+        let is_fresh = line.current().epoch == highest || self.random.random_bool(0.8);
+        line.0.push(Timeline {
+            epoch: Epoch(highest.0 + u64::from(is_fresh)),
+            record: hash_of(self.sites.len()),
+            first: Height(height + 1),
+            adopts: None,
+        });
+        let blocks = parent.blocks[..=height as usize].to_vec();
+        self.sites.push(Site { line, blocks });
+    }
+
+    fn expired(&self, site: usize, keep: usize, floor: u64) -> Expired {
+        let mut seen = self.catalog.clone();
+        let line = &self.sites[site].line;
+        match self.mutant {
+            Mutant::ExpiresNothing => seen.bases.clear(),
+            Mutant::ExpiresBelowPrunedBase => seen
+                .bases
+                .iter_mut()
+                .for_each(|base| base.holdings.oldest_block = Height(1)),
+            Mutant::ExpiresAcrossGaps => {
+                seen.segments
+                    .push(self.segment(site, line.current().first.0, 1_000));
+            }
+            Mutant::ExpiresBelowLaterTimeline => {
+                seen.bases = self.bases(site);
+                seen.segments
+                    .retain(|segment| site_of(segment.hash) == site);
+            }
+            _ => {}
+        }
+        let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap());
+        if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.segments.is_empty() {
+            seen.segments
+                .retain(|segment| site_of(segment.hash) == site && segment.first.0 <= floor);
+            expired.segments = seen.segments;
+        }
+        expired
+    }
+
+    fn retain(&mut self, site: usize) -> Result<(), Violation> {
+        let keep: usize = self.random.random_range(1..=3);
+        let kept: Vec<Base> = self.bases(site).into_iter().take(keep).collect();
+        let floor = kept.last().map_or(0, |base| base.height().0);
+        // The archive cannot know of a site that has stored nothing.
+        let mut others: BTreeSet<usize> = self.objects().iter().map(|object| object.0).collect();
+        others.remove(&site);
+        let observe = |world: &Self| {
+            let of_others: Vec<_> = others
+                .iter()
+                .map(|other| world.points(&world.sites[*other]))
+                .collect();
+            (
+                world.copies(),
+                world.points(&world.sites[site]).split_off(&floor),
+                of_others,
+            )
+        };
+        let before = observe(self);
+        let expired = self.expired(site, keep, floor);
+        let bases = expired.bases.iter().map(Base::name);
+        for name in bases.chain(expired.segments.iter().map(Segment::name)) {
+            self.catalog.remove(&name);
+        }
+        let (after, left) = (observe(self), self.bases(site));
+        require(after.0 == before.0, Violation::OnlyCopyLost)?;
+        require(
+            after.1 == before.1 && left.starts_with(&kept),
+            Violation::KeptPointLost,
+        )?;
+        require(after.2 == before.2, Violation::OtherTimelineLost)?;
+        let epoch = |site: usize| self.sites[site].line.current().epoch;
+        let may_keep_more = others.iter().any(|other| epoch(*other) >= epoch(site))
+            || kept
+                .iter()
+                .any(|base| base.holdings.oldest_block > Height(1));
+        require(may_keep_more || left == kept, Violation::TooMuchKept)
+    }
+
+    fn check_route(&self, site: &Site, target: Height) -> Result<(), Violation> {
+        let mut seen = self.catalog.clone();
+        match self.mutant {
+            Mutant::RoutesFromAnyBase => seen
+                .bases
+                .iter_mut()
+                .for_each(|base| base.holdings.position.timelines = site.line.clone()),
+            Mutant::RoutesFromNearestBase => {
+                let mut bases = self.catalog.bases_of(&site.line).into_iter();
+                seen.bases = Vec::from_iter(bases.rfind(|base| base.height() <= target).cloned());
+            }
+            _ => {}
+        }
+        let route = seen.route(&site.line, target);
+        if let Some(route) = &route {
+            require(
+                self.went_through(site, &route.base),
+                Violation::AbandonedBlock,
+            )?;
+            let mut done = route.base.height().0;
+            for (segment, last) in &route.legs {
+                let Height(last) = match self.mutant {
+                    Mutant::RoutesPastBranch => segment.last.min(target),
+                    _ => *last,
+                };
+                require(last > done, Violation::WorseRoute)?;
+                require(
+                    (done + 1..=last).all(|height| site.finds_in(segment, height)),
+                    Violation::AbandonedBlock,
+                )?;
+                done = last;
+            }
+        }
+        let best = self
+            .points(site)
+            .into_iter()
+            .rfind(|(height, _)| *height <= target.0);
+        let found = route.map(|route| (route.end().0, route.base.holdings.oldest_block));
+        require(found == best, Violation::WorseRoute)
+    }
+
+    fn check_ranges(&self, site: &Site) -> Result<(), Violation> {
+        let ranges = self.catalog.ranges(&site.line).into_iter();
+        let mut found: Vec<(u64, u64)> = ranges
+            .map(|range| (range.start().0, range.end().0))
+            .collect();
+        if self.mutant == Mutant::RangesSpanGaps && found.len() > 1 {
+            found = vec![(found[0].0, found[found.len() - 1].1)];
+        }
+        let heights: Vec<u64> = self.points(site).into_keys().collect();
+        let runs = heights.chunk_by(|a, b| a + 1 == *b);
+        require(
+            runs.map(|run| (run[0], run[run.len() - 1])).eq(found),
+            Violation::WrongRanges,
+        )
+    }
+}
+
+fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
+    let mut world = World {
+        sites: vec![Site {
+            line: Timelines::default(),
+            blocks: vec![0, 0],
+        }],
+        catalog: Catalog::default(),
+        random: ChaCha8Rng::seed_from_u64(seed),
+        mutant,
+    };
+    let pruning = [0.0, 0.5, 1.0][(seed % 3) as usize];
+    for step in 0..STEPS {
+        let any = world.random.random_range(0..world.sites.len());
+        let [is_stale, is_pruned] = [0.3, pruning].map(|chance| world.random.random_bool(chance));
+        let site = if is_stale { any } else { world.sites.len() - 1 };
+        match world.random.random_range(0..30_u8) {
+            0 => world.restore(site),
+            1 | 2 => world
+                .catalog
+                .segments
+                .retain(|_| world.random.random_bool(0.8)),
+            3..=5 => world.retain(site)?,
+            6..=10 => world.take_base(site, step, is_pruned),
+            _ => world.write(site),
+        }
+        let site = &world.sites[any];
+        let target = Height(world.random.random_range(0..=site.head()));
+        world.check_route(site, target)?;
+        world.check_route(site, Catalog::LATEST)?;
+        world.check_ranges(site)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn routes_ranges_and_retention_agree_with_the_oracle() {
+    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
+    for case in 0..number("AXOLOTL_CASES").unwrap_or(SEEDS) {
+        let seed = number("AXOLOTL_SEED").unwrap_or(0).wrapping_add(case);
+        assert_eq!(simulate(seed, Mutant::None), Ok(()), "AXOLOTL_SEED={seed}");
+    }
+}
+
+#[test]
+fn the_oracle_catches_each_mutant() {
+    for (mutant, violation) in [
+        (Mutant::RoutesFromAnyBase, Violation::AbandonedBlock),
+        (Mutant::RoutesPastBranch, Violation::AbandonedBlock),
+        (Mutant::RoutesFromNearestBase, Violation::WorseRoute),
+        (Mutant::RangesSpanGaps, Violation::WrongRanges),
+        (Mutant::ExpiresNothing, Violation::TooMuchKept),
+        (Mutant::ExpiresBelowPrunedBase, Violation::OnlyCopyLost),
+        (Mutant::ExpiresAcrossGaps, Violation::OnlyCopyLost),
+        (Mutant::ExpiresStraddlingSegments, Violation::KeptPointLost),
+        (
+            Mutant::ExpiresBelowLaterTimeline,
+            Violation::OtherTimelineLost,
+        ),
+    ] {
+        let is_caught = (0..SEEDS).any(|seed| simulate(seed, mutant) == Err(violation));
+        assert!(is_caught, "{mutant:?} is not caught");
+    }
+}

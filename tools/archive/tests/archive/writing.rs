@@ -1,0 +1,216 @@
+//! From a node's stream to segments, and back to the same chain.
+
+use std::{fs, num::NonZeroUsize};
+
+use axolotl_archive::WriteError;
+use axolotl_chain::{Chain, FollowFault, RawBlock};
+use axolotl_common::{
+    BlockProof, Epoch, EpochRecord, Hash, Height, membership::RecordKind, recovery::restart_record,
+};
+use axolotl_ledger::{ExecutedBlock, block::encode_record};
+
+use crate::{
+    fixture::{Fixture, VOTERS, feed, line, stream, write},
+    support::{
+        authority, block_txs, member,
+        recovery::{built, decided, draft, grow_by, lock_on, sign},
+    },
+};
+
+fn decide(chain: &Chain, block: ExecutedBlock) {
+    let certificate = decided(chain, &block, VOTERS);
+    chain.append(block, certificate).unwrap();
+    chain.publish().unwrap();
+}
+
+/// Restarts a chain at its head, 512 epochs on, and grows it.
+fn restart(chain: &Chain, to: u64) {
+    let head = chain.head();
+    let base = (head.height(), Hash(head.hash.0));
+    let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
+    let signed = record.sign(&chain.spec().chain, &authority());
+    chain.activate(&signed, None).unwrap();
+    grow_by(chain, to, &[11, 12, 13]);
+}
+
+/// Makes 13 blocks: 4 carries a planned record, a forced one adopts 6, a recovery follows 8, and a restart follows 10.
+fn grow_through_every_record(chain: &Chain, has_certificate_of_6: bool) {
+    let in_force = || chain.head().validators.record_hash();
+    grow_by(chain, 3, VOTERS);
+    let planned = EpochRecord {
+        number: Epoch(2),
+        kind: RecordKind::Planned,
+        succeeds: in_force(),
+        members: [1, 2, 3, 7].map(member).to_vec(),
+        base_height: Height(3),
+        expiry_height: Some(Height(50)),
+        handover: None,
+        ownership: None,
+    };
+    let request = encode_record(&planned.sign(&chain.spec().chain, &authority()));
+    decide(chain, built(chain, block_txs(4), vec![request]));
+    grow_by(chain, 5, VOTERS);
+
+    let block = built(chain, block_txs(6), Vec::new());
+    let (lock, bytes) = (
+        lock_on(chain, Hash(block.hash.0), None),
+        block.bytes.clone(),
+    );
+    let mut forced = draft(chain, 5, in_force(), &[1], &[1, 5, 6, 8], Some(lock));
+    forced.kind = RecordKind::Forced;
+    if has_certificate_of_6 {
+        decide(chain, block);
+    }
+    let forced = sign(chain, forced, &[1, 5, 6]);
+    chain.activate(&forced, Some(&bytes[..])).unwrap();
+    grow_by(chain, 8, &[1, 5, 6]);
+
+    let recovery = draft(chain, 7, in_force(), &[1, 5], &[1, 5, 9, 10], None);
+    chain
+        .activate(&sign(chain, recovery, &[1, 5, 9]), None)
+        .unwrap();
+    grow_by(chain, 10, &[1, 5, 9]);
+    restart(chain, 13);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_comes_back_across_every_kind_of_record() {
+    for has_certificate in [false, true] {
+        let fixture = Fixture::new(2);
+        let (chain, other) = (&fixture.chain, &fixture.node());
+        grow_through_every_record(chain, has_certificate);
+        grow_through_every_record(other, !has_certificate);
+        // The source changes at the adopted block, which the two prove differently.
+        let mut writer = fixture.writer(chain);
+        stream(&mut writer, chain, 6).unwrap();
+        write(&mut writer, other, 12);
+        write(&mut fixture.writer(chain), chain, 13);
+        assert_eq!(
+            fixture.segments(),
+            [(0, 3, 5), (5, 6, 10), (519, 11, 12), (519, 13, 13)]
+        );
+        for height in [4, 6, 9, 13] {
+            fixture.restore(chain, height);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_inside_a_segment_keeps_both_timelines() {
+    let fixture = Fixture::new(10);
+    let old = &fixture.chain;
+    let mut stale = fixture.writer(old);
+    write(&mut stale, old, 8);
+    let new = &fixture.restore(old, 5);
+    restart(new, 7);
+    write(&mut fixture.writer(new), new, 7);
+
+    for (own, other) in [(old, new), (new, old)] {
+        let taken = stream(&mut fixture.writer(own), other, 10);
+        assert!(matches!(taken, Err(WriteError::OtherTimeline)), "{taken:?}");
+    }
+    // The old site goes on, and would expire what the new timeline rests on.
+    write(&mut stale, old, 10);
+    fixture.put_base(old);
+    fixture
+        .archive
+        .retain(&line(old), NonZeroUsize::MIN)
+        .unwrap();
+    assert_eq!(fixture.segments(), [(0, 3, 8), (0, 9, 10), (512, 6, 7)]);
+    fixture.restore(new, 7);
+    fixture.restore(old, 9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_writer_does_not_fetch_expired_blocks_again() {
+    let fixture = Fixture::new(2);
+    let chain = &fixture.chain;
+    restart(chain, 4);
+    fixture.put_base(chain);
+    grow_by(chain, 6, &[11, 12, 13]);
+    write(&mut fixture.writer(chain), chain, 6);
+    fixture.put_base(chain);
+    fixture
+        .archive
+        .retain(&line(chain), NonZeroUsize::MIN)
+        .unwrap();
+    assert!(fixture.segments().is_empty());
+    // The last base but one is now the parent timeline's.
+    assert_eq!(fixture.writer(chain).begin_stream(), Height(6));
+    fixture.restore(chain, 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_writers_may_overlap() {
+    let fixture = Fixture::new(9);
+    let chain = &fixture.chain;
+    let mut writers = [fixture.writer(chain), fixture.writer(chain)];
+    for (writer, to) in [(0, 3), (1, 3), (0, 5), (1, 7), (0, 9), (1, 8)] {
+        write(&mut writers[writer], chain, to);
+    }
+    assert_eq!(
+        fixture.segments(),
+        [(0, 3, 3), (0, 4, 5), (0, 4, 7), (0, 6, 9), (0, 8, 8)]
+    );
+    fixture.restore(chain, 9);
+    // The segments of one stand in for those of the other.
+    fs::write(fixture.path.join(fixture.catalog().segments[2].name()), "").unwrap();
+    fixture.restore(chain, 9);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_writer_fills_the_gap_that_a_dropped_one_left() {
+    let fixture = Fixture::new(8);
+    let chain = &fixture.chain;
+    let mut writer = fixture.writer(chain);
+    write(&mut writer, chain, 4);
+    stream(&mut writer, chain, 6).unwrap();
+    drop(writer);
+    fixture.put_base(chain);
+    write(&mut fixture.writer(chain), chain, 8);
+    assert_eq!(fixture.segments(), [(0, 3, 4), (0, 5, 8)]);
+    fixture.restore(chain, 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_next_final_block_is_stored() {
+    let fixture = Fixture::new(5);
+    let (chain, other) = (&fixture.chain, &fixture.node());
+    grow_by(other, 3, VOTERS);
+    let forged = built(other, Vec::new(), Vec::new());
+    let mut writer = fixture.writer(chain);
+    stream(&mut writer, chain, 3).unwrap();
+
+    let mut offer = |proof: BlockProof| {
+        writer
+            .take(RawBlock {
+                records: Vec::new(),
+                block: forged.bytes.clone(),
+                proof,
+            })
+            .unwrap_err()
+    };
+    for voters in [&[1, 2][..], &[1, 2, 2], &[1, 2, 9]] {
+        let error = offer(decided(other, &forged, voters).into());
+        assert!(
+            matches!(error, WriteError::Unproven(FollowFault::Certificate { .. })),
+            "{error}"
+        );
+    }
+    let error = offer(feed(chain, Height(4)).remove(0).proof);
+    assert!(
+        matches!(error, WriteError::Unproven(FollowFault::OtherProof(_))),
+        "{error}"
+    );
+    let error = writer.take(feed(chain, Height(5)).remove(0)).unwrap_err();
+    assert!(matches!(error, WriteError::Gap(Height(4))), "{error}");
+    writer.flush().unwrap();
+    assert_eq!(fixture.segments(), [(0, 3, 3)]);
+
+    // Validators on old copies of their disks decide block 4 again.
+    write(&mut writer, chain, 4);
+    decide(other, forged);
+    let error = stream(&mut fixture.writer(other), other, 4).unwrap_err();
+    assert!(matches!(error, WriteError::Diverges(Height(4))), "{error}");
+    fixture.restore(chain, 4);
+}

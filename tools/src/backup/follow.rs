@@ -1,0 +1,518 @@
+//! `axolotl backup --follow`: the archiver (decision 57).
+//!
+//! Blocks, bases and reports each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
+//! restart, the archive shows where to continue.
+
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_archive::{ArchiveError, Base, Catalog, SegmentWriter, WriteError};
+use axolotl_chain::{Frame, History, Timelines};
+use axolotl_client::output;
+use axolotl_common::{
+    Hash, Height, NodeId, error_chain,
+    registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock},
+};
+use serde_json::json;
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{
+    Job, RETRY_INTERVAL,
+    session::Session,
+    single::detached,
+    source::{self, Transfer},
+};
+
+/// Interval of segments and reports. With [`SILENCE`], it bounds what the loss of a site costs.
+pub(crate) const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
+/// A node that sends no frame for this long is left for another.
+const SILENCE: Duration = Duration::from_secs(4);
+/// Interval at which the archive is checked for its key, genesis and newest base, and for a later timeline.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The segments are listed again, which finds gaps, after so many times as long as the last listing took, and at least hourly.
+const LIST_PAUSE_FACTOR: u32 = 1_000;
+const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
+const DEFAULT_BASE_INTERVAL: Duration = Duration::from_secs(86_400);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
+
+/// An archive from which the chain can be restored, given the registry's backup.
+#[derive(Clone)]
+struct Footing {
+    session: Arc<Session>,
+    line: Timelines,
+    /// The newest base.
+    base: Base,
+}
+
+/// What the threads share.
+#[derive(Clone, Default)]
+struct State {
+    footing: Option<Footing>,
+    /// The last block that was stored.
+    stored: Height,
+    /// The same, until it is reported.
+    archived: Option<ArchivedBlock>,
+    /// Why no blocks are archived.
+    failure: Option<String>,
+}
+
+struct Archiver {
+    job: Arc<Job>,
+    state: watch::Sender<State>,
+}
+
+/// Archives for ever.
+///
+/// # Errors
+/// When the first attempt meets a mistake that only a person can correct, unless the registry supervises this process.
+pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
+    let archiver = Arc::new(Archiver {
+        job,
+        state: watch::Sender::default(),
+    });
+    let [blocks, bases, reports] = [(); 3].map(|()| Arc::clone(&archiver));
+    tokio::select! {
+        ended = detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
+        ended = detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
+        ended = detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
+    }
+}
+
+/// What the thread of the blocks keeps from one stream to the next.
+#[derive(Default)]
+struct Tail {
+    session: Option<Arc<Session>>,
+    writer: Option<SegmentWriter>,
+    /// When this session last needed a base in order to continue.
+    last_base: Option<Instant>,
+    /// Attempts since the last progress, which picks the next node.
+    failures: usize,
+    /// The node of the last stream, if that failed.
+    avoided: Option<NodeId>,
+}
+
+impl Archiver {
+    async fn keep_blocks(&self) -> anyhow::Result<()> {
+        let mut tail = Tail::default();
+        if !self.job.args.supervised {
+            match self.job.session().await {
+                Err(error) if error.downcast_ref().is_some_and(ArchiveError::is_transient) => {}
+                opened => {
+                    tail.session = Some(opened.with_context(|| self.job.url.to_string())?.into());
+                }
+            }
+        }
+        loop {
+            let Err(error) = Box::pin(self.stream(&mut tail)).await else {
+                sleep(MIN_BACKOFF).await;
+                continue;
+            };
+            let of_archive = match error.downcast_ref() {
+                Some(WriteError::Archive(error)) => Some(error),
+                _ => error.downcast_ref(),
+            };
+            if of_archive.is_some_and(|error| !error.is_transient()) {
+                // The credentials may have been renewed, or the archive replaced.
+                (tail.session, tail.writer, tail.last_base) = (None, None, None);
+                self.state.send_modify(|state| state.footing = None);
+            }
+            let failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
+            self.state
+                .send_modify(|state| state.failure = Some(failure));
+            tail.failures += 1;
+            sleep(MAX_BACKOFF.min(MIN_BACKOFF * (1 << tail.failures.min(8)))).await;
+        }
+    }
+
+    /// Archives one node's stream until it ends.
+    async fn stream(&self, tail: &mut Tail) -> anyhow::Result<()> {
+        let session = match &tail.session {
+            Some(session) => Arc::clone(session),
+            None => Arc::clone(tail.session.insert(self.job.session().await?.into())),
+        };
+        // The registry may be back with another address or token.
+        let mut nodes = source::nodes(&session.registry, &session.options)
+            .await
+            .inspect_err(|error| {
+                if !error.is::<source::NoSource>() {
+                    (tail.session, tail.writer) = (None, None);
+                }
+            })?;
+        let turn = tail.failures.saturating_sub(1) % nodes.len();
+        nodes.rotate_left(turn);
+        nodes.sort_by_key(|source| Some(&source.node) == tail.avoided.as_ref());
+        let oldest = nodes
+            .iter()
+            .map(|source| source.oldest_block)
+            .min()
+            .unwrap_or_default();
+        let mut writer = match tail
+            .writer
+            .take()
+            .filter(|_| self.state.borrow().footing.is_some())
+        {
+            Some(kept) => kept,
+            None => {
+                tail.avoided = Some(nodes[0].node.clone());
+                self.resume(&session, &nodes[0].node, oldest, &mut tail.last_base)
+                    .await?
+            }
+        };
+        let from = writer.begin_stream();
+        let node = nodes
+            .into_iter()
+            .find(|source| source.oldest_block <= from.next());
+        let node = node
+            .with_context(|| format!("no node has block {} any more", from.next()))?
+            .node;
+        let copied = self
+            .copy(&session, &node, from, &mut writer, &mut tail.failures)
+            .await;
+        let flushed = writer.flush().map(drop);
+        let needs_listing = copied
+            .as_ref()
+            .is_err_and(|error| matches!(error.downcast_ref(), Some(WriteError::OtherTimeline)));
+        tail.writer = (!needs_listing).then_some(writer);
+        flushed?;
+        tail.avoided = copied.is_err().then(|| node.clone());
+        copied.with_context(|| format!("while reading from {node}"))
+    }
+
+    /// Finds where a node's chain ends in the archive, and takes a base if nothing there can be continued.
+    async fn resume(
+        &self,
+        session: &Arc<Session>,
+        node: &NodeId,
+        oldest: Height,
+        last_base: &mut Option<Instant>,
+    ) -> anyhow::Result<SegmentWriter> {
+        let mut line = timelines(session, node)
+            .await
+            .with_context(|| format!("while reading from {node}"))?;
+        let mut catalog = session.archive.recent(&line)?;
+        if catalog.resume(&line, oldest).is_none() {
+            ensure!(
+                last_base.is_none_or(|time| time.elapsed() > RETRY_INTERVAL),
+                "the nodes prune blocks faster than they are archived; keep more history on one of them (FULL_COPIES)"
+            );
+            self.state
+                .send_modify(|state| (state.footing, state.failure) = (None, None));
+            let base = self.take_base(session).await?;
+            *last_base = Some(Instant::now());
+            session.retain(&base);
+            // Unlike a stream, it shows a record that no block carries yet.
+            line.clone_from(&base.holdings.position.timelines);
+            catalog.bases.push(base);
+        }
+        let found = catalog
+            .resume(&line, oldest)
+            .zip(catalog.bases_of(&line).pop());
+        let (route, base) = found.context("no node has the blocks after the base snapshot")?;
+        let footing = Footing {
+            session: Arc::clone(session),
+            line: line.clone(),
+            base: base.clone(),
+        };
+        self.state
+            .send_modify(|state| (state.footing, state.stored) = (Some(footing), route.end()));
+        Ok(SegmentWriter::new(
+            session.archive.clone(),
+            session.spec.clone(),
+            line,
+            &route,
+        ))
+    }
+
+    async fn copy(
+        &self,
+        session: &Session,
+        node: &NodeId,
+        from: Height,
+        writer: &mut SegmentWriter,
+        failures: &mut usize,
+    ) -> anyhow::Result<()> {
+        let mut transfer = blocks(session, node, from).await?;
+        let mut stream = transfer.reader(100);
+        let (mut due, mut is_idle) = (Instant::now() + SEGMENT_INTERVAL / 4, true);
+        let mut checked = None::<Instant>;
+        while let Some(frame) = Frame::read(&mut stream)? {
+            is_idle &= frame.blocks.is_empty();
+            for block in frame.blocks {
+                writer.take(block.into())?;
+            }
+            if Instant::now() < due {
+                continue;
+            }
+            due = Instant::now() + SEGMENT_INTERVAL;
+            if checked.is_none_or(|time| time.elapsed() >= CHECK_INTERVAL) {
+                checked = Some(Instant::now());
+                let footing = self
+                    .state
+                    .borrow()
+                    .footing
+                    .clone()
+                    .context("the archive has lost segments, which are copied again")?;
+                session.archive.check_foundation(&footing.base)?;
+            }
+            if let Some(end) = writer.flush()? {
+                let archived = ArchivedBlock {
+                    height: end.height,
+                    timestamp: end.timestamp,
+                    at_head: frame.is_at_head,
+                };
+                // Only a stream that lasts shows that a failure is over.
+                if end.height > from || is_idle {
+                    *failures = 0;
+                    self.state.send_modify(|state| {
+                        (state.stored, state.archived, state.failure) =
+                            (end.height, Some(archived), None);
+                    });
+                }
+            }
+            // A node that is cut off from the others takes its last block for the head.
+            if is_idle
+                && source::nodes(&session.registry, &session.options)
+                    .await?
+                    .iter()
+                    .all(|source| source.node != *node)
+            {
+                bail!("it is behind, or unhealthy");
+            }
+            is_idle = true;
+        }
+        Ok(())
+    }
+
+    /// Takes a base, and reports it. After a failure it pauses for longer than it took, so that retries cannot load a node.
+    async fn take_base(&self, session: &Session) -> anyhow::Result<Base> {
+        let started = Instant::now();
+        let taken = Box::pin(session.take_base()).await;
+        source::report(
+            &session.registry,
+            &session.options,
+            started,
+            taken.as_ref().map(|new| &new.summary),
+        )
+        .await;
+        match &taken {
+            Ok(new) => self.announce(
+                "base",
+                new.summary.height,
+                "Stored a base snapshot of block",
+            ),
+            Err(_) => sleep(RETRY_INTERVAL.min(4 * started.elapsed())).await,
+        }
+        Ok(taken?.base)
+    }
+
+    async fn keep_bases(&self) -> anyhow::Result<()> {
+        let interval = self.job.args.every.unwrap_or(DEFAULT_BASE_INTERVAL);
+        let (mut backoff, mut next_listing) = (SEGMENT_INTERVAL, Instant::now());
+        loop {
+            sleep(backoff.min(interval)).await;
+            let State {
+                footing:
+                    Some(Footing {
+                        session,
+                        line,
+                        base,
+                    }),
+                failure: None,
+                ..
+            } = self.state.borrow().clone()
+            else {
+                continue;
+            };
+            if Instant::now() >= next_listing {
+                let started = Instant::now();
+                let stored = self.state.borrow().stored;
+                let reaches = |catalog: Catalog| {
+                    catalog
+                        .route(&line, stored)
+                        .is_some_and(|route| route.end() == stored)
+                };
+                if stored > base.height()
+                    && session
+                        .archive
+                        .recent(&line)
+                        .is_ok_and(|catalog| !reaches(catalog))
+                {
+                    self.state.send_modify(|state| state.footing = None);
+                }
+                next_listing = Instant::now()
+                    + (started.elapsed() * LIST_PAUSE_FACTOR).clamp(CHECK_INTERVAL, MAX_LIST_PAUSE);
+            }
+            // A timeline with its own base no longer depends on its parent.
+            let age = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
+            if age < interval.as_secs() && base.holdings.position.timelines.0.len() >= line.0.len()
+            {
+                continue;
+            }
+            backoff = match self.take_base(&session).await {
+                Ok(base) => {
+                    self.state.send_modify(|state| {
+                        state
+                            .footing
+                            .iter_mut()
+                            .for_each(|footing| footing.base = base.clone());
+                    });
+                    session.retain(&base);
+                    SEGMENT_INTERVAL
+                }
+                Err(error) => {
+                    output::note(&format!(
+                        "warning: no new base snapshot: {}",
+                        error_chain(error.as_ref())
+                    ));
+                    RETRY_INTERVAL.min(2 * backoff)
+                }
+            };
+        }
+    }
+
+    async fn keep_reporting(&self) -> anyhow::Result<()> {
+        let (mut registry, mut saved, mut own_failure) = (None, None, None);
+        let (mut shown, mut is_announced) = (None, false);
+        loop {
+            let mut state = State::default();
+            self.state.send_modify(|shared| {
+                state = State {
+                    archived: shared.archived.take(),
+                    ..shared.clone()
+                }
+            });
+            let failure = state.failure.or(own_failure.take());
+            // Blocks restore nothing without the authority key and the settings.
+            let archived = state.archived.filter(|_| saved.is_some());
+            if let Some(failure) = failure.as_ref().filter(|_| failure != shown) {
+                output::note(&format!("warning: {failure}"));
+                is_announced = false;
+            } else if let Some(block) = archived
+                .as_ref()
+                .filter(|block| block.at_head && failure.is_none() && !is_announced)
+            {
+                self.announce(
+                    "following",
+                    block.height,
+                    "Following the chain; the archive reaches block",
+                );
+                is_announced = true;
+            }
+            shown.clone_from(&failure);
+            let report = async {
+                let client = registry.take().map_or_else(|| self.job.registry(), Ok)?;
+                let response = client
+                    .post("/backup/progress", &ArchiveProgress { archived, failure })
+                    .await?;
+                let receipt: ArchiveReceipt = client.whole(response).await?.json()?;
+                registry = Some(client);
+                match state.footing {
+                    Some(footing) => {
+                        Box::pin(keep_registry(footing, receipt.revision, &mut saved)).await
+                    }
+                    None => Ok(()),
+                }
+            };
+            own_failure = report
+                .await
+                .err()
+                .map(|error| format!("{}: {}", self.job.url, error_chain(error.as_ref())));
+            sleep(if saved.is_some() || own_failure.is_some() {
+                SEGMENT_INTERVAL
+            } else {
+                SEGMENT_INTERVAL / 4
+            })
+            .await;
+        }
+    }
+
+    fn announce(&self, event: &str, height: Height, text: &str) {
+        match self.job.args.output.json {
+            // The backup goes on when nobody reads the output any more.
+            true => drop(output::print(&format!(
+                "{}\n",
+                json!({ "event": event, "height": height })
+            ))),
+            false => output::note(&format!("{text} {height}")),
+        }
+    }
+}
+
+/// The backup of the registry that an archive has.
+struct Saved {
+    footing: Footing,
+    revision: Hash,
+    checked: Instant,
+}
+
+/// Stores the registry's backup if it has changed, and checks that a restore would choose this chain's timeline.
+async fn keep_registry(
+    footing: Footing,
+    revision: Hash,
+    saved: &mut Option<Saved>,
+) -> anyhow::Result<()> {
+    let (session, timeline) = (&footing.session, footing.line.current());
+    let is_current = |known: &Saved| {
+        known.revision == revision
+            && known.footing.line == footing.line
+            && Arc::ptr_eq(&known.footing.session, session)
+    };
+    let known = saved.take().filter(is_current);
+    if known
+        .as_ref()
+        .is_some_and(|known| known.checked.elapsed() < CHECK_INTERVAL)
+    {
+        *saved = known;
+        return Ok(());
+    }
+    let latest = session.archive.latest_timeline()?;
+    ensure!(
+        latest <= Some(timeline.into()),
+        "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites"
+    );
+    if known.is_none() || latest < Some(timeline.into()) {
+        session.save_registry(timeline).await?;
+    }
+    *saved = Some(Saved {
+        footing,
+        revision,
+        checked: Instant::now(),
+    });
+    Ok(())
+}
+
+async fn blocks(session: &Session, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
+    let response = session
+        .registry
+        .get(&format!(
+            "/nodes/{node}/blocks?from={from}&cpu_percent={}",
+            session.options.cpu_percent
+        ))
+        .await?;
+    let mut transfer = Transfer::new(response, "the blocks", &session.options);
+    transfer.stall_timeout = SILENCE;
+    Ok(transfer)
+}
+
+/// Returns the timelines up to a node's head.
+async fn timelines(session: &Session, node: &NodeId) -> anyhow::Result<Timelines> {
+    let mut transfer = blocks(session, node, Height(u64::MAX)).await?;
+    let (mut stream, mut history) = (transfer.reader(100), History::new(session.spec.clone()));
+    loop {
+        let frame = Frame::read(&mut stream)?.context("its stream ended early")?;
+        for block in frame.blocks {
+            history.follow(&block.into())?;
+        }
+        if frame.is_at_head {
+            return Ok(history.timelines().clone());
+        }
+    }
+}

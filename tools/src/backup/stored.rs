@@ -1,0 +1,203 @@
+//! Opens what `axolotl backup` has stored: an archive, one backup, or a directory of those.
+
+use std::{
+    fs::{self, File},
+    io::IsTerminal,
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_archive::{Archive, ArchiveError, Branch, Catalog, Credentials, Store, Verifier};
+use axolotl_client::{
+    output::{self, Usage},
+    password::PasswordArgs,
+};
+use axolotl_common::Height;
+use axolotl_ledger::ChainSpec;
+use axolotl_service::{backup_url::BackupUrl, password::Password};
+use axolotl_settings::Sources;
+use axolotl_storage::files::At;
+use clap::Args;
+
+use super::{
+    single::{CLEAR, MANIFEST, Single},
+    target,
+};
+use crate::snapshot::genesis_of;
+
+/// The secrets of a backup.
+#[derive(Args, Clone, Debug, Default)]
+pub(crate) struct AccessArgs {
+    /// File whose first line is the password of the backup. If the registry has a BACKUP_PASSWORD_FILE, it must be the same.
+    #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// For s3://: file with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY [default: those variables].
+    #[arg(long, env = "BACKUP_CREDENTIALS_FILE", value_name = "FILE")]
+    pub(crate) credentials_file: Option<PathBuf>,
+}
+
+impl AccessArgs {
+    /// Reads the password, or asks for it.
+    pub(crate) fn password(&self) -> anyhow::Result<Password> {
+        ensure!(
+            self.password_file.is_some() || std::io::stdin().is_terminal(),
+            Usage(NEEDS_PASSWORD.to_owned())
+        );
+        PasswordArgs {
+            password_file: self.password_file.clone(),
+            password_fd: None,
+        }
+        .existing("the backup")
+    }
+
+    pub(super) fn credentials(
+        &self,
+        url: &BackupUrl,
+        sources: &Sources,
+    ) -> Result<Credentials, ArchiveError> {
+        let file = self
+            .credentials_file
+            .as_deref()
+            .filter(|_| matches!(url, BackupUrl::Bucket(_)));
+        Ok(Credentials::read(file, &|name| {
+            sources.variable(name).map(str::to_owned)
+        })?)
+    }
+}
+
+pub(super) const NEEDS_PASSWORD: &str =
+    "the backup is encrypted; name the file with its password as --password-file";
+
+/// Reads a place from the command line.
+pub(crate) fn url_of(argument: &Path) -> Result<BackupUrl, Usage> {
+    BackupUrl::of_argument(argument).map_err(|why| Usage(format!("the backup's location: {why}")))
+}
+
+/// Returns the directory that a URL names, unless it names an archive.
+pub(crate) fn plain_directory(url: &BackupUrl) -> Option<&Path> {
+    match url {
+        BackupUrl::Directory(path) if !Archive::is_in(path) => Some(path),
+        _ => None,
+    }
+}
+
+/// Returns the backup that a directory is, or else the newest in it .
+pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
+    if directory.join(MANIFEST).exists() {
+        return Ok(Single::at(directory));
+    }
+    let (mut all, path) = (target::all_in(directory), directory.display());
+    if !matches!(directory.try_exists(), Ok(false)) {
+        fs::read_dir(directory).at("list", directory)?;
+    }
+
+    ensure!(
+        all.iter()
+            .all(|one| one.genesis_hash == all[0].genesis_hash),
+        "{path} has backups of several chains; name one backup"
+    );
+    let newest = all
+        .pop()
+        .ok_or(ArchiveError::NoArchive)
+        .with_context(|| path.to_string())?;
+    if let Some(full) = all
+        .iter()
+        .rfind(|one| one.oldest_block <= Height(1))
+        .filter(|_| newest.oldest_block > Height(1))
+    {
+        output::note(&format!(
+            "warning: the newest backup lacks older blocks; {} has them, and ends at block {}",
+            full.name, full.summary.height
+        ));
+    }
+    Ok(Single::at(&directory.join(newest.name)))
+}
+
+/// An archive, and what it held when it was opened.
+pub(crate) struct Listed {
+    pub(crate) archive: Archive,
+    pub(crate) catalog: Catalog,
+    pub(crate) branches: Vec<Branch>,
+    /// The objects that were found missing or damaged.
+    pub(crate) lost: Vec<ArchiveError>,
+}
+
+impl Listed {
+    pub(crate) fn open(
+        url: &BackupUrl,
+        access: &AccessArgs,
+        password: &Password,
+        sources: &Sources,
+    ) -> anyhow::Result<Self> {
+        let open = || {
+            let archive = Archive::open(
+                Store::open(url, &access.credentials(url, sources)?)?,
+                password,
+            )?;
+            let mut lost = Vec::new();
+            let mut catalog = archive.catalog(&mut lost)?;
+            Ok::<_, ArchiveError>(Self {
+                branches: archive.branches(&mut catalog, &mut lost)?,
+                archive,
+                catalog,
+                lost,
+            })
+        };
+        open().with_context(|| url.to_string())
+    }
+
+    /// Writes the genesis to a file, and returns its chain.
+    pub(crate) fn genesis(&self, path: &Path) -> anyhow::Result<Arc<ChainSpec>> {
+        self.archive
+            .copy_genesis(&mut File::create(path).at("create", path)?)?
+            .at("write", path)?;
+        let (_, spec) = genesis_of(path)?;
+        ensure!(
+            spec.chain.genesis == self.archive.genesis(),
+            "the archive's genesis is that of another chain"
+        );
+        Ok(spec)
+    }
+
+    /// Runs a verifier, and shows its progress.
+    pub(crate) fn verify<T>(
+        &mut self,
+        spec: &Arc<ChainSpec>,
+        check: impl FnOnce(&mut Verifier<'_>) -> T,
+    ) -> T {
+        let spinner = output::spinner("verifying").with_finish(CLEAR);
+        let progress = |height| spinner.set_message(format!("verifying up to block {height}"));
+        check(&mut Verifier {
+            archive: &self.archive,
+            spec,
+            catalog: &mut self.catalog,
+            lost: &mut self.lost,
+            progress: &progress,
+        })
+    }
+
+    /// Returns the heights of a timeline that can be restored, those that it shares with its parent included.
+    pub(crate) fn ranges(&self, branch: &Branch) -> Vec<RangeInclusive<Height>> {
+        branch
+            .newest
+            .iter()
+            .flat_map(|newest| self.catalog.ranges(&newest.timelines))
+            .collect()
+    }
+}
+
+/// Explains why only `good` can be restored, and not `wanted`.
+pub(crate) fn shortfall(good: Option<Height>, wanted: Height) -> String {
+    match good {
+        Some(good) => format!(
+            "block {wanted} cannot be restored, since block {} is missing or damaged. The last good height is {good}; restore it with \
+             --height {good}",
+            good.next()
+        ),
+        None => {
+            format!("block {wanted} cannot be restored, since no intact base snapshot precedes it")
+        }
+    }
+}
