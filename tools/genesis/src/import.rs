@@ -10,11 +10,15 @@
 
 mod accounts;
 mod allow_lists;
+mod contracts;
 mod fields;
+mod format;
+mod own;
 mod reader;
 mod report;
 #[cfg(test)]
 mod tests;
+mod transitions;
 mod translate;
 
 use std::{
@@ -55,7 +59,7 @@ pub struct ImportArgs {
     #[arg(required_unless_present_all = ["state", "chain_id"])]
     file: Option<PathBuf>,
     /// State dump to use instead of the accounts in the genesis: the output of `geth dump`, in either form, or of
-    /// `anvil --dump-state`. It is checked against its state root, if it has one.
+    /// `anvil --dump-state` or `axolotl snapshot dump`. It is checked against its state root, if it has one.
     #[arg(long, value_name = "DUMP")]
     state: Option<PathBuf>,
     /// New file for the template. Its directory needs room for five times the size of the template.
@@ -73,7 +77,8 @@ pub struct ImportArgs {
     /// Time between blocks instead of the old one, up to 1m.
     #[arg(long, value_name = "TIME", value_parser = options::time)]
     block_period: Option<Duration>,
-    /// Last block of the old chain: transitions after it are left out. By default all of them apply.
+    /// Last block of the old chain: transitions after it are left out. By default all of them apply. Besu's transitions by
+    /// time apply if their time has passed.
     #[arg(long, value_name = "NUMBER", value_parser = user_file::value::number)]
     at_block: Option<u64>,
     /// Unix timestamp at which Osaka activates; 0 from the start. By default as in the old genesis, or never.
@@ -86,6 +91,10 @@ pub struct ImportArgs {
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     standard_contracts: Option<Selection>,
+    /// Import a chain that has account permissioning contracts without naming a --sender. The new chain does not enforce
+    /// those contracts.
+    #[arg(long)]
+    ignore_permissioning: bool,
     #[command(flatten)]
     parameters: ParameterArgs,
     #[command(flatten)]
@@ -107,6 +116,7 @@ struct Options {
     members: Members,
     standard_contracts: Selection,
     at_block: Option<u64>,
+    ignore_permissioning: bool,
 }
 
 impl ImportArgs {
@@ -167,6 +177,11 @@ impl ImportArgs {
                 offline.get("changeDelayMs").cloned(),
             ),
             ("--owner", "axolotl.owners", offline.get("owners").cloned()),
+            (
+                "--fault-model",
+                "axolotl.faultModel",
+                offline.get("faultModel").cloned(),
+            ),
         ]);
         assignments.extend(self.parameters.assignments(&self.wallet)?);
         Ok(Options {
@@ -174,6 +189,7 @@ impl ImportArgs {
             members: self.permissions.members(&self.wallet)?,
             standard_contracts: self.standard_contracts.unwrap_or_default(),
             at_block: self.at_block,
+            ignore_permissioning: self.ignore_permissioning,
         })
     }
 }
@@ -293,37 +309,48 @@ fn convert(
     let mut accounts = Accounts::new(scratch);
     let mut name = genesis.as_ref().map(|genesis| genesis.name.clone());
     let mut settings = || {
-        let own_accounts = dump.is_none().then_some(&mut accounts);
-        let fields = match &mut genesis {
-            Some(genesis) => Some(Fields::of(reader::genesis(
+        let document = match &mut genesis {
+            Some(genesis) => Some(reader::genesis(
                 genesis.text(progress),
-                own_accounts,
-            )?)?),
+                &mut accounts,
+                dump.is_some(),
+            )?),
             None => None,
         };
-        let translation = Translation::of(fields, options, dump.is_some())?;
+        let mut translation = match document {
+            Some(document) if dump.is_some() && own::is_own(&document) => {
+                own::translate(document, options)?
+            }
+            other => Translation::of(other.map(Fields::of).transpose()?, options, dump.is_some())?,
+        };
         if let (Some(Client::Besu), Some(account)) =
             (translation.report.client, accounts.decimal_nonce)
         {
             return Err(SettingFault::Nonce(account).into());
         }
         // Before the dump is read, which may take minutes.
+        accounts.contracts.check(options, &mut translation.report)?;
         let mut probe = translation.settings.clone();
         probe["alloc"] = json!({});
-        TemplateFile::read(&probe.to_string(), now())?;
-        anyhow::Ok(translation)
+        // Permissions need an administrator among the accounts.
+        probe["axolotl"]["permissions"] = false.into();
+        let spec = TemplateFile::read(&probe.to_string(), now())?.spec;
+        anyhow::Ok((translation, spec))
     };
+    let (translation, spec) = settings().map_err(|error| in_file(error, name.as_deref()))?;
     let Translation {
         mut settings,
         mut allow_lists,
         mut report,
-    } = settings().map_err(|error| in_file(error, name.as_deref()))?;
+    } = translation;
 
     let mut root = None;
     if let Some(dump) = &mut dump {
         name = Some(dump.name.clone());
         let read = reader::dump(dump.text(progress), &mut accounts);
         root = read.map_err(|error| in_file(error, name.as_deref()))?;
+        let checked = accounts.contracts.check(options, &mut report);
+        checked.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
     }
     let mut writer = TemplateWriter::begin(out)?;
     let keeps_lists_in_state =
@@ -337,11 +364,14 @@ fn convert(
         &mut report,
         progress,
     );
-    let missing = written.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
+    let (missing, system) = written.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
     for contract in missing {
         writer.account(&contract.address, &contract.account())?;
     }
 
+    if report.client == Some(Client::Axolotl) {
+        system.apply(&spec, options, &mut settings, &mut report)?;
+    }
     if report.client == Some(Client::SubnetEvm) && report.state.root_checked {
         allow_lists.keep_those_in_state(&mut report);
     }
@@ -355,7 +385,10 @@ fn convert(
                     .to_owned()
             )
         );
-        writer.account(&PERMISSIONS_ADDRESS, &members.contract())?;
+        writer.account(
+            &PERMISSIONS_ADDRESS,
+            &members.contract(&settings["axolotl"]),
+        )?;
         settings["axolotl"]["permissions"] = true.into();
         report.roles(&members);
     }

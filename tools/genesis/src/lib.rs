@@ -23,7 +23,7 @@ use axolotl_client::{
     wallet::store::write_new,
 };
 use axolotl_common::{
-    Member, NodeId, PublicKey, QuorumRule, VolumeId,
+    FaultModel, Member, NodeId, PublicKey, QuorumRule, VolumeId,
     genesis::{
         DEFAULT_CHANGE_DELAY_MS, DEFAULT_EXIT_VETO_MS, DEFAULT_MIN_TERM_BLOCKS, DEV_CHAIN_ID,
         GenesisDocument, MAX_TEMPLATE_BYTES, chain_config,
@@ -42,6 +42,7 @@ use axolotl_storage::{
     data_dir::MAX_GENESIS_BYTES,
     genesis_file::{
         Funds, GenesisSummary, has_validators, is_large, read_genesis, read_large_template,
+        read_new_genesis,
     },
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -124,6 +125,19 @@ pub struct OfflineArgs {
     /// validators. Repeat for each; every validator then needs an owner.
     #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR")]
     owners: Vec<Founder>,
+    /// What validators enforce in a quorum recovery [default: crash]. Under byzantine the registry's operator cannot fork the chain,
+    /// but only 3, 6, 9, ... validators recover automatically.
+    #[arg(long, value_name = "MODEL", requires = "owners", value_parser = fault_model)]
+    fault_model: Option<FaultModel>,
+}
+
+fn fault_model(text: &str) -> Result<FaultModel, &'static str> {
+    let named = FaultModel::NAMES
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(text));
+    named
+        .map(|(_, model)| *model)
+        .ok_or("expected crash or byzantine")
 }
 
 impl OfflineArgs {
@@ -146,6 +160,15 @@ impl OfflineArgs {
     fn add_to(&self, axolotl: &mut Value) {
         if !self.owners.is_empty() {
             axolotl["owners"] = json!(self.owners);
+            let (model, seats) = (
+                self.fault_model.unwrap_or_default(),
+                self.owners.iter().map(|owner| owner.validators.len()).sum(),
+            );
+            axolotl["faultModel"] = json!(model);
+            let rule = serde_json::from_value(axolotl["quorum"].clone()).unwrap_or_default();
+            if let Some(warning) = model.warning(rule, seats) {
+                output::note(&format!("warning: {warning}"));
+            }
         }
         if self.offline_keys.is_empty() {
             return;
@@ -187,7 +210,7 @@ pub struct MakeArgs {
     /// a transaction from another chain. Always on with --dev.
     #[arg(long)]
     unprotected_transactions: bool,
-    /// Keep the full seal veto after validators exit. Recovery is slower, and release c010081 can run the chain.
+    /// Keep the full seal veto after validators exit. Recovery is slower, and release 0.2 can run the chain.
     #[arg(long)]
     no_exit_veto: bool,
     /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound, which earlier
@@ -253,14 +276,14 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
         GenesisCommand::Make(args) => make(&args)?,
         GenesisCommand::Template(args) => template::run(*args)?,
         GenesisCommand::Import(args) => import::run(&args)?,
-        GenesisCommand::Show(args) => match read_either(&args.file)? {
+        GenesisCommand::Show(args) => match read_either(&args.file, Purpose::ExistingChain)? {
             Either::Template(template) => show_template(&template, &args)?,
             Either::Genesis(spec, funds) if args.output.json => {
                 output::print_json(&summary(&spec, &funds))?;
             }
             Either::Genesis(spec, funds) => output::print(&render(&spec, &funds))?,
         },
-        GenesisCommand::Check(args) => match read_either(&args.file)? {
+        GenesisCommand::Check(args) => match read_either(&args.file, Purpose::NewChain)? {
             Either::Template(template) => {
                 let warnings = template
                     .for_new_chain()
@@ -288,6 +311,13 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// What a genesis is read for. Only an existing chain is exempt from the checks that release 0.1 lacked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    NewChain,
+    ExistingChain,
+}
+
 /// A file with or without validators.
 enum Either {
     Template(Box<TemplateFile>),
@@ -295,12 +325,12 @@ enum Either {
 }
 
 /// Reads a genesis or a template. A pipe is read once.
-fn read_either(path: &Path) -> anyhow::Result<Either> {
+fn read_either(path: &Path, purpose: Purpose) -> anyhow::Result<Either> {
     let (spec, funds) = if is_large(path) {
         if has_validators(path) == Some(false) {
             return Ok(Either::Template(read_template(path)?.into()));
         }
-        read(path)?
+        read_for(path, purpose)?
     } else {
         let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
         if serde_json::from_str::<Value>(&text)
@@ -310,7 +340,7 @@ fn read_either(path: &Path) -> anyhow::Result<Either> {
                 TemplateFile::read(&text, now()).with_context(|| path.display().to_string())?;
             return Ok(Either::Template(template.into()));
         }
-        parse(path, &text)?
+        parse(path, &text, purpose)?
     };
     Ok(Either::Genesis(spec, funds))
 }
@@ -524,20 +554,35 @@ pub fn read_validator(text: &str) -> Result<Member, MemberFault> {
 /// Reads and checks a document as a node does at its start. All faults of a small one are named; a large one is read as a
 /// stream, which ends at the first fault.
 pub fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+    read_for(path, Purpose::ExistingChain)
+}
+
+fn read_for(path: &Path, purpose: Purpose) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
     if is_large(path) {
-        let head = read_genesis(path, &env::temp_dir())?;
+        let head = match purpose {
+            Purpose::NewChain => read_new_genesis(path, &env::temp_dir())?,
+            Purpose::ExistingChain => read_genesis(path, &env::temp_dir())?,
+        };
         let spec = ChainSpec::with_state_root(head.document, head.state_root);
         return Ok((spec.with_context(name)?, head.funds));
     }
-    parse(path, &axolotl_client::read_file(path, MAX_GENESIS_BYTES)?)
+    parse(
+        path,
+        &axolotl_client::read_file(path, MAX_GENESIS_BYTES)?,
+        purpose,
+    )
 }
 
-fn parse(path: &Path, text: &str) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+fn parse(path: &Path, text: &str, purpose: Purpose) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
-    let spec =
-        spec_of(GenesisDocument::parse(text.as_bytes()).with_context(name)?).with_context(name)?;
-    if let Some(field) = axolotl_common::json::repeated_key(text)? {
+    let document = GenesisDocument::parse(text.as_bytes()).with_context(name)?;
+    let is_exempt = purpose == Purpose::ExistingChain && document.is_legacy();
+    let spec = match is_exempt {
+        true => ChainSpec::of_existing_chain(document).with_context(name)?.0,
+        false => spec_of(document).with_context(name)?,
+    };
+    if !is_exempt && let Some(field) = axolotl_common::json::repeated_key(text)? {
         anyhow::bail!(
             "{}: genesis field `{field}` appears twice; keep one",
             name()
@@ -652,6 +697,7 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
         "authority_key": axolotl.authority_key,
         "offline_keys": axolotl.offline_keys,
         "owners": axolotl.owners,
+            "fault_model": axolotl.fault_model,
         "change_delay_ms": axolotl.change_delay().as_millis() as u64,
         "funded_accounts": accounts,
         "funded_wei": wei.to_string(),
@@ -737,6 +783,10 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
             ]
             .map(table::plain)
         };
+        if let Some(model) = axolotl.fault_model {
+            text.push('\n');
+            text.push_str(&table::facts(&[("Fault model", model.to_string())]));
+        }
         let rows: Vec<_> = axolotl.owners.iter().map(row).collect();
         text.push('\n');
         text.push_str(&table::render(["OWNER", "KEY", "VALIDATORS"], &rows, false));

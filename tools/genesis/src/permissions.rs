@@ -7,7 +7,7 @@ use anyhow::ensure;
 use axolotl_client::{options::WalletArgs, output::Usage};
 use axolotl_ledger::{
     Role,
-    permissions::{PERMISSIONS_ADDRESS, permissions_code},
+    permissions::{PERMISSIONS_ADDRESS, REPLACEABLE_SLOT, permissions_code},
 };
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -16,7 +16,8 @@ use serde_json::{Map, Value, json};
 #[derive(Args, Clone, Debug, Default)]
 pub struct PermissionArgs {
     /// Account that grants and revokes permission to send transactions and create contracts; may be repeated. Without
-    /// one, the chain is permanently permissionless. Specify two, and store their keys separately.
+    /// one, the chain is open until `axolotl params set permissions=ADDRESS`. Specify two, and store their keys
+    /// separately.
     #[arg(long = "administrator", value_name = "ADDRESS")]
     administrators: Vec<String>,
     /// Account allowed to send transactions; may be repeated. By default anyone can send.
@@ -46,7 +47,7 @@ impl PermissionArgs {
             }
             return Ok(());
         }
-        let contract = self.members(wallet)?.contract();
+        let contract = self.members(wallet)?.contract(axolotl);
         let address = PERMISSIONS_ADDRESS.to_string().to_lowercase();
         ensure!(
             alloc.insert(address, contract).is_none(),
@@ -113,7 +114,17 @@ impl Members {
     }
 
     /// Returns the entry of `alloc` for the contract that holds the roles.
-    pub(super) fn contract(&self) -> Value {
+    /// Owners or offline keys in the `axolotl` object may replace the administrators.
+    pub(super) fn contract(&self, axolotl: &Value) -> Value {
+        let is_governed = ["owners", "offlineKeys"]
+            .iter()
+            .any(|field| axolotl.get(field).is_some());
+        let mark = is_governed.then(|| {
+            (
+                B256::from(REPLACEABLE_SLOT).to_string(),
+                json!(B256::with_last_byte(1)),
+            )
+        });
         let slot = |(account, role): (Address, Role)| {
             let value = B256::with_last_byte(role as u8);
             (account.into_word().to_string(), json!(value))
@@ -122,7 +133,7 @@ impl Members {
             "balance": "0x0",
             "nonce": "0x1",
             "code": permissions_code(),
-            "storage": self.roles().into_iter().map(slot).collect::<Map<_, _>>(),
+            "storage": self.roles().into_iter().map(slot).chain(mark).collect::<Map<_, _>>(),
         })
     }
 

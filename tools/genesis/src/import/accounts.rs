@@ -13,7 +13,9 @@ use std::{
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use axolotl_ledger::{
     Account, FieldFault,
+    forks::FORKS_ADDRESS,
     genesis::history_account,
+    permissions::PERMISSIONS_ADDRESS,
     standard_contracts::{Selection, StandardContract},
     state::{AccountsRoot, StorageRoot},
 };
@@ -28,7 +30,10 @@ use serde_json::Value;
 use super::{
     allow_lists::{AllowLists, MAX_MEMBERS},
     begin,
-    report::{Reason, Report},
+    contracts::AffectedContracts,
+    own::SystemAccounts,
+    report::{MAX_PER_REASON, Reason, Report},
+    translate::Client,
 };
 
 /// What a record is; after the number of its account.
@@ -154,6 +159,9 @@ pub(super) struct Accounts {
     supply: Option<U256>,
     /// An account whose nonce has no `0x`, and would be another one in hexadecimal.
     pub(super) decimal_nonce: Option<Address>,
+    /// Addresses with fewer than 40 digits, as they were written.
+    short_addresses: Vec<String>,
+    pub(super) contracts: AffectedContracts,
 }
 
 impl Accounts {
@@ -166,6 +174,8 @@ impl Accounts {
             dropped: BTreeSet::new(),
             supply: Some(U256::ZERO),
             decimal_nonce: None,
+            short_addresses: Vec::new(),
+            contracts: AffectedContracts::default(),
         }
     }
 
@@ -187,6 +197,7 @@ impl Accounts {
     pub(super) fn add(&mut self, account: &OldAccount) -> Result<(), StateFault> {
         let key = [&self.accounts.to_be_bytes()[..], &[ACCOUNT]].concat();
         self.accounts += 1;
+        self.contracts.inspect(account.address, &account.code);
         self.supply = self.supply.and_then(|sum| sum.checked_add(account.balance));
         Ok(self.records.push(&key, &account.encode())?)
     }
@@ -197,8 +208,15 @@ impl Accounts {
         }
     }
 
+    pub(super) fn note_short_address(&mut self, written: &str) {
+        if self.short_addresses.len() < MAX_PER_REASON {
+            self.short_addresses.push(written.to_owned());
+        }
+    }
+
     /// Writes the accounts, and checks them against the `stated` root. Allow lists in the state replace those in `lists`.
-    /// Returns the standard contracts that are wanted and have no account yet.
+    /// Returns the standard contracts that are wanted and have no account yet, and what the system accounts of an Axolotl
+    /// chain hold.
     pub(super) fn write(
         self,
         writer: &mut TemplateWriter<'_>,
@@ -207,14 +225,24 @@ impl Accounts {
         wanted: Selection,
         report: &mut Report,
         progress: &ProgressBar,
-    ) -> Result<Vec<StandardContract>, StateFault> {
+    ) -> Result<(Vec<StandardContract>, SystemAccounts), StateFault> {
         for field in &self.dropped {
             report.unsupported(&format!("alloc.*.{field}"), Reason::AccountField);
+        }
+        for field in self.short_addresses {
+            // Only Besu is known to accept these; elsewhere a digit was lost.
+            if report.client != Some(Client::Besu) {
+                let why = Box::new(FieldFault::NoAddress);
+                return Err(StateFault::Field { field, why });
+            }
+            report.differs(&format!("alloc.{field}"), Reason::ShortAddress);
         }
         begin(progress, "writing", self.accounts + self.slots);
         let mut missing = wanted.contracts().to_vec();
         let (mut records, mut by_key) = (self.records.sorted()?, Sorter::new(&self.scratch));
         let history = history_account();
+        let is_own = report.client == Some(Client::Axolotl);
+        let mut system = SystemAccounts::default();
         let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND] == SLOT;
         let mut next = records.next()?;
         while let Some((_, record)) = next {
@@ -234,7 +262,10 @@ impl Accounts {
                 }
                 _ => (old.nonce, old.code.clone()),
             };
-            let keeps_storage = address != history.address;
+            system.has_roles |= address == PERMISSIONS_ADDRESS;
+            let is_schedule = is_own && address == FORKS_ADDRESS;
+            // Old block hashes preserve the state root, and each is overwritten before a contract can ask for it.
+            let keeps_storage = is_own || address != history.address;
             if has_storage && !keeps_storage {
                 report.differs(&format!("alloc.{address}"), Reason::BlockHashes);
             }
@@ -245,7 +276,11 @@ impl Accounts {
             if balance != old.balance {
                 report.differs(&format!("alloc.{address}"), Reason::Supply);
             }
-            writer.begin_account(&address, balance, nonce, &code)?;
+            if is_schedule {
+                report.differs(&format!("alloc.{address}"), Reason::Schedules);
+            } else {
+                writer.begin_account(&address, balance, nonce, &code)?;
+            }
             let mut list = lists
                 .as_deref_mut()
                 .and_then(|lists| lists.in_state(&address));
@@ -259,7 +294,9 @@ impl Accounts {
                     return Err(StateFault::SlotTwice(address, slot));
                 }
                 storage.push(B256::from_slice(&key[KIND + 1..]), value);
-                if keeps_storage {
+                if is_schedule {
+                    system.add_schedule_slot(slot, value);
+                } else if keeps_storage {
                     writer.slot(slot.into(), value)?;
                 }
                 if list
@@ -271,7 +308,9 @@ impl Accounts {
                 progress.inc(1);
                 next = records.next()?;
             }
-            writer.end_account()?;
+            if !is_schedule {
+                writer.end_account()?;
+            }
             let account = Account {
                 nonce: old.nonce,
                 balance: old.balance,
@@ -305,7 +344,7 @@ impl Accounts {
         let state = &mut report.state;
         (state.accounts, state.slots) = (accounts, self.slots);
         (state.root, state.root_checked) = (found, stated.is_some());
-        Ok(missing)
+        Ok((missing, system))
     }
 }
 

@@ -10,6 +10,8 @@ use axolotl_ledger::{
 };
 use serde_json::{Map, Value};
 
+use super::format::ForeignFormat;
+
 /// Most settings: the largest real files list some hundred validators, with six each.
 const MAX_FIELDS: usize = 4_096;
 /// Longest path of a setting, bytes. Each field holds a copy of its parents' names.
@@ -32,13 +34,22 @@ pub(super) enum SettingFault {
         expected: &'static str,
     },
     #[error(
-        "it has an `axolotl` object, so it needs no import; pass a template to `axolotl up --genesis`"
+        "it has an `axolotl` object, so it needs no import; pass a template to `axolotl up --genesis`, or continue that \
+         chain from a dump with --state"
     )]
     Own,
     #[error("this is a state dump; pass it as --state, beside a genesis or --chain-id")]
     Dump,
-    #[error("not a genesis: it has no `config` and no `params`")]
+    #[error(
+        "not a genesis of Besu, GoQuorum, geth, Polygon Edge or Subnet-EVM: expected `config` and `alloc`, or Polygon Edge's \
+         `params.engine`"
+    )]
     NoGenesis,
+    #[error(
+        "this is {0}, which cannot be imported; pass the chain's EVM accounts with --state and --chain-id, and its settings \
+         and roles as flags"
+    )]
+    Foreign(ForeignFormat),
     #[error(
         "`{path}`: the accounts of block 0 are in the old chain's database; pass a dump with --state"
     )]
@@ -47,6 +58,16 @@ pub(super) enum SettingFault {
         "the nonce of {0} has no 0x, and Besu reads it as hexadecimal all the same; add the 0x"
     )]
     Nonce(Address),
+    #[error(
+        "`{path}` follows a fork by time, so Besu reads it as a height or as a timestamp, depending on its release; remove it \
+         if it was not in force, or else omit --at-block"
+    )]
+    HeightOrTime { path: String },
+    #[error(
+        "{0} looks like an account permissioning contract, which the new chain would not enforce; grant roles instead with \
+         --administrator and --sender, or pass --ignore-permissioning if the new chain should be open"
+    )]
+    Permissioning(Address),
     #[error("it has no chain ID; specify one with --chain-id")]
     NoChainId,
     #[error(
@@ -76,7 +97,7 @@ pub(super) struct Field {
     pub(super) path: String,
     /// Each name in lower case and after a dot, without the wrapper `genesis`.
     pub(super) key: String,
-    /// First block of a transition; else 0.
+    /// First block of a transition, or its time; else 0.
     pub(super) from_block: u64,
     pub(super) value: Value,
 }
@@ -230,6 +251,10 @@ impl Fields {
             }),
         }
         Ok(())
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Field> {
+        self.0.iter()
     }
 
     /// Returns whether there is one of the settings with these keys.

@@ -24,10 +24,15 @@ use axolotl_storage::genesis_file::meter::{Meter, Metered, next_name, without_po
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value, de::IoRead, value::RawValue};
 
-use super::accounts::{Accounts, OldAccount, StateFault};
+use super::{
+    accounts::{Accounts, OldAccount, StateFault},
+    format::FOREIGN_STATE,
+};
 
 /// Longest part of a file that a message quotes, characters.
 const QUOTED_CHARS: usize = 200;
+/// Hexadecimal digits of an address.
+const ADDRESS_DIGITS: usize = 40;
 /// Beginnings of gzip data: as it is, and as `anvil_dumpState` returns it.
 const GZIP: [&[u8]; 3] = [b"\x1f\x8b", b"0x1f8b", b"\"0x1f8b"];
 /// Fields of an account that are read, in lower case.
@@ -35,12 +40,15 @@ const FIELDS: [&str; 8] = [
     "address", "balance", "code", "codehash", "key", "next", "nonce", "root",
 ];
 
-/// Returns the fields of a genesis, with `true` for `alloc`. Its accounts go to `accounts`, if they are wanted.
+/// Returns the fields of a genesis, with `true` for `alloc`. Its accounts go to `accounts`; where a dump replaces them, only their
+/// code is inspected.
 pub(super) fn genesis(
     file: impl Read,
-    accounts: Option<&mut Accounts>,
+    accounts: &mut Accounts,
+    has_dump: bool,
 ) -> anyhow::Result<Map<String, Value>> {
     let (mut pass, mut text) = Pass::open(file, accounts)?;
+    pass.keeps_accounts = !has_dump;
     let read = Object(&mut pass, Kind::Genesis).deserialize(&mut text);
     read.and_then(|fields| text.end().map(|()| fields))
         .map_err(|error| pass.explain(&error))
@@ -48,7 +56,7 @@ pub(super) fn genesis(
 
 /// Reads the accounts of a dump, and returns its state root if it has one.
 pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<Option<B256>> {
-    let (mut pass, mut text) = Pass::open(file, Some(accounts))?;
+    let (mut pass, mut text) = Pass::open(file, accounts)?;
     let mut head = pass.page(&mut text)?;
     let root = head.get("root").and_then(Value::as_str).map(word_of_text);
     let root = root
@@ -80,7 +88,8 @@ type Text<R> = serde_json::Deserializer<IoRead<Metered<R>>>;
 
 struct Pass<'a> {
     meter: Rc<Meter>,
-    accounts: Option<&'a mut Accounts>,
+    accounts: &'a mut Accounts,
+    keeps_accounts: bool,
     /// What ended the parser, if the text itself is JSON.
     fault: Option<StateFault>,
 }
@@ -88,7 +97,7 @@ struct Pass<'a> {
 impl<'a> Pass<'a> {
     fn open<R: Read>(
         mut file: R,
-        accounts: Option<&'a mut Accounts>,
+        accounts: &'a mut Accounts,
     ) -> anyhow::Result<(Self, Text<impl Read + use<R>>)> {
         let mut first = Vec::new();
         file.by_ref().take(8).read_to_end(&mut first)?;
@@ -106,6 +115,7 @@ impl<'a> Pass<'a> {
         let pass = Self {
             meter,
             accounts,
+            keeps_accounts: true,
             fault: None,
         };
         Ok((pass, serde_json::Deserializer::from_reader(metered)))
@@ -139,12 +149,15 @@ impl<'a> Pass<'a> {
         })
     }
 
-    /// Runs `add` on the accounts, which are wanted wherever they are read.
+    /// Runs `add` on the accounts, if they are kept.
     fn add<E: Error>(
         &mut self,
         add: impl FnOnce(&mut Accounts) -> Result<(), StateFault>,
     ) -> Result<(), E> {
-        let added = self.accounts.as_deref_mut().map_or(Ok(()), add);
+        if !self.keeps_accounts {
+            return Ok(());
+        }
+        let added = add(self.accounts);
         self.check(added)
     }
 
@@ -225,14 +238,15 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
         while let Some(name) = next_name(&mut map, &fields)? {
             let value = match (kind, name.to_ascii_lowercase().as_str(), name.as_str()) {
                 (Kind::Genesis, "alloc", _) | (Kind::Dump, _, "accounts") => {
-                    meter.apart(|| match pass.accounts {
-                        Some(_) => map.next_value_seed(Alloc(pass)),
-                        None => map.next_value::<IgnoredAny>().map(drop),
-                    })?;
+                    meter.apart(|| map.next_value_seed(Alloc(pass)))?;
                     Value::Bool(true)
                 }
                 (Kind::Genesis, "genesis", _) | (Kind::Dump, _, "result") => {
                     Value::Object(map.next_value_seed(Object(pass, kind))?)
+                }
+                (Kind::Genesis, lower, _) if FOREIGN_STATE.contains(&lower) => {
+                    meter.apart(|| map.next_value::<IgnoredAny>())?;
+                    Value::Bool(true)
                 }
                 (Kind::Genesis, ..) | (Kind::Dump, _, "root" | "next") => {
                     next_value(&mut map, &name)?
@@ -276,12 +290,20 @@ impl<'de> Visitor<'de> for Alloc<'_, '_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         self.0.meter.next_entry();
         while let Some(name) = map.next_key::<String>()? {
+            let digits = hex_digits(&name).unwrap_or(&name);
+            let is_short = (1..ADDRESS_DIGITS).contains(&digits.len());
             // What geth writes for an address that it knows by its hash only.
             let address = match name.starts_with("pre(") {
                 true => Err(StateFault::NoPreimage),
+                false if is_short => {
+                    read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(at(&name))
+                }
                 false => read_address(&name).map_err(at(&name)),
             };
             let address = self.0.check::<_, A::Error>(address)?;
+            if is_short && self.0.keeps_accounts {
+                self.0.accounts.note_short_address(&name);
+            }
             map.next_value_seed(Account(self.0, Some(address)))?;
             self.0.meter.next_entry();
         }
@@ -330,6 +352,14 @@ impl<'de> Visitor<'de> for Account<'_, '_> {
                     "the field `{name}` appears twice"
                 )));
             }
+        }
+        // A dump that was put together from traces may lack the permissioning contracts, which no transaction calls.
+        if !pass.keeps_accounts
+            && let Ok(account) = account_of(address, &fields)
+        {
+            pass.accounts
+                .contracts
+                .inspect(account.address, &account.code);
         }
         pass.add(|accounts| {
             let account = account_of(address, &fields)?;

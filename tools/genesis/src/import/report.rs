@@ -12,7 +12,7 @@ use super::translate::Client;
 use crate::permissions::Members;
 
 /// Most entries with one reason: a dump may have it for each account.
-const MAX_PER_REASON: usize = 100;
+pub(super) const MAX_PER_REASON: usize = 100;
 
 /// Why a field does not carry over as it is. Its name is the `code` in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
@@ -98,6 +98,45 @@ pub(super) enum Reason {
     Privacy,
     #[error("accounts keep only balance, nonce, code and storage")]
     AccountField,
+    #[error(
+        "after a fork by time, Besu reads `block` as a timestamp; this one has passed, so it applies. Remove it if the old chain \
+         stopped earlier"
+    )]
+    PastTransition,
+    #[error(
+        "after a fork by time, Besu reads `block` as a timestamp; this one is in the future. Make the change then with \
+         `axolotl params set`"
+    )]
+    FutureTransition,
+    #[error(
+        "the new chain has its own validators and keys; name owners with --owner, and offline keys with --offline-key"
+    )]
+    Governance,
+    #[error(
+        "this account holds the schedules of forks and parameters, which became settings; it is left out, so block 0 has \
+         another state root"
+    )]
+    Schedules,
+    #[error(
+        "this account permissioning contract is not enforced; the roles that the flags grant replace it"
+    )]
+    PermissioningReplaced,
+    #[error(
+        "this account permissioning contract is NOT enforced; accounts that it refused can send"
+    )]
+    PermissioningIgnored,
+    #[error(
+        "this node permissioning contract is not enforced; the registry admits nodes. Without roles, anyone who reaches \
+         JSON-RPC can send"
+    )]
+    NodePermissioning,
+    #[error(
+        "this contract uses vote checkpoints; if it has any by block number, mints, delegated transfers and votes fail until \
+         the old height returns"
+    )]
+    VoteCheckpoints,
+    #[error("the address has fewer than 40 digits, and gets leading zeros as in Besu")]
+    ShortAddress,
     #[error("Axolotl has no such setting")]
     Unknown,
 }

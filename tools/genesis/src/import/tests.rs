@@ -4,6 +4,7 @@ use alloy_primitives::{Address, B256, U256, hex, keccak256};
 use axolotl_common::genesis::GenesisDocument;
 use axolotl_ledger::{
     Account, ChainSpec, MemoryState, Role, StateDiff,
+    forks::FORKS_ADDRESS,
     genesis::history_account,
     standard_contracts::{CREATE2_DEPLOYER, MULTICALL3},
     state::account_key,
@@ -11,7 +12,7 @@ use axolotl_ledger::{
 };
 use clap::Parser;
 
-use super::{accounts::StateFault, fields::SettingFault, report::Entry, *};
+use super::{accounts::StateFault, fields::SettingFault, format::ForeignFormat, report::Entry, *};
 
 const A: Address = Address::repeat_byte(0xa1);
 const B: Address = Address::repeat_byte(0xb2);
@@ -452,7 +453,7 @@ fn faults_of_a_genesis_name_their_cause() {
             r#"{"config":{"chainId":1,"qbft":{}},"alloc":{"a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1a1":{"nonce":"10"}}}"#,
             "hexadecimal",
         ),
-        (r#"{"config":{}}"#, "--chain-id"),
+        (r#"{"config":{},"alloc":{}}"#, "--chain-id"),
         (r#"{"root":"0x1","accounts":{}}"#, "--state"),
         (
             r#"{"config":{"chainId":1},"axolotl":{}}"#,
@@ -767,4 +768,240 @@ fn only_a_fixed_base_fee_is_imported_as_one() {
         ));
         assert_eq!(*new.axolotl("maxBaseFeeMultiple"), expected);
     }
+}
+
+#[test]
+fn other_formats_are_refused_by_name() {
+    // More than the settings of a genesis may have.
+    let state = json!({ "0x01": "0".repeat(3 << 20) });
+    for (genesis, expected) in [
+        (
+            json!({ "engine": { "authorityRound": {} }, "params": { "networkID": "0x5" } }),
+            Some(ForeignFormat::Chainspec),
+        ),
+        (
+            json!({ "params": { "chainID": "0x5" }, "accounts": state }),
+            Some(ForeignFormat::Chainspec),
+        ),
+        (
+            json!({ "chain_id": "pond-1", "app_state": state }),
+            Some(ForeignFormat::CometBft),
+        ),
+        (
+            json!({ "id": "pond", "genesis": { "raw": state } }),
+            Some(ForeignFormat::Substrate),
+        ),
+        (
+            json!({ "name": "shop", "config": { "chainId": 5, "port": 80 } }),
+            None,
+        ),
+        (
+            json!({ "method": "eth_call", "params": [{ "chainId": 5 }] }),
+            None,
+        ),
+        (
+            json!({ "config": { "londonBlock": 0 }, "accounts": {} }),
+            None,
+        ),
+    ] {
+        let error = import(&genesis.to_string(), None, &["--chain-id=5"]).unwrap_err();
+        let found = match error.downcast_ref() {
+            Some(SettingFault::Foreign(found)) => Some(*found),
+            Some(SettingFault::NoGenesis) => None,
+            _ => panic!("{error:#}"),
+        };
+        assert_eq!(found, expected);
+    }
+    let mut stray = with_config(json!({}));
+    stray["params"] = json!({ "note": 1 });
+    assert_eq!(of(&stray).report.client, Some(Client::Geth));
+}
+
+#[test]
+fn transitions_after_a_fork_by_time_follow_the_clock() {
+    const PAST: u64 = 1_750_000_000;
+    let future = now() + 86_400;
+    for engine in ["qbft", "ibft2", "clique"] {
+        for (fork_time, block, head, expected) in [
+            (Some(0), PAST, Some(50), Some(7_000)),
+            (Some(0), PAST, None, Some(7_000)),
+            (Some(PAST), PAST, Some(50), Some(7_000)),
+            (Some(0), future, Some(50), Some(2_000)),
+            (Some(0), future, None, Some(2_000)),
+            // Heights.
+            (None, PAST, Some(50), Some(2_000)),
+            (Some(PAST), 100, Some(50), Some(2_000)),
+            // Either of the two.
+            (Some(0), 100, Some(100), Some(7_000)),
+            (Some(0), 100, Some(50), None),
+        ] {
+            let mut config = json!({ "cancunTime": fork_time });
+            config[engine] = json!({ "blockperiodseconds": 2 });
+            config["transitions"][engine] = json!([{ "block": block, "blockperiodseconds": 7 }]);
+            let flag = head.map(|head: u64| format!("--at-block={head}"));
+            let genesis = with_config(config).to_string();
+            let period = match import(&genesis, None, flag.as_deref().as_slice()) {
+                Ok(new) => Some(new.genesis.axolotl().timing.min_block_interval_ms),
+                Err(error) => {
+                    assert!(
+                        matches!(
+                            error.downcast_ref(),
+                            Some(SettingFault::HeightOrTime { .. })
+                        ),
+                        "{error:#}"
+                    );
+                    None
+                }
+            };
+            assert_eq!(period, expected, "{genesis} at {head:?}");
+        }
+    }
+}
+
+/// Returns the genesis of an Axolotl chain, and a later state in which only `A` and `B` have roles.
+fn own_chain(flags: &[&str]) -> (GenesisDocument, Value) {
+    let first = with_config(json!({ "londonBlock": 0, "clique": { "period": 3 } }));
+    let genesis = import(&first.to_string(), None, flags).unwrap().genesis;
+    let members = Members {
+        administrators: [A].into(),
+        senders: Some([B].into()),
+        deployers: None,
+    };
+    let history = history_account();
+    let dump = json!({ "accounts": {
+        B.to_string(): { "balance": "7", "nonce": 12 },
+        history.address.to_string(): { "nonce": 1, "code": history.code, "storage": { "0x1": "0x2" } },
+        PERMISSIONS_ADDRESS.to_string(): members.contract(&json!({})),
+    } });
+    (genesis, dump)
+}
+
+#[test]
+fn an_axolotl_chain_continues_with_its_state_root() {
+    let flags = ["--administrator", &A.to_string()];
+    let (old, dump) = own_chain(&flags);
+    let (genesis, dump) = (old.value().to_string(), dump.to_string());
+    let new = import(&genesis, Some(dump.as_bytes()), &[]).unwrap();
+    let (spec, _) = ChainSpec::from_document(new.genesis.clone()).unwrap();
+    assert_eq!(spec.genesis_block.header.state_root, new.report.state.root);
+    // Both have the same stand-ins for validators and authority.
+    assert_eq!(new.genesis.axolotl(), old.axolotl());
+    assert_eq!((spec.chain_id(), spec.gas_limit), (4242, 1 << 24));
+    for field in ["axolotl.validators", "axolotl.authorityKey"] {
+        assert_eq!(
+            reason(&new.report.unsupported, field),
+            Some(Reason::Governance)
+        );
+    }
+    assert!(
+        import(&genesis, Some(dump.as_bytes()), &flags)
+            .unwrap_err()
+            .is::<Usage>()
+    );
+    assert!(
+        import(&genesis, Some(br#"{"accounts":{}}"#), &[]).is_err(),
+        "the roles are missing"
+    );
+}
+
+#[test]
+fn schedules_of_an_axolotl_chain_become_settings() {
+    let (old, mut dump) = own_chain(&[]);
+    let limits = |gas: u64| U256::from_limbs([gas, 2 << 20, 128 << 10, 24_576]);
+    let free_with_roles = U256::from_limbs([0, 3_000, 3_000, 1]);
+    let osaka_at_100 = U256::from_limbs([100, 2, 1, 0]);
+    dump["accounts"][FORKS_ADDRESS.to_string()] = json!({ "nonce": 1, "storage": {
+        "0x0": osaka_at_100,
+        "0x1": limits(18_000_000), "0x2": free_with_roles,
+        "0x5": limits(19_000_000), "0x6": free_with_roles, "0x9": "0x64",
+    } });
+    let (genesis, dump) = (old.value().to_string(), dump.to_string());
+    for (flag, gas_limit, osaka_time) in [
+        ("--at-block=99", 18_000_000, None),
+        ("--at-block=100", 19_000_000, Some(0)),
+        ("--gas-limit=20000000", 20_000_000, Some(0)),
+    ] {
+        let new = import(&genesis, Some(dump.as_bytes()), &[flag]).unwrap();
+        assert_eq!(
+            reason(&new.report.differs, &format!("alloc.{FORKS_ADDRESS}")),
+            Some(Reason::Schedules)
+        );
+        let (spec, _) = ChainSpec::from_document(new.genesis).unwrap();
+        assert_eq!((spec.gas_limit, spec.osaka_time), (gas_limit, osaka_time));
+        assert_eq!((spec.base_fee_floor, spec.has_permissions), (0, true));
+    }
+}
+
+fn besu_with(alloc: &Value) -> String {
+    let mut genesis = with_config(json!({ "qbft": {} }));
+    genesis["alloc"] = alloc.clone();
+    genesis.to_string()
+}
+
+fn differs_by(new: &Imported, reason: Reason) -> bool {
+    new.report
+        .differs
+        .iter()
+        .any(|entry| entry.code == Some(reason))
+}
+
+#[test]
+fn account_permissioning_needs_roles_or_consent() {
+    let (admin, elsewhere) = (A.to_string(), C.to_string());
+    let roles = ["--administrator", &admin, "--sender", &admin];
+    for (address, code) in [
+        ("0x0000000000000000000000000000000000008888", "0x00"),
+        ("8888", "0x00"),
+        // `transactionAllowed`, and GoQuorum's `getNetworkBootStatus`.
+        (elsewhere.as_str(), "0x8063936421d514"),
+        (elsewhere.as_str(), "0x80634cbfa82e14"),
+    ] {
+        let (with, without) = (json!({ address: { "code": code } }), json!({}));
+        for (alloc, state) in [
+            (&with, None),
+            (&without, Some(&with)),
+            (&with, Some(&without)),
+        ] {
+            let dump = state.map(|accounts| json!({ "accounts": accounts }).to_string());
+            let attempt = |flags: &[&str]| {
+                import(&besu_with(alloc), dump.as_deref().map(str::as_bytes), flags)
+            };
+            for flags in [&roles[..0], &roles[..2]] {
+                let error = attempt(flags).unwrap_err();
+                assert!(
+                    matches!(error.downcast_ref(), Some(SettingFault::Permissioning(_))),
+                    "{error:#}"
+                );
+            }
+            let closed = attempt(&roles).unwrap();
+            assert!(differs_by(&closed, Reason::PermissioningReplaced));
+            assert_eq!([closed.role(A), closed.role(Address::ZERO)], [3, 0]);
+            let open = attempt(&["--ignore-permissioning"]).unwrap();
+            assert!(differs_by(&open, Reason::PermissioningIgnored));
+        }
+    }
+}
+
+#[test]
+fn node_rules_vote_checkpoints_and_short_addresses_are_named() {
+    for (address, code, expected) in [
+        ("0x9999", "0x00", Reason::NodePermissioning),
+        ("0x1234", "0x80633620b1df14", Reason::NodePermissioning),
+        ("0x1234", "0x806345a59e5b14", Reason::NodePermissioning),
+        ("0x1234", "0x80633a46b1a814", Reason::VoteCheckpoints),
+        // Without code it restricts nobody.
+        ("0x8888", "0x", Reason::ShortAddress),
+    ] {
+        let genesis = besu_with(&json!({ address: { "balance": "1", "code": code } }));
+        let new = import(&genesis, None, &[]).unwrap();
+        assert!(differs_by(&new, expected), "{}", new.report);
+        let padded = format!("0x{:0>40}", &address[2..]);
+        assert_eq!(new.template["alloc"][padded]["balance"], "0x1");
+    }
+    let twice = besu_with(&json!({ "0x123": {}, "0123": {} }));
+    let error = import(&twice, None, &[]).unwrap_err();
+    assert!(matches!(
+        error.downcast_ref(),
+        Some(StateFault::AccountTwice(_))
+    ));
 }

@@ -22,9 +22,11 @@ use super::{
     Options,
     allow_lists::AllowLists,
     fields::{Field, Fields, SettingFault},
+    format,
     report::{Reason, Report},
+    transitions,
 };
-use crate::{parameters, permissions::Members};
+use crate::{now, parameters, permissions::Members};
 
 const FLOOR: &str = "axolotl.baseFeeFloor";
 const RECIPIENT: &str = "axolotl.feeRecipient";
@@ -41,7 +43,7 @@ const ZERO_IS_UNSET: [&str; 8] = [
     "xblockperiodmilliseconds",
 ];
 /// Fields of the header of block 0.
-const HEADER: [&str; 12] = [
+pub(super) const HEADER: [&str; 12] = [
     ".blobgasused",
     ".coinbase",
     ".difficulty",
@@ -95,6 +97,7 @@ const LEFT_OVER: [(&[&str], Reason); 3] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Client {
+    Axolotl,
     Besu,
     GoQuorum,
     Geth,
@@ -109,7 +112,7 @@ impl Client {
                 .iter()
                 .any(|name| fields.has(&[&format!(".config.{name}")]))
         };
-        if fields.has(&[".params"]) {
+        if format::is_polygon_edge(fields) {
             Self::PolygonEdge
         } else if has(&[
             "feeconfig",
@@ -124,6 +127,9 @@ impl Client {
             "qbft",
             "ibft2",
             "clique.blockperiodseconds",
+            "clique.epochlength",
+            "ethash.fixeddifficulty",
+            "constantinoplefixblock",
             "zerobasefee",
             "fixedbasefee",
             "contractsizelimit",
@@ -136,6 +142,7 @@ impl Client {
 
     pub(super) fn name(self) -> &'static str {
         match self {
+            Self::Axolotl => "Axolotl",
             Self::Besu => "Besu",
             Self::GoQuorum => "GoQuorum",
             Self::Geth => "geth",
@@ -193,28 +200,36 @@ impl Translation {
                 AllowLists::default()
             }
         };
-        let Translator {
-            mut report,
-            mut settings,
-            ..
-        } = translator;
+        let translation = Self {
+            settings: translator.settings,
+            allow_lists,
+            report: translator.report,
+        };
+        translation.with_flags(options)
+    }
+
+    /// Applies the flags, which outrank the genesis.
+    pub(super) fn with_flags(mut self, options: &Options) -> Result<Self, SettingFault> {
+        let (settings, report) = (&mut self.settings, &mut self.report);
         for given in &options.assignments {
             report.supersede(given.field);
             report.translated(given.flag, None, given.field, given.value.clone(), None);
-            parameters::set(&mut settings, given.field, given.value.clone());
+            parameters::set(settings, given.field, given.value.clone());
         }
-        // Block 0 would otherwise begin at 1 gwei.
-        if let Some(floor @ 1..) = settings["axolotl"]["baseFeeFloor"].as_u64() {
-            settings["baseFeePerGas"] = floor.to_string().into();
-        }
+        begin_at_floor(settings);
         let chain_id = settings["config"]["chainId"].as_u64().filter(|id| *id > 0);
         report.chain_id = chain_id.ok_or(SettingFault::NoChainId)?;
-        Ok(Self {
-            settings,
-            allow_lists,
-            report,
-        })
+        Ok(self)
     }
+}
+
+/// Sets the base fee of block 0 to the floor. It would otherwise be 1 gwei.
+pub(super) fn begin_at_floor(settings: &mut Value) {
+    let fee = match settings["axolotl"]["baseFeeFloor"].as_u64() {
+        Some(floor @ 1..) => floor.to_string().into(),
+        _ => Value::Null,
+    };
+    parameters::set(settings, "baseFeePerGas", fee);
 }
 
 struct Translator {
@@ -225,15 +240,7 @@ struct Translator {
 
 impl Translator {
     fn translate(&mut self, options: &Options, has_dump: bool) -> Result<AllowLists, SettingFault> {
-        if self.fields.has(&[".axolotl", ".config.axolotl"]) {
-            return Err(SettingFault::Own);
-        }
-        if !self.fields.has(&[".config", ".params"]) {
-            return Err(match self.fields.has(&[".accounts", ".root"]) {
-                true => SettingFault::Dump,
-                false => SettingFault::NoGenesis,
-            });
-        }
+        format::check(&self.fields, has_dump)?;
         let client = Client::of(&self.fields);
         self.report.client = Some(client);
         for alloc in self.fields.take_below(".alloc").iter().filter(|_| has_dump) {
@@ -245,7 +252,9 @@ impl Translator {
             }
             self.report.unsupported(&root.path, Reason::Header);
         }
-        self.drop_inactive(options.at_block.unwrap_or(u64::MAX));
+        let head = options.at_block.unwrap_or(u64::MAX);
+        transitions::drop_unreached(&mut self.fields, head, now(), &mut self.report)?;
+        self.drop_inactive(head);
         if let Some(id) = self.take(&["params.chainid", "config.chainid"]) {
             self.set(&id, "config.chainId", id.number()?.into(), None);
         }
@@ -280,15 +289,12 @@ impl Translator {
 
     /// Takes out the settings that were not in force at this block of the old chain.
     fn drop_inactive(&mut self, head: u64) {
-        let mut drop_all = |reason, is_inactive: &dyn Fn(&Field) -> bool| {
-            for field in self.fields.take_all(is_inactive) {
-                self.report.unsupported(&field.path, reason);
-            }
-        };
-        drop_all(Reason::NotReached, &|field| field.from_block > head);
-        drop_all(Reason::Unset, &|field| {
+        let is_unset = |field: &Field| {
             ZERO_IS_UNSET.iter().any(|name| field.is(name)) && matches!(field.number(), Ok(0))
-        });
+        };
+        for field in self.fields.take_all(is_unset) {
+            self.report.unsupported(&field.path, Reason::Unset);
+        }
         // A chain of Besu that moves from IBFT to QBFT has the settings of both.
         if let Some(start) = self.fields.take_below(".config.qbft.startblock").pop() {
             let (engine, reason) = match start.number().is_ok_and(|block| block > head) {

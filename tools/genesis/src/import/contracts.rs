@@ -1,0 +1,123 @@
+//! Finds contracts that stop working on the new chain.
+//!
+//! Besu and GoQuorum switch permissioning on in a node's own configuration, so genesis and state show only the contracts. Their
+//! rules are arbitrary code, and cannot be turned into roles.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
+
+use alloy_primitives::{Address, Selector, address, keccak256};
+
+use super::{
+    Options,
+    fields::SettingFault,
+    report::{MAX_PER_REASON, Reason, Report},
+    translate::Client,
+};
+
+/// Where Besu's ingress contracts usually are. Any code there counts: a proxy has none of the selectors.
+const ACCOUNT_INGRESS: Address = address!("0000000000000000000000000000000000008888");
+const NODE_INGRESS: Address = address!("0000000000000000000000000000000000009999");
+/// The instruction with which a dispatcher loads a selector.
+const PUSH4: u8 = 0x63;
+
+/// Functions that show what a contract is for.
+static SELECTORS: LazyLock<[(Selector, Purpose); 9]> = LazyLock::new(|| {
+    [
+        // Besu and GoQuorum
+        (
+            "transactionAllowed(address,address,uint256,uint256,uint256,bytes)",
+            Purpose::AccountRules,
+        ),
+        (
+            "connectionAllowed(bytes32,bytes32,bytes16,uint16,bytes32,bytes32,bytes16,uint16)",
+            Purpose::NodeRules,
+        ),
+        (
+            "connectionAllowed(string,string,uint16)",
+            Purpose::NodeRules,
+        ),
+        // GoQuorum, whose first model has none of the above
+        ("getNetworkBootStatus()", Purpose::AccountRules),
+        (
+            "assignAccountRole(address,string,string)",
+            Purpose::AccountRules,
+        ),
+        // Nethermind and OpenEthereum
+        ("allowedTxTypes(address)", Purpose::AccountRules),
+        (
+            "allowedTxTypes(address,address,uint256)",
+            Purpose::AccountRules,
+        ),
+        (
+            "allowedTxTypes(address,address,uint256,uint256,bytes)",
+            Purpose::AccountRules,
+        ),
+        // ERC-5805
+        ("getPastVotes(address,uint256)", Purpose::Votes),
+    ]
+    .map(|(signature, purpose)| (Selector::from_slice(&keccak256(signature)[..4]), purpose))
+});
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Purpose {
+    /// Decides who may send transactions.
+    AccountRules,
+    /// Decides which nodes may connect.
+    NodeRules,
+    /// Keeps or reads checkpoints of votes.
+    Votes,
+}
+
+/// The contracts found so far.
+#[derive(Default)]
+pub(super) struct AffectedContracts(BTreeMap<Purpose, BTreeSet<Address>>);
+
+impl AffectedContracts {
+    /// Notes an account if it is such a contract.
+    pub(super) fn inspect(&mut self, address: Address, code: &[u8]) {
+        let by_address = match address {
+            _ if code.is_empty() => return,
+            ACCOUNT_INGRESS => Some(Purpose::AccountRules),
+            NODE_INGRESS => Some(Purpose::NodeRules),
+            _ => None,
+        };
+        let pushes = code.windows(5).filter(|bytes| bytes[0] == PUSH4);
+        let by_selector = pushes.filter_map(|bytes| {
+            let pushed = Selector::from_slice(&bytes[1..]);
+            let known = SELECTORS.iter().find(|(selector, _)| *selector == pushed);
+            known.map(|(_, purpose)| *purpose)
+        });
+        for purpose in by_selector.chain(by_address) {
+            let found = self.0.entry(purpose).or_default();
+            if found.len() < MAX_PER_REASON {
+                found.insert(address);
+            }
+        }
+    }
+
+    /// Reports the contracts. Rules for accounts are refused unless flags say who may send.
+    pub(super) fn check(&self, options: &Options, report: &mut Report) -> Result<(), SettingFault> {
+        for (purpose, addresses) in &self.0 {
+            for address in addresses {
+                let reason = match purpose {
+                    Purpose::Votes => Reason::VoteCheckpoints,
+                    // Left from an earlier import, and without effect since.
+                    _ if report.client == Some(Client::Axolotl) => continue,
+                    Purpose::NodeRules => Reason::NodePermissioning,
+                    Purpose::AccountRules if options.members.senders.is_some() => {
+                        Reason::PermissioningReplaced
+                    }
+                    Purpose::AccountRules if options.ignore_permissioning => {
+                        Reason::PermissioningIgnored
+                    }
+                    Purpose::AccountRules => return Err(SettingFault::Permissioning(*address)),
+                };
+                report.differs(&format!("alloc.{address}"), reason);
+            }
+        }
+        Ok(())
+    }
+}

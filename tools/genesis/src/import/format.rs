@@ -1,0 +1,106 @@
+//! Recognizes the format of a genesis. Many formats have a `config` or `params`, so those names alone prove nothing.
+
+use super::fields::{Fields, SettingFault};
+
+/// Fields, in lower case, in which other formats keep their state. They are skipped, so that a file of any size is recognized.
+pub(super) const FOREIGN_STATE: [&str; 6] = [
+    "accounts",
+    "app_state",
+    "codesubstitutes",
+    "raw",
+    "runtime",
+    "runtimegenesis",
+];
+/// Fields that show a `config` to be that of geth, or of a client with its format.
+const GETH: [&str; 13] = [
+    ".alloc",
+    ".config.berlinblock",
+    ".config.clique",
+    ".config.ethash",
+    ".config.feeconfig",
+    ".config.homesteadblock",
+    ".config.ibft2",
+    ".config.isquorum",
+    ".config.istanbul",
+    ".config.londonblock",
+    ".config.qbft",
+    ".difficulty",
+    ".gaslimit",
+];
+/// Fields that only Polygon Edge has.
+const POLYGON_EDGE: [&str; 10] = [
+    ".params.blockgastarget",
+    ".params.contractdeployerallowlist",
+    ".params.contractdeployerblocklist",
+    ".params.engine.dev",
+    ".params.engine.ibft",
+    ".params.engine.polybft",
+    ".params.forks",
+    ".params.transactionsallowlist",
+    ".params.transactionsblocklist",
+    ".params.whitelists",
+];
+
+/// A format that is recognized, but not imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ForeignFormat {
+    #[error("a chainspec of Nethermind or OpenEthereum")]
+    Chainspec,
+    #[error("a genesis of CometBFT or the Cosmos SDK")]
+    CometBft,
+    #[error("a chain specification of Substrate")]
+    Substrate,
+}
+
+impl ForeignFormat {
+    fn of(fields: &Fields) -> Option<Self> {
+        let parts = [".accounts", ".engine", ".params", ".seal"].into_iter();
+        if parts.filter(|part| fields.has(&[*part])).count() > 1 {
+            Some(Self::Chainspec)
+        } else if fields.has(&[".app_hash", ".app_state", ".consensus_params"]) {
+            Some(Self::CometBft)
+        } else if fields.has(&[".chaintype", ".id"])
+            && fields.has(&[".raw", ".runtime", ".runtimegenesis"])
+        {
+            Some(Self::Substrate)
+        } else {
+            None
+        }
+    }
+}
+
+/// Returns whether a genesis is one of Polygon Edge.
+pub(super) fn is_polygon_edge(fields: &Fields) -> bool {
+    fields.has(&POLYGON_EDGE)
+        || (fields.has(&[".params.chainid"])
+            && fields.has(&[".alloc"])
+            && !fields.has(&[".config"]))
+}
+
+/// Checks that the fields are those of a genesis that can be translated.
+pub(super) fn check(fields: &Fields, has_dump: bool) -> Result<(), SettingFault> {
+    if fields.has(&[".axolotl", ".config.axolotl"]) {
+        return Err(SettingFault::Own);
+    }
+    let has_config = fields.has(&[".config"]);
+    // Such a file may serve a second client as well, whose fields are then reported.
+    if has_config && fields.has(&[".alloc"]) {
+        return Ok(());
+    }
+    if let Some(format) = ForeignFormat::of(fields) {
+        return Err(SettingFault::Foreign(format));
+    }
+    if fields.has(&[".accounts", ".root"]) {
+        return Err(if has_config {
+            SettingFault::NoGenesis
+        } else {
+            SettingFault::Dump
+        });
+    }
+    let is_geth =
+        (has_config && fields.has(&GETH)) || (has_dump && fields.has(&[".config.chainid"]));
+    match is_geth || is_polygon_edge(fields) {
+        true => Ok(()),
+        false => Err(SettingFault::NoGenesis),
+    }
+}

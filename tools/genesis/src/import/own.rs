@@ -1,0 +1,210 @@
+//! Continues an Axolotl chain from its own genesis and a dump of its state.
+//!
+//! The accounts stay as they are, so block 0 has the dump's state root. The exception is the account with the schedules of
+//! forks and parameters: it holds heights of the old chain, and no genesis may have it. Its values become settings.
+
+use alloy_primitives::{B256, U256, keccak256};
+use anyhow::ensure;
+use axolotl_client::output::Usage;
+use axolotl_common::{ChainParams, Fork, Height};
+use axolotl_ledger::{
+    ChainSpec, MemoryState, StateDiff, fork_schedule,
+    forks::FORKS_ADDRESS,
+    params::{has_params_record, params_schedule},
+    state::account_key,
+};
+use serde_json::{Map, Value, json};
+
+use super::{
+    Options,
+    allow_lists::AllowLists,
+    fields::SettingFault,
+    report::{Reason, Report},
+    translate::{Client, HEADER, Translation, begin_at_floor},
+};
+use crate::parameters;
+
+/// Fields of the `axolotl` object that say who ran the old chain.
+const GOVERNANCE: [&str; 7] = [
+    "validators",
+    "owners",
+    "faultModel",
+    "authorityKey",
+    "offlineKey",
+    "offlineKeys",
+    "changeDelayMs",
+];
+/// Slots of the schedules: one for forks, nine for parameters.
+const SCHEDULE_SLOTS: u8 = 10;
+
+/// Returns whether a genesis is one of Axolotl.
+pub(super) fn is_own(document: &Map<String, Value>) -> bool {
+    ["axolotl", "config"]
+        .into_iter()
+        .all(|name| document.get(name).is_some_and(Value::is_object))
+}
+
+/// Returns the settings of a genesis for which [`is_own`] holds, without its keys and its header.
+pub(super) fn translate(
+    mut document: Map<String, Value>,
+    options: &Options,
+) -> Result<Translation, SettingFault> {
+    let mut report = Report::default();
+    report.client = Some(Client::Axolotl);
+    document.retain(|name, _| {
+        let reason = match format!(".{}", name.to_ascii_lowercase()).as_str() {
+            ".alloc" => Reason::Dumped,
+            ".basefeepergas" | ".extradata" => Reason::Header,
+            key if HEADER.contains(&key) => Reason::Header,
+            _ => return true,
+        };
+        report.unsupported(name, reason);
+        false
+    });
+    if let Some(Value::Object(axolotl)) = document.get_mut("axolotl") {
+        let is_formed = axolotl.contains_key("validators");
+        let Value::Object(timing) = axolotl.entry("timing").or_insert_with(|| json!({})) else {
+            return Err(SettingFault::Form {
+                path: "axolotl.timing".to_owned(),
+                expected: "an object",
+            });
+        };
+        if is_formed {
+            // Without the field a genesis has no such veto, but a template gets the default.
+            timing.entry("exitVetoMs").or_insert(Value::Null);
+        }
+        for name in GOVERNANCE {
+            if axolotl.remove(name).is_some() {
+                report.unsupported(&format!("axolotl.{name}"), Reason::Governance);
+            }
+        }
+    }
+    for name in ["gasLimit", "axolotl"] {
+        if let Some(value) = document.get(name) {
+            report.translated(name, None, name, value.clone(), None);
+        }
+    }
+    let translation = Translation {
+        settings: Value::Object(document),
+        allow_lists: AllowLists::default(),
+        report,
+    };
+    translation.with_flags(options)
+}
+
+/// What the system accounts of a dump hold.
+#[derive(Default)]
+pub(super) struct SystemAccounts {
+    schedules: StateDiff,
+    has_unknown_slots: bool,
+    /// Whether the permissions contract is among them.
+    pub(super) has_roles: bool,
+}
+
+impl SystemAccounts {
+    /// Adds a slot of the account with the schedules.
+    pub(super) fn add_schedule_slot(&mut self, slot: B256, value: U256) {
+        if slot < B256::with_last_byte(SCHEDULE_SLOTS) {
+            let slots = self.schedules.storage.entry(account_key(&FORKS_ADDRESS));
+            slots.or_default().insert(keccak256(slot), value);
+        } else {
+            self.has_unknown_slots = true;
+        }
+    }
+
+    /// Adds to the settings what records changed since the genesis, unless a flag sets it. `spec` follows from those settings.
+    pub(super) fn apply(
+        &self,
+        spec: &ChainSpec,
+        options: &Options,
+        settings: &mut Value,
+        report: &mut Report,
+    ) -> anyhow::Result<()> {
+        ensure!(
+            !self.has_roles || options.members.administrators.is_empty(),
+            Usage(
+                "--administrator: the dump has roles, which are kept; change them on the new chain"
+                    .to_owned()
+            )
+        );
+        let state = MemoryState::from_diff(&self.schedules);
+        let head = Height(options.at_block.unwrap_or(u64::MAX));
+        let (forks, schedule) = (fork_schedule(&state)?, params_schedule(spec, &state)?);
+        let (fork, params) = (forks.at(head), schedule.at(head));
+        ensure!(
+            fork <= Fork::OSAKA && !self.has_unknown_slots,
+            "the dump has forks or parameters that this release does not know; import it with a newer one"
+        );
+        for (name, height) in [
+            ("fork", forks.next.map(|next| next.height)),
+            ("parameters", schedule.next.map(|next| next.height)),
+        ] {
+            let Some(height) = height else { continue };
+            let change = format!("{name} scheduled for block {}", height.0);
+            match height <= head {
+                true => report.differs(&change, Reason::FromBlockZero),
+                false => report.unsupported(&change, Reason::NotReached),
+            }
+        }
+        let mut changes = Vec::new();
+        if has_params_record(&state)? {
+            let before = fields_of(&spec.genesis_params());
+            changes.extend(
+                fields_of(&params)
+                    .into_iter()
+                    .filter(|field| !before.contains(field)),
+            );
+        }
+        if fork == Fork::OSAKA {
+            changes.push(("config.osakaTime", json!(0)));
+        }
+        // A template may not have roles without enforcing them.
+        if self.has_roles || params.permissions {
+            changes.push(("axolotl.permissions", json!(true)));
+        }
+        for (field, value) in changes {
+            if options.assignments.iter().all(|given| given.field != field) {
+                report.supersede(field);
+                report.translated("the dump's state", None, field, value.clone(), None);
+                parameters::set(settings, field, value);
+            }
+        }
+        begin_at_floor(settings);
+        Ok(())
+    }
+}
+
+/// Returns the parameters as fields of a template.
+fn fields_of(params: &ChainParams) -> [(&'static str, Value); 10] {
+    let ChainParams {
+        gas_limit,
+        max_block_bytes,
+        max_transaction_bytes,
+        max_code_bytes,
+        base_fee_floor,
+        max_base_fee_multiple,
+        min_block_interval_ms,
+        empty_block_interval_ms,
+        fee_recipient,
+        block_reward,
+        permissions: _,
+    } = *params;
+    [
+        ("gasLimit", json!(gas_limit.to_string())),
+        ("axolotl.maxBlockBytes", json!(max_block_bytes)),
+        ("axolotl.maxTransactionBytes", json!(max_transaction_bytes)),
+        ("axolotl.maxCodeBytes", json!(max_code_bytes)),
+        ("axolotl.baseFeeFloor", json!(base_fee_floor)),
+        (parameters::FEE_MULTIPLE, json!(max_base_fee_multiple)),
+        (
+            "axolotl.timing.minBlockIntervalMs",
+            json!(min_block_interval_ms),
+        ),
+        (
+            "axolotl.timing.emptyBlockIntervalMs",
+            json!(empty_block_interval_ms),
+        ),
+        ("axolotl.feeRecipient", json!(fee_recipient)),
+        ("axolotl.blockReward", json!(block_reward)),
+    ]
+}
