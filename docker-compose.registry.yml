@@ -1,13 +1,16 @@
 # A registry, four validators, and the gateway on port 8545. For docker-compose 1.29, and Compose 2 or later.
 #
-#   docker compose up        # docker-compose.yml is a link to this file; the first run builds the images
+#   docker compose up        # the first run builds the images
 #
 # Settings (docs/settings.md) come from the shell or from .env, and the files that they name from this machine. The service
 # `settings` checks them first: if the start fails, read `docker compose logs settings`.
 #
+# If BACKUP_URL is a directory, create it and set AXOLOTL_BACKUP_DIR to the same path: Compose cannot tell it from an s3:// URL.
+#
 # `docker compose down` does not know the replacements that the registry started. `axolotl down --docker` stops them too.
 
 # The lists of settings, and the mounts of their files, are generated: see axolotl/src/settings/tests/lists.rs.
+# Edit docker-compose.registry.yml only: that test copies it to docker-compose.yml.
 x-node-settings: &node-settings
   ADDRESS_INDEX:
   ALLOW_PEERS:
@@ -64,8 +67,12 @@ x-registry-settings: &registry-settings
   ALERT_WEBHOOK_URL:
   APPROVED_KEYS:
   AUTHORITY_KEY_FILE:
+  BACKUP_CREDENTIALS_FILE:
+  BACKUP_EVERY:
+  BACKUP_KEEP:
   BACKUP_MAX_AGE:
   BACKUP_PASSWORD_FILE:
+  BACKUP_URL:
   CA_FILE:
   DISK_FORECAST_WINDOW:
   DOCKER_IMAGE:
@@ -128,6 +135,7 @@ x-other-settings: &other-settings
   JOIN_TOKEN_FILE: ${JOIN_TOKEN_FILE:-}
   KUBERNETES_ACCESS_MODE: ${KUBERNETES_ACCESS_MODE:-}
   KUBERNETES_API_URL: ${KUBERNETES_API_URL:-}
+  KUBERNETES_ASSIGNED_USER_IDS: ${KUBERNETES_ASSIGNED_USER_IDS:-}
   KUBERNETES_IMAGE: ${KUBERNETES_IMAGE:-}
   KUBERNETES_NAMESPACE: ${KUBERNETES_NAMESPACE:-}
   KUBERNETES_NODE_MEMORY: ${KUBERNETES_NODE_MEMORY:-}
@@ -207,24 +215,28 @@ services:
     build: {context: ., dockerfile: docker/Dockerfile, target: node, args: [RUST_IMAGE]}
     container_name: ${AXOLOTL_PREFIX:-}settings
     command: ["config", "stage", "/host", "/volumes", "--host-config=${AXOLOTL_CONFIG:-}"]
-    # The files may be readable by their owner only.
+    # The files may be readable by their owner only, and the backup's directory is another user's.
     user: "0:0"
-    cap_add: [CHOWN, DAC_OVERRIDE]
+    cap_add: [CHOWN, DAC_OVERRIDE, FOWNER]
     network_mode: none
     healthcheck: {disable: true}
     labels:
       org.axolotl.settings-of: ${DOCKER_NETWORK:-axolotl_blockchain}
     environment:
       <<: [*node-settings, *gateway-settings, *registry-settings, *other-settings]
+      AXOLOTL_BACKUP_DIR:
+      REGISTRY_PORT:
     volumes:
       - registry-settings:/volumes/registry
       - gateway-settings:/volumes/gateway
       - node-settings:/volumes/node
+      - {type: bind, source: "${AXOLOTL_BACKUP_DIR:-/dev/null}", target: /volumes/backup}
       # The short form tolerates a path that exists only in the registry's container.
       - ${ALERT_WEBHOOK_SECRET_FILE:-/dev/null}:/host/alert_webhook_secret_file:ro
       - {type: bind, source: "${ADMIN_TOKEN_FILE:-/dev/null}", target: /host/admin_token_file, read_only: true}
       - {type: bind, source: "${ALERT_WEBHOOK_CA_FILE:-/dev/null}", target: /host/alert_webhook_ca_file, read_only: true}
       - {type: bind, source: "${AUTHORITY_KEY_FILE:-/dev/null}", target: /host/authority_key_file, read_only: true}
+      - {type: bind, source: "${BACKUP_CREDENTIALS_FILE:-/dev/null}", target: /host/backup_credentials_file, read_only: true}
       - {type: bind, source: "${BACKUP_PASSWORD_FILE:-/dev/null}", target: /host/backup_password_file, read_only: true}
       - {type: bind, source: "${CA_FILE:-/dev/null}", target: /host/ca_file, read_only: true}
       - {type: bind, source: "${GATEWAY_JWT_SECRET_FILE:-/dev/null}", target: /host/gateway_jwt_secret_file, read_only: true}
@@ -266,10 +278,17 @@ services:
       GATEWAY_PORT: ${GATEWAY_PORT:-8545}
       DOCKER_NAME_PREFIX: ${AXOLOTL_PREFIX:-}
       NODE_REGISTRY_URL: http://${AXOLOTL_PREFIX:-}registry:9090
+      # Where the bucket of BACKUP_URL is. Its keys come from BACKUP_CREDENTIALS_FILE only.
+      AWS_DEFAULT_REGION:
+      AWS_ENDPOINT:
+      AWS_ENDPOINT_URL:
+      AWS_ENDPOINT_URL_S3:
+      AWS_REGION:
     volumes:
       - registry-data:/data
       - ${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock
       - registry-settings:/etc/axolotl:ro
+      - {type: bind, source: "${AXOLOTL_BACKUP_DIR:-/dev/null}", target: /backup}
     ports: ["127.0.0.1:${REGISTRY_PORT:-9090}:9090"]
     healthcheck:
       <<: *healthcheck

@@ -33,7 +33,9 @@ pub(super) fn lost_registry(home: &Home) -> String {
     let node = home.nodes_with_chain().into_iter().next();
     let node = node.map_or("NODE".to_owned(), |label| label.to_string());
     format!(
-        "Put the registry's directory back, or restore its backup, then run this command again:
+        "With what `axolotl backup` wrote:
+  axolotl restore SOURCE --password-file FILE --home {path}
+Or put the registry's directory back, or restore its own backup, then run this command again:
   axolotl registry restore BACKUP --password-file FILE --data-dir {path}/registry
 With only the authority key:
   axolotl registry adopt --genesis {path}/nodes/{node}/data/genesis.json --authority-key FILE --data-dir {path}/registry
@@ -48,7 +50,7 @@ pub(super) fn lost_quorum(home: &Home) -> String {
         "Stop it, fix what {0}/nodes/*/log/node.log reports or put missing data directories back, and start it:
   axolotl down --home {0}
   axolotl up --home {0}
-Only if too many disks are permanently lost, accept data loss or use --from-snapshot: see docs/disasters.md.",
+Only if too many disks are permanently lost, let `axolotl restore --dry-run --home {0}` show the way that loses least.",
         home.quoted()
     )
 }

@@ -5,7 +5,13 @@
 
 pub(super) mod client;
 pub(super) mod images;
+pub(super) mod in_volume;
+mod installation;
 pub(super) mod project;
 pub(super) mod running;
+mod size;
 pub(super) mod start;
 pub(super) mod stop;
+mod survivors;
+mod volume_access;
+pub(super) mod volumes;

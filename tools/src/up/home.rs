@@ -31,7 +31,7 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::site::REMEMBERED;
+use super::{restore, site::REMEMBERED, staging::SUPERSEDED};
 
 /// Longest text about the holder of the lock.
 const HOLDER_BYTES: u64 = 64;
@@ -164,9 +164,14 @@ impl Home {
 
     /// Whether a chain was started here.
     pub(super) fn is_marked(&self) -> bool {
-        ["home.json", LEGACY_MARK, STAGING]
-            .iter()
-            .any(|name| self.join(name).exists())
+        [
+            "home.json",
+            LEGACY_MARK,
+            STAGING,
+            restore::settings::DIRECTORY,
+        ]
+        .iter()
+        .any(|name| self.join(name).exists())
     }
 
     /// Whether the last command that took the lock was a stop.
@@ -324,7 +329,15 @@ impl Home {
             other => other,
         };
         let context = || format!("removing the chain in {}", self.path.display());
-        for directory in ["gateway", "registry", "nodes", STAGING] {
+        for directory in [
+            "gateway",
+            "registry",
+            "nodes",
+            STAGING,
+            SUPERSEDED,
+            restore::WORK,
+            restore::settings::DIRECTORY,
+        ] {
             absent(fs::remove_dir_all(self.join(directory))).with_context(context)?;
         }
         if self.join(LEGACY_MARK).exists() {

@@ -81,7 +81,7 @@ impl fmt::Display for Role {
 pub(super) struct Member {
     pub(super) pid: u32,
     /// Start time: a process id may be given again.
-    started: u64,
+    pub(super) started: u64,
     pub(super) role: Role,
     /// Its data directory, or the home of a gateway or supervisor.
     pub(super) directory: PathBuf,

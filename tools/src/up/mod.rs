@@ -14,11 +14,14 @@ mod launch;
 mod liveness;
 pub(crate) mod local;
 mod members;
+mod new_site;
 mod old_site;
 mod prune;
 mod ready;
+pub mod restore;
 mod services;
 mod site;
+mod staging;
 mod start;
 mod stop;
 mod supervisor;
@@ -45,6 +48,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
+pub use self::docker::in_volume::VolumeArgs;
 pub use self::members::gateway_at;
 use self::{
     check::TEMPLATE, from_snapshot::FromSnapshotArgs, home::Home, members::Role, start::Started,
@@ -126,6 +130,9 @@ pub struct UpArgs {
     /// Whether a template was named, but no longer exists.
     #[arg(skip)]
     lost_template: bool,
+    /// Whether `axolotl restore` starts the chain, and sees to a takeover.
+    #[arg(skip)]
+    is_restore: bool,
 }
 
 impl UpArgs {
@@ -136,6 +143,11 @@ impl UpArgs {
             .as_deref()
             .filter(|file| !file.as_os_str().is_empty());
         file.filter(|_| self.restart.from_snapshot.is_none())
+    }
+
+    /// Whether the start counts only once the registry heals again.
+    fn awaits_take_over(&self) -> bool {
+        self.is_restore || self.restart.from_snapshot.is_some()
     }
 
     /// Distributes the settings, with the flags that outrank them.

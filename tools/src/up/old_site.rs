@@ -1,8 +1,6 @@
 //! Looks for survivors of a chain before it is restarted from a snapshot.
-//!
-//! A snapshot holds no addresses, so only this machine and the addresses that the operator names can be checked.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use anyhow::ensure;
 use axolotl_client::{
@@ -14,32 +12,69 @@ use axolotl_common::Hash;
 use axolotl_service::http_client::Trust;
 use axolotl_storage::DataDir;
 use futures::future::try_join_all;
+use reqwest::Url;
 use serde_json::json;
 
-use super::members::{self, Role};
+use super::{
+    home::Home,
+    members::{self, Role},
+};
 
 /// A node that stays silent for this long counts as gone.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fails if a node of the chain runs on this machine, or may be answering at one of `urls`.
 pub(super) async fn ensure_gone(genesis: Hash, urls: &[String]) -> anyhow::Result<()> {
+    ensure_only(genesis, urls, &[], None).await
+}
+
+/// As [`ensure_gone`], but for the processes of a home that the caller will stop or start. `known` are the
+/// addresses that its nodes once had.
+pub(super) async fn ensure_only(
+    genesis: Hash,
+    urls: &[String],
+    known: &[String],
+    home: Option<&Home>,
+) -> anyhow::Result<()> {
     let local = members::all().into_iter().filter(|member| {
         member.role == Role::Node
+            && home.is_none_or(|home| !member.directory.starts_with(home.path()))
             && DataDir::genesis_hash_in(&member.directory).is_ok_and(|hash| hash == Some(genesis))
     });
     let mut alive: Vec<String> = local.map(|member| member.to_string()).collect();
-    let remote = try_join_all(urls.iter().map(|url| sign_of_life(genesis, url))).await?;
+    let named = urls.iter().map(|url| (url, true));
+    // A port of this machine may have gone to any program since.
+    let all = named.chain(known.iter().map(|url| (url, !is_loopback(url))));
+    let remote =
+        try_join_all(all.map(|(url, suspects_all)| sign_of_life(genesis, url, suspects_all)))
+            .await?;
     alive.extend(remote.into_iter().flatten());
     ensure!(
         alive.is_empty(),
-        "the old chain may still be running, and a restart would fork it:\n  {}\nRecover it from its surviving validators \
-         (docs/disasters.md). If that is impossible, stop them and export a newer snapshot from one",
+        "the old chain may still be running, and going on without it would fork it:\n  {}\nRecover it from its surviving validators \
+         (docs/disasters.md). If that is impossible, stop these nodes, and give `axolotl restore` their data with --disk",
         alive.join("\n  ")
     );
     Ok(())
 }
 
-async fn sign_of_life(genesis: Hash, url: &str) -> anyhow::Result<Option<String>> {
+fn is_loopback(url: &str) -> bool {
+    let is_it = |host: &str| {
+        host == "localhost"
+            || host
+                .trim_matches(['[', ']'])
+                .parse::<IpAddr>()
+                .is_ok_and(|ip| ip.is_loopback())
+    };
+    Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_it))
+}
+
+/// Asks an address for its chain. With `suspects_all`, any server that does not name another chain counts.
+pub(super) async fn sign_of_life(
+    genesis: Hash,
+    url: &str,
+    suspects_all: bool,
+) -> anyhow::Result<Option<String>> {
     check_url("--old-node", url)?;
     // No secret is sent, and an untrusted certificate must not pass for silence.
     let node = JsonRpc::over(client_of(Trust::Everybody, None, CALL_TIMEOUT)?, url)?;
@@ -51,6 +86,7 @@ async fn sign_of_life(genesis: Hash, url: &str) -> anyhow::Result<Option<String>
         Err(RpcError::Unreachable {
             is_silent: true, ..
         }) => None,
+        Err(_) if !suspects_all => None,
         Err(error) => Some(format!("{url} is up and does not name its chain: {error}")),
     })
 }

@@ -44,7 +44,7 @@ pub(super) async fn wait(
 ) -> anyhow::Result<(StatusResponse, String)> {
     let started = Instant::now();
     let (mut reported, mut revived) = (BTreeSet::new(), BTreeSet::new());
-    if args.restart.from_snapshot.is_some() {
+    if args.awaits_take_over() {
         reported.insert(TAKE_OVER_NEEDED.to_owned());
     }
     let (mut exited, mut shown) = (BTreeSet::new(), BTreeSet::new());
@@ -69,7 +69,7 @@ pub(super) async fn wait(
             problems = problems_of(status);
             let is_whole = match needs_take_over(status) {
                 // No missing node is replaced before a takeover. New validators need none, so the warning passes.
-                true => args.restart.from_snapshot.is_none(),
+                true => !args.awaits_take_over(),
                 false => has_target_nodes(status),
             };
             if is_whole && status.consensus_possible {
@@ -141,7 +141,7 @@ async fn revive(
     }
 }
 
-fn needs_take_over(status: &StatusResponse) -> bool {
+pub(super) fn needs_take_over(status: &StatusResponse) -> bool {
     let mut warnings = status.warnings.iter();
     warnings.any(|warning| warning.code == TAKE_OVER_NEEDED)
 }

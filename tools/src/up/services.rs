@@ -10,8 +10,14 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
-use axolotl_client::options::asked_at;
-use axolotl_settings::{self as settings, Catalogue, Finding, Plan, marks::Security, node_env};
+use axolotl_client::{options::asked_at, output};
+use axolotl_settings::{
+    self as settings, Catalogue, Finding, Launcher, Plan, Source, Sources, Value,
+    marks::Security,
+    node_env, plan,
+    saved::{PLAN_FILE, SavedSettings},
+};
+use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 use tokio::{net::TcpStream, time::sleep};
 
 use super::{
@@ -53,12 +59,31 @@ pub(super) async fn ensure(
     };
     let services = async {
         // The gateway first: wrong settings of it then leave no chain behind, and no node takes its port.
-        Ok(Services {
-            gateway: start(Role::Gateway, gateway(home, args, description)?).await?,
-            registry: start(Role::Registry, registry(home, args, description)?).await?,
-        })
+        let gateway = start(Role::Gateway, gateway(home, args, description)?).await?;
+        let launch = registry(home, args, description)?;
+        let running = members::find(home, Role::Registry).map(|running| running.launch);
+        let saved = in_effect(
+            args.plan.catalogue(),
+            running.as_ref().unwrap_or(&launch),
+            &gateway.launch,
+            description,
+        );
+        // A full disk must not keep the registry from starting.
+        if let Err(error) = hand_over(home, &saved.located_in(home.path())) {
+            let _ = remove_if_there(&home.join("registry").join(PLAN_FILE));
+            output::note(&format!(
+                "warning: {error:#}; backups lack the gateway's settings until the next `axolotl up`"
+            ));
+        }
+        let registry = start(Role::Registry, launch).await?;
+        anyhow::Ok(Services { gateway, registry })
     };
     let services = services.await;
+    if services.is_err() && !home.has_store() {
+        // The directory would pass for a chain. It stays if anything else is in it.
+        let _ = fs::remove_file(home.join("registry").join(PLAN_FILE))
+            .and_then(|()| fs::remove_dir(home.join("registry")));
+    }
     if runs(Role::Supervisor) {
         return services;
     }
@@ -66,6 +91,52 @@ pub(super) async fn ensure(
         supervisor::spawn(home, &args.environment, args.liveness.liveness_timeout).await;
     let services = services?;
     supervised.map(|()| services)
+}
+
+/// Returns the settings that these services run with. The plan may lack some, if an earlier command started one of them.
+fn in_effect(
+    catalogue: &Catalogue,
+    registry: &Launch,
+    gateway: &Launch,
+    description: &Description,
+) -> SavedSettings {
+    let [registry, gateway] = [registry, gateway]
+        .map(|launch| Sources::new(catalogue.clone(), launch.environment.clone()));
+    let least = least_nodes(description.nodes);
+    SavedSettings::new(catalogue, |role| {
+        let mut values = match role {
+            settings::Role::Gateway => gateway.of(role),
+            settings::Role::Launcher => [
+                ("GATEWAY_PORT", description.port),
+                ("REGISTRY_PORT", description.registry_port),
+            ]
+            .into_iter()
+            .map(|(name, port)| (name.to_owned(), Value::new(port.to_string(), Source::Flag)))
+            .collect(),
+            _ => plan::given(&registry, role),
+        };
+        values.retain(|name, value| {
+            let is_default = name == "MIN_NODES" && value.text == least;
+            !is_default && !Launcher::Processes.decides(catalogue, role, name)
+        });
+        values
+    })
+}
+
+/// Gives the registry the settings of every role, for its backups.
+fn hand_over(home: &Home, saved: &SavedSettings) -> anyhow::Result<()> {
+    let directory = home.join("registry");
+    let (file, json) = (directory.join(PLAN_FILE), saved.to_json());
+    if fs::read(&file).is_ok_and(|old| old == json) {
+        return Ok(());
+    }
+    create_private_dir(&directory)?;
+    Ok(write_atomic(&file, &json)?)
+}
+
+/// Returns the default of `MIN_NODES` for this number of validators.
+fn least_nodes(nodes: usize) -> String {
+    nodes.min(2).to_string()
 }
 
 /// Starts a service, and waits until it listens or the timeout has passed.
@@ -129,7 +200,7 @@ pub(super) fn of_registry(
     port: u16,
 ) -> anyhow::Result<[(&'static str, OsString); 7]> {
     let program = Launch::own(&[], Environment::new(), home.path())?.program;
-    let least = nodes.min(2).to_string();
+    let least = least_nodes(nodes);
     Ok([
         ("PORT", port.to_string().into()),
         ("RUNTIME", "process".into()),

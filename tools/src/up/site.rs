@@ -166,6 +166,14 @@ impl SiteArgs {
         )?)
     }
 
+    /// Whether `up` has started the chain here, and last without any security setting.
+    pub(super) fn was_open(&self, sources: &Sources) -> bool {
+        self.ports(sources).is_some()
+            && self
+                .directory()
+                .is_ok_and(|directory| !directory.join(REMEMBERED[2]).exists())
+    }
+
     /// Distributes the settings to the roles.
     pub(crate) fn plan(&self, settings: &Settings) -> anyhow::Result<Plan> {
         let mut plan = Plan::new(&settings.sources, self.launcher());
@@ -178,6 +186,7 @@ impl SiteArgs {
                 .find(|file| file.exists());
             found.map_or(path.to_owned(), |file| file.to_string_lossy().into_owned())
         });
+        plan.anchor_directories(&here);
         Ok(plan)
     }
 }

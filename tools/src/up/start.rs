@@ -61,7 +61,7 @@ pub(super) async fn start(
         ensure!(
             home.has_store(),
             "process {} is the registry of {}, but its data was removed there: move it back, or kill that process and \
-             restore a backup (docs/backup.md). If the nodes' data is gone too, first copy what you need through JSON-RPC",
+             restore a backup (docs/disasters.md). If the nodes' data is gone too, first copy what you need through JSON-RPC",
             registry.pid,
             home.path().display()
         );
@@ -83,8 +83,8 @@ pub(super) async fn start(
     }
     ensure!(
         home.has_store() || !home.join("gateway/gateway.json").exists(),
-        "{0} has lost the registry and nodes of the chain that its gateway is pinned to. Put them back, or use \
-         --from-snapshot. To start a new chain instead, run `axolotl down --home {0}` and delete {0}/gateway",
+        "{0} has lost the registry and nodes of the chain that its gateway is pinned to. Put them back, or run \
+         `axolotl restore BACKUP`. To start a new chain instead, run `axolotl down --home {0}` and delete {0}/gateway",
         home.quoted()
     );
     // Without a node's copy of the genesis, only the registry can tell whether the chain is new.

@@ -10,6 +10,7 @@ use axolotl_client::{
     http::{ask_here, client_of},
     output,
 };
+use axolotl_registry::runtime::ProcessHandle;
 use axolotl_service::{http_client::Trust, log_files};
 use futures::future::join_all;
 use humantime::format_duration;
@@ -26,7 +27,7 @@ use super::{
     members::{self, HOME_VARIABLE, Member, Role},
 };
 
-/// Interval at which a process is checked for its exit.
+/// Interval at which a process is checked for its exit where that cannot be awaited.
 const EXIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts the supervisor of a home, and waits until it has found the services.
@@ -141,6 +142,9 @@ impl Supervisor<'_> {
 }
 
 async fn exit_of(service: &Member) {
+    if let Ok(Some(process)) = ProcessHandle::open(service.pid, service.started) {
+        process.exited().await;
+    }
     while service.is_alive() {
         sleep(EXIT_INTERVAL).await;
     }

@@ -8,7 +8,7 @@ use std::{
 
 use axolotl_client::{http::client_of, json_rpc::JsonRpc, output, registry::RegistryClient};
 use axolotl_common::registry_api::Event;
-use axolotl_service::{bearer::BearerToken, http_client::Trust, user_file};
+use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
 use serde_json::json;
 
 use super::{local, start::Started};
@@ -41,8 +41,7 @@ impl Table {
         let gateway = &started.services.gateway;
         let file = gateway.launch.option("--token-file", "GATEWAY_TOKEN_FILE");
         let token =
-            file.and_then(|file| user_file::read(&gateway.launch.directory.join(file)).ok());
-        let token = token.and_then(|token| token.parse::<BearerToken>().ok());
+            file.and_then(|file| read_client_token(&gateway.launch.directory.join(file)).ok());
         let http = client_of(Trust::Everybody, token.as_ref(), CALL_TIMEOUT).ok();
         Ok(Self {
             registry: local::client(&started.services.registry)?.with_timeout(CALL_TIMEOUT),

@@ -11,10 +11,15 @@ use anyhow::{Context, anyhow, ensure};
 /// Runs a command to its end, and returns its standard output.
 pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let output = command.stdin(Stdio::null()).output().map_err(|error| match error.kind() {
-        ErrorKind::NotFound => anyhow!("{program} is missing; on Debian or Ubuntu: apt-get install docker.io docker-compose"),
-        _ => anyhow!("{program}: {error}"),
-    })?;
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| match error.kind() {
+            ErrorKind::NotFound => {
+                anyhow!("{program} is missing; see docs/install.md for the packages")
+            }
+            _ => anyhow!("{program}: {error}"),
+        })?;
     ensure!(
         output.status.success(),
         "{program} failed: {}",

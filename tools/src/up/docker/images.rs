@@ -47,11 +47,16 @@ pub fn run(args: &BuildImagesArgs) -> anyhow::Result<ExitCode> {
 
 /// Returns each image, and whether it had to be built.
 pub(super) fn build(tag: &str) -> anyhow::Result<Vec<(String, bool)>> {
+    build_targets(tag, &["node", "registry"])
+}
+
+/// As [`build`], for these stages of the recipe.
+pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(String, bool)>> {
     let mut hasher = Sha256::new_with_prefix(RECIPE);
     io::copy(&mut File::open(PROGRAM)?, &mut hasher)?;
     let inputs = hex::encode(hasher.finalize());
     let (mut context, mut images) = (None, Vec::new());
-    for target in ["node", "registry"] {
+    for &target in targets {
         let image = format!("axolotl-{target}:{tag}");
         let label = format!("{{{{index .Config.Labels \"{INPUTS}\"}}}}");
         let is_current = client::docker(&["image", "inspect", "--format", &label, &image])

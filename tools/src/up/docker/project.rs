@@ -14,7 +14,10 @@ use axolotl_service::user_file;
 use axolotl_settings::{Role, Sources, marks::Foreign};
 use rustix::fs::{FlockOperation, flock};
 
-use super::client::{self, docker, list};
+use super::{
+    client::{self, docker, list},
+    installation,
+};
 use crate::{config::Settings, up::SiteArgs};
 
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.registry.yml");
@@ -122,7 +125,29 @@ impl Project {
         Ok(volumes)
     }
 
-    fn volume(&self, name: &str) -> String {
+    /// Returns the volumes that registries of the chain created for nodes.
+    pub(super) fn labelled_node_volumes(&self) -> anyhow::Result<Vec<String>> {
+        let network = format!("--filter=label={NETWORK}={}", self.network);
+        list(&[
+            "volume",
+            "ls",
+            "--quiet",
+            &network,
+            "--filter=label=org.axolotl.node",
+        ])
+    }
+
+    /// Returns the volumes of all nodes.
+    pub(super) fn node_volumes(&self) -> anyhow::Result<Vec<String>> {
+        let mut of_nodes = self.labelled_node_volumes()?;
+        of_nodes.extend((1..=SERVICES).map(|number| self.volume(&format!("node{number}_data"))));
+        let mut volumes = self.volumes()?;
+        volumes.retain(|volume| of_nodes.contains(volume));
+        Ok(volumes)
+    }
+
+    /// Returns the full name of a volume of the Compose file.
+    pub(super) fn volume(&self, name: &str) -> String {
         format!("axolotl_{}{name}", self.prefix)
     }
 
@@ -159,18 +184,7 @@ impl Compose {
         project: &Project,
         sources: &Sources,
     ) -> anyhow::Result<Self> {
-        let is_standalone = client::output(Command::new("docker-compose").arg("version")).is_ok();
-        if !is_standalone {
-            let plugin = docker(&["compose", "version"]);
-            plugin.context(
-                "Docker Compose is missing; on Debian or Ubuntu: apt-get install docker-compose",
-            )?;
-        }
-        let program = if is_standalone {
-            "docker-compose"
-        } else {
-            "docker compose"
-        };
+        let program = installation::compose()?;
         let mut words: Vec<String> = program.split(' ').map(str::to_owned).collect();
         let directory = site.directory()?;
         fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
@@ -199,7 +213,7 @@ impl Compose {
         words.collect::<Vec<_>>().join(" ")
     }
 
-    /// Starts services with exactly these settings.
+    /// Starts services with exactly these settings. Options may precede their names.
     pub(super) fn up(
         &self,
         settings: &Settings,

@@ -7,23 +7,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use axolotl_client::{
     output::{self, Usage},
     registry::RegistryClient,
 };
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_genesis::{read_served, read_template};
-
+use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{Plan, Role, Source, marks::Security};
-
+use axolotl_storage::files::create_private_dir;
 use tokio::time::sleep;
 
 use super::{
     client::{self, docker, log_tail},
-    images,
+    images, installation,
     project::{Compose, NETWORK, Project, SERVICES},
-    running,
+    running, size, survivors,
 };
 use crate::{
     config::{Settings, report},
@@ -32,7 +32,8 @@ use crate::{
         UpArgs,
         chain::Chain,
         check,
-        ready::{problems_of, progress},
+        ready::{needs_take_over, problems_of, progress},
+        staging::Staging,
         template,
     },
 };
@@ -50,12 +51,16 @@ pub(in crate::up) fn has_chain(sources: &axolotl_settings::Sources) -> anyhow::R
 /// Starts the chain unless it runs, and prints how to reach it.
 pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Result<()> {
     let started = Instant::now();
-    let unsupported = "--from-snapshot starts processes only, not containers; run it without --docker (see docs/backup.md)";
+    let unsupported = "--from-snapshot starts processes only, not containers; use `axolotl restore BACKUP --docker` (see docs/disasters.md)";
     ensure!(
         args.restart.from_snapshot.is_none(),
         Usage(unsupported.to_owned())
     );
-    let (mut plan, catalogue) = (args.plan.clone(), &settings.sources.catalogue);
+    let mut plan = match args.is_restore {
+        true => restored_plan(args, settings.clone())?,
+        false => args.plan.clone(),
+    };
+    let catalogue = &settings.sources.catalogue;
     let mut variables = plan.flatten();
     report(
         &plan.findings,
@@ -66,6 +71,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     let compose = Compose::new(&args.site, &project, &settings.sources)?;
     let is_news = !(project.runs("registry")? && project.runs("gateway")?);
     let is_kept = project.is_kept();
+    Staging::of(&args.site)?.check_absent(is_kept)?;
     match args.template() {
         Some(file) if is_kept => drop(read_template(file)?),
         file => template::check(args, file, None)?,
@@ -101,6 +107,9 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
     }
 
     let registry = await_registry(&project, args.timeout).await?;
+    if args.is_restore && !is_news {
+        survivors::start(&project, &compose, &registry, settings, variables).await?;
+    }
     let (status, gateway) = wait(args, &project, &registry).await?;
     if is_kept {
         let genesis = match registry.fetch("/genesis/summary").await {
@@ -145,6 +154,31 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
         "\nSee it heal:\n  {line} logs -f registry\n  {line} stop node2\n  axolotl scale 5\n\n\
          Stop it with `axolotl down --docker`, or in a checkout with ./scripts/stop-auto-scaling.sh"
     ));
+    Ok(())
+}
+
+/// Distributes the settings of a chain that a restore has just put in place.
+fn restored_plan(args: &UpArgs, mut settings: Settings) -> anyhow::Result<Plan> {
+    size::recall(&args.site, &mut settings.sources)?;
+    // Compose cannot mount a template that was lost with the site, and the chain no longer needs it.
+    let template = args.plan.text(Role::Registry, check::TEMPLATE);
+    if template.is_some_and(|file| !Path::new(file).exists()) {
+        settings.sources.set(check::TEMPLATE, String::new());
+    }
+    args.site.plan(&settings)
+}
+
+/// Creates the directory of `BACKUP_URL`, if it names one, and has Compose mount it.
+fn mount_backup(variables: &mut BTreeMap<String, String>) -> anyhow::Result<()> {
+    let mut directory = String::new();
+    if let Some(Ok(BackupUrl::Directory(path))) = variables
+        .get("BACKUP_URL")
+        .map(|url| url.parse::<BackupUrl>())
+    {
+        create_private_dir(&path).context("BACKUP_URL")?;
+        directory = path.display().to_string();
+    }
+    variables.insert("AXOLOTL_BACKUP_DIR".to_owned(), directory);
     Ok(())
 }
 
@@ -209,16 +243,12 @@ fn prepare(
         variables.insert("MIN_NODES".to_owned(), "1".to_owned());
     }
     let host = args.environment.get(std::ffi::OsStr::new("DOCKER_HOST"));
-    let socket = host
-        .and_then(|host| host.to_str()?.strip_prefix("unix://"))
-        .unwrap_or("/var/run/docker.sock");
-    let socket = variables
-        .entry("DOCKER_SOCKET".to_owned())
-        .or_insert(socket.to_owned());
-    ensure!(
-        Path::new(socket).exists(),
-        "there is no socket {socket}, through which the registry starts containers; set DOCKER_SOCKET"
-    );
+    let socket = installation::socket(
+        variables.remove("DOCKER_SOCKET"),
+        host.and_then(|host| host.to_str()),
+    )?;
+    variables.insert("DOCKER_SOCKET".to_owned(), socket);
+    mount_backup(variables)?;
     let named = ["DOCKER_IMAGE", "REGISTRY_IMAGE"].map(|setting| variables.get(setting));
     if named.contains(&None) {
         args.note("Building the images …");
@@ -297,7 +327,8 @@ async fn wait(
                 .into_iter()
                 .map(|(_, text)| text)
                 .collect();
-            if has_target_nodes(&status) && status.consensus_possible {
+            let is_waiting = args.awaits_take_over() && needs_take_over(&status);
+            if !is_waiting && has_target_nodes(&status) && status.consensus_possible {
                 let gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
                     return Ok((status, gateway));

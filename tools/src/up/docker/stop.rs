@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use axolotl_client::output;
 use axolotl_settings::Sources;
+use axolotl_storage::files::At;
 use tokio::time::sleep;
 
 use super::{
@@ -13,7 +14,10 @@ use super::{
 };
 use crate::up::{
     SiteArgs,
+    home::STAGING,
+    restore,
     site::{PORTS, REMEMBERED},
+    staging::SUPERSEDED,
 };
 
 /// Time for all nodes to exit; each takes 8 s at most.
@@ -29,16 +33,7 @@ pub(in crate::up) async fn run(
 ) -> anyhow::Result<()> {
     let project = Project::lock(sources)?;
     let network = &project.network;
-    let mut containers = project.containers(&[])?;
-    let settings = format!("label=org.axolotl.settings-of={network}");
-    containers.extend(list(&[
-        "ps",
-        "--all",
-        "--format",
-        "{{.Names}}",
-        "--filter",
-        &settings,
-    ])?);
+    let containers = all_containers(&project)?;
     let volumes = project.volumes()?;
     if containers.is_empty() && (!wipe || volumes.is_empty()) {
         output::print(&format!(
@@ -47,13 +42,7 @@ pub(in crate::up) async fn run(
         warn_of_others()?;
     } else {
         shut_down(&project).await?;
-        // The registry may have added some meanwhile.
-        containers.extend(project.containers(&[])?);
-        containers.sort();
-        containers.dedup();
-        let present = list(&["ps", "--all", "--format", "{{.Names}}"])?;
-        containers.retain(|name| present.contains(name));
-        each(&["rm", "--force"], &containers)?;
+        remove_containers(&project)?;
         // Somebody else's container may still be attached.
         let _ = docker(&["network", "rm", network]);
         if wipe {
@@ -70,6 +59,17 @@ pub(in crate::up) async fn run(
         {
             axolotl_storage::files::remove_if_there(&directory.join(name))?;
         }
+        for name in [
+            STAGING,
+            SUPERSEDED,
+            restore::WORK,
+            restore::settings::DIRECTORY,
+        ] {
+            let path = directory.join(name);
+            if path.exists() {
+                std::fs::remove_dir_all(&path).at("remove", &path)?;
+            }
+        }
         // They stay if anything else is in them.
         let _ = std::fs::remove_dir(&directory)
             .and_then(|()| std::fs::remove_dir(directory.with_file_name("")));
@@ -81,8 +81,31 @@ pub(in crate::up) async fn run(
     Ok(())
 }
 
+/// Returns the chain's containers, with that of the service `settings`.
+fn all_containers(project: &Project) -> anyhow::Result<Vec<String>> {
+    let mut containers = project.containers(&[])?;
+    let settings = format!("label=org.axolotl.settings-of={}", project.network);
+    containers.extend(list(&[
+        "ps",
+        "--all",
+        "--format",
+        "{{.Names}}",
+        "--filter",
+        &settings,
+    ])?);
+    Ok(containers)
+}
+
+/// Removes the chain's containers. The registry goes first, since it would replace the others.
+pub(super) fn remove_containers(project: &Project) -> anyhow::Result<()> {
+    if project.runs("registry")? {
+        docker(&["rm", "--force", &project.container("registry")])?;
+    }
+    each(&["rm", "--force"], &all_containers(project)?)
+}
+
 /// Stops the nodes through the registry, which would otherwise replace them.
-async fn shut_down(project: &Project) -> anyhow::Result<()> {
+pub(super) async fn shut_down(project: &Project) -> anyhow::Result<()> {
     let nodes = || project.containers(&["label=org.axolotl.node", "status=running"]);
     let registry = project.container("registry");
     if project.runs("registry")? {
@@ -105,8 +128,14 @@ async fn shut_down(project: &Project) -> anyhow::Result<()> {
 
 fn remove_volumes(project: &Project) -> anyhow::Result<()> {
     let volumes = project.volumes()?;
+    check_unused(&volumes)?;
+    each(&["volume", "rm"], &volumes)
+}
+
+/// Fails if a container has one of these volumes.
+pub(super) fn check_unused(volumes: &[String]) -> anyhow::Result<()> {
     let mut users = Vec::new();
-    for volume in &volumes {
+    for volume in volumes {
         let (filter, format) = (
             format!("volume={volume}"),
             format!("{{{{.Names}}}} has {volume}"),
@@ -120,7 +149,7 @@ fn remove_volumes(project: &Project) -> anyhow::Result<()> {
         "volumes of the chain are in use; none was removed:\n  {}\nRemove those containers (docker rm -f NAME), then run this again",
         users.join("\n  ")
     );
-    each(&["volume", "rm"], &volumes)
+    Ok(())
 }
 
 /// Names the networks of other chains that run: one of them may have been meant.

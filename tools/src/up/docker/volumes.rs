@@ -1,0 +1,202 @@
+//! The volumes of a chain of containers, as the site of a restore.
+//!
+//! A volume cannot be renamed, so publishing copies. No volume is removed before its copy in `superseded/` is durable. A staged
+//! directory is renamed once its volume is complete, and a repeated command leaves that volume alone: its node may have voted.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
+
+use anyhow::{Context, ensure};
+use axolotl_client::output;
+use axolotl_registry::store;
+use axolotl_settings::Sources;
+use axolotl_storage::files::{At, sync_dir, write_atomic};
+
+use super::{
+    client::{docker, list},
+    project::{Compose, Project, SERVICES},
+    size, stop,
+    volume_access::VolumeAccess,
+};
+use crate::up::{UpArgs, restore::DiskState, staging::Staging};
+
+/// The volumes of a chain, locked against other starts and stops.
+pub(in crate::up) struct Volumes {
+    project: Project,
+    access: VolumeAccess,
+    /// The volume of each disk that the survey found.
+    surveyed: OnceLock<BTreeMap<String, String>>,
+}
+
+impl Volumes {
+    /// Most validators of a restart. The registry adds the others afterwards.
+    pub(in crate::up) const MAX_VALIDATORS: usize = SERVICES;
+
+    pub(in crate::up) fn open(args: &UpArgs, sources: &Sources) -> anyhow::Result<Self> {
+        let project = Project::lock(sources)?;
+        args.note(&format!(
+            "Reading the volumes of the network {} …",
+            project.network
+        ));
+        Ok(Self {
+            access: VolumeAccess::new(&project)?,
+            project,
+            surveyed: OnceLock::new(),
+        })
+    }
+
+    /// Returns the nodes that hold a chain, by their labels. One without a label of its own goes by its volume's name.
+    pub(in crate::up) fn disks(&self) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
+        let (mut disks, mut surveyed) = (Vec::new(), BTreeMap::<String, String>::new());
+        for volume in self.project.node_volumes()? {
+            match self.access.inspect(&volume) {
+                Ok(None) => {}
+                Ok(Some(found)) => {
+                    let label = found.label.map(|label| label.to_string());
+                    let unique = label.filter(|label| !surveyed.contains_key(label));
+                    let name = unique.unwrap_or_else(|| volume.clone());
+                    surveyed.insert(name.clone(), volume);
+                    disks.push((name, Ok(found.state)));
+                }
+                Err(error) => disks.push((format!("volume {volume}"), Err(error))),
+            }
+        }
+        self.surveyed.get_or_init(|| surveyed);
+        Ok(disks)
+    }
+
+    /// Copies the data of a stopped node from [`Self::disks`] into `work`.
+    pub(in crate::up) fn disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
+        let volume = self.surveyed.get().and_then(|all| all.get(label));
+        let volume = volume.with_context(|| format!("{label} has no volume"))?;
+        ensure!(
+            list(&["ps", "--quiet", "--filter", &format!("volume={volume}")])?.is_empty(),
+            "{label} runs, so its volume {volume} cannot be copied; stop it first (`axolotl down --docker`)"
+        );
+        let copy = work.join(volume);
+        self.access.copy_out(volume, &copy)?;
+        Ok(copy)
+    }
+
+    /// Copies the registry's data into `work`, with its settings where a registry of processes has them.
+    pub(in crate::up) fn registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
+        let (present, copy) = (self.project.volumes()?, work.join("registry-volume"));
+        for volume in ["registry_data", "registry_settings"].map(|name| self.project.volume(name)) {
+            if present.contains(&volume) {
+                self.access.copy_out(&volume, &copy)?;
+            }
+            if !store::directory(&copy).exists() {
+                return Ok(None);
+            }
+        }
+        Ok(Some(copy))
+    }
+
+    /// Stops the chain, and removes its containers.
+    pub(in crate::up) async fn stop(&self) -> anyhow::Result<()> {
+        stop::shut_down(&self.project).await?;
+        stop::remove_containers(&self.project)
+    }
+
+    /// Replaces the volumes by what is staged and ready, the registry's last. It can be repeated.
+    pub(in crate::up) fn publish(
+        &self,
+        staging: &Staging,
+        args: &UpArgs,
+        sources: &Sources,
+    ) -> anyhow::Result<()> {
+        if staging.registry().exists() {
+            self.claim(staging)?;
+            size::record(
+                staging,
+                args,
+                &Compose::new(&args.site, &self.project, sources)?,
+            )?;
+            self.replace(staging, args)
+                .context("the restore is unfinished; remove the cause, and repeat this command")?;
+        }
+        staging.remove()
+    }
+
+    /// Ties the staged data to this chain, since chains on several networks may share a home.
+    fn claim(&self, staging: &Staging) -> anyhow::Result<()> {
+        let file = staging.path().join("network");
+        if !file.exists() {
+            write_atomic(&file, self.project.network.as_bytes())?;
+        }
+        let network = fs::read_to_string(&file).at("read", &file)?;
+        ensure!(
+            network == self.project.network,
+            "{} holds an unfinished restore of another chain; finish it with DOCKER_NETWORK={network}",
+            staging.path().display()
+        );
+        Ok(())
+    }
+
+    fn replace(&self, staging: &Staging, args: &UpArgs) -> anyhow::Result<()> {
+        let project = &self.project;
+        // Somebody may have run Compose since an interruption.
+        stop::remove_containers(project)?;
+        let registry = project.volume("registry_data");
+        let mut old = project.volumes()?;
+        old.retain(|volume| *volume == registry);
+        let mut new = Vec::new();
+        if let Some(signed) = staging.restart()? {
+            // The new registry would start every node that still has a volume.
+            old.extend(project.node_volumes()?);
+            for node in signed.record.members.iter().map(|member| &member.node_id) {
+                let (staged, volume) =
+                    (staging.node(node), project.volume(&format!("{node}_data")));
+                match staged.exists() {
+                    true => new.push((staged, volume)),
+                    false => old.retain(|other| *other != volume),
+                }
+            }
+        }
+        new.push((staging.registry(), registry));
+        self.supersede(&old, staging)?;
+        for (staged, volume) in new {
+            args.note(&format!("Filling the volume {volume} …"));
+            self.access.copy_in(&staged, &volume)?;
+            fs::rename(&staged, staged.with_extension("published")).at("rename", &staged)?;
+            sync_dir(&staged.with_file_name(""))?;
+        }
+        Ok(())
+    }
+
+    /// Moves volumes to the directory for what is replaced.
+    fn supersede(&self, volumes: &[String], staging: &Staging) -> anyhow::Result<()> {
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        stop::check_unused(volumes)?;
+        let directory = staging.superseded()?;
+        output::note(&format!(
+            "The old data is kept in {}; never start it again.",
+            directory.display()
+        ));
+        let partial = directory.join("partial");
+        for volume in volumes {
+            if partial.exists() {
+                fs::remove_dir_all(&partial).at("remove", &partial)?;
+            }
+            self.access.copy_out(volume, &partial)?;
+            File::open(&partial)
+                .and_then(|copy| rustix::fs::syncfs(copy).map_err(std::io::Error::from))
+                .at("sync", &partial)?;
+            // After an interruption the volume may be a half-filled new one, which must not replace the old one's copy.
+            let mut copy = directory.join(volume);
+            while copy.exists() {
+                copy.as_mut_os_string().push(".later");
+            }
+            fs::rename(&partial, &copy).at("rename to", &copy)?;
+            sync_dir(&directory)?;
+            docker(&["volume", "rm", volume])?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,217 @@
+//! Stages new validators and their registry, which continue a lost chain from a snapshot (decision 20).
+//!
+//! Once the restart record is signed, a repeated command resumes with the same keys, so approvals of the record stay valid.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_common::{
+    Appointment, Hash, KeyPair, Member, NodeId, SignedRecord, key_file,
+    recovery::{RestartFault, check_restart},
+};
+use axolotl_ledger::ChainSpec;
+use axolotl_registry_server::adopt::{Credentials, adopt, adopt_outside, adopt_restart};
+use axolotl_service::{
+    password::{Password, of_keys},
+    user_file,
+};
+use axolotl_settings::Role;
+use axolotl_storage::files::{
+    copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic,
+};
+use zeroize::Zeroizing;
+
+use super::{UpArgs, home::quoted, staging::Staging};
+use crate::{
+    backup::single::GENESIS,
+    keys::KeyPasswordArgs,
+    snapshot::{
+        self,
+        restart::{self, Restart, read_json},
+    },
+};
+
+/// The key that signs the restart.
+pub(super) struct Signer {
+    pub(super) key: KeyPair,
+    pub(super) appointment: Option<Appointment>,
+}
+
+/// Returns what the registry encrypts the authority key with.
+pub(super) fn key_password(args: &UpArgs) -> anyhow::Result<Option<Password>> {
+    Ok(of_keys(
+        args.plan
+            .text(Role::Registry, "KEY_PASSWORD_FILE")
+            .map(Path::new),
+    )?)
+}
+
+/// Returns the password that the registry passes to its nodes.
+pub(super) fn node_password(args: &UpArgs) -> KeyPasswordArgs {
+    KeyPasswordArgs {
+        key_password_file: args
+            .plan
+            .text(Role::Node, "KEY_PASSWORD_FILE")
+            .map(PathBuf::from),
+    }
+}
+
+/// Returns the file in which the staged registry will look for the authority key.
+pub(super) fn key_path(args: &UpArgs, staging: &Staging) -> anyhow::Result<PathBuf> {
+    let (named, home) = (
+        args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE"),
+        args.site.home()?,
+    );
+    Ok(named.map_or_else(
+        || staging.registry().join("authority_key"),
+        |file| home.join(file),
+    ))
+}
+
+pub(super) fn read_authority_key(args: &UpArgs, file: &Path) -> anyhow::Result<KeyPair> {
+    let name = || file.display().to_string();
+    let text = Zeroizing::new(user_file::read(file).with_context(name)?);
+    key_file::read(&text, key_password(args)?.as_deref().map(String::as_str)).with_context(name)
+}
+
+/// A restart that the operator has accepted.
+pub(super) struct NewSite<'a> {
+    pub(super) args: &'a UpArgs,
+    pub(super) staging: &'a Staging,
+    pub(super) spec: &'a ChainSpec,
+    pub(super) genesis: &'a Path,
+    /// It is not read once the record is signed.
+    pub(super) snapshot: &'a Path,
+    /// Hash of the snapshot's block.
+    pub(super) base: Hash,
+    /// Their number without `--nodes`.
+    pub(super) validators: usize,
+    pub(super) epoch: Option<u64>,
+    pub(super) signer: &'a Signer,
+}
+
+impl NewSite<'_> {
+    /// Returns the restart record once it has its approvals.
+    pub(super) async fn sign(&self) -> anyhow::Result<SignedRecord> {
+        if !self.staging.record().exists() {
+            // Nothing is signed yet. The next run removes whatever stays.
+            self.stage()
+                .await
+                .inspect_err(|_| drop(self.staging.remove()))?;
+        }
+        let signed = read_json(&self.staging.record())?;
+        self.check_record(&signed)?;
+        Ok(signed)
+    }
+
+    /// Imports the snapshot for each new validator, and signs the record that names them.
+    async fn stage(&self) -> anyhow::Result<()> {
+        let (staging, password) = (self.staging, node_password(self.args));
+        staging.remove()?;
+        let mut validators = Vec::new();
+        for node_id in (1..)
+            .map(NodeId::numbered)
+            .take(self.args.nodes.map_or(self.validators, usize::from))
+        {
+            self.args.note(&format!("Importing into {node_id} …"));
+            let data = staging.node(&node_id);
+            create_private_dir(&data)?;
+            sync_dir(&staging.path().join("nodes"))?;
+            let (_, identity) =
+                snapshot::import_into(&data, self.genesis, self.snapshot, &password)?;
+            validators.push(Member {
+                node_id,
+                public_key: identity.public_key,
+                volume_id: identity.volume_id,
+            });
+            // Lets Ctrl-C take effect.
+            tokio::task::yield_now().await;
+        }
+        let chain = restart::read_chain(&staging.node(&NodeId::numbered(1)), &password)?;
+        let restart = Restart {
+            endorsements: Vec::new(),
+            validators,
+            epoch: self.epoch,
+            appointment: self.signer.appointment.clone(),
+        };
+        let text = serde_json::to_vec_pretty(&restart.sign(&chain, &self.signer.key)?)?;
+        Ok(write_atomic(&staging.record(), &text)?)
+    }
+
+    /// Checks that the staged record is the one asked for, and has its approvals.
+    fn check_record(&self, signed: &SignedRecord) -> anyhow::Result<()> {
+        let (record, spec, staging) = (&signed.record, self.spec, self.staging);
+        ensure!(
+            record
+                .handover
+                .as_ref()
+                .is_some_and(|handover| handover.base == self.base)
+                && self
+                    .args
+                    .nodes
+                    .is_none_or(|nodes| usize::from(nodes) == record.members.len())
+                && self.epoch.is_none_or(|epoch| epoch == record.number.0),
+            "there is an unfinished restart from another block, or with another --nodes or epoch. Repeat that command, or discard it with `{}`",
+            staging.discard()
+        );
+        match (
+            check_restart(&spec.chain, &spec.authorities, signed),
+            &spec.authorities.offline,
+        ) {
+            (Err(RestartFault::NotApproved), Some(offline)) => {
+                let genesis = staging.path().join(GENESIS);
+                copy_text(self.genesis, &genesis)?;
+                let [genesis, record] =
+                    [genesis, staging.record()].map(|file| quoted(&file.to_string_lossy()));
+                bail!(
+                    "the restart needs the approval of {} offline keys, and has {}. Each holder runs:\n  axolotl authority \
+                     approve-restart --genesis {genesis} --key KEY --file {record}\nThen repeat this command",
+                    offline.threshold,
+                    signed.approvals.len()
+                )
+            }
+            (checked, _) => Ok(checked?),
+        }
+    }
+
+    /// Creates the registry's store, and puts the record into force on the validators. It can be repeated.
+    pub(super) fn activate(&self, signed: &SignedRecord) -> anyhow::Result<()> {
+        self.adopt().context("creating the registry")?;
+        for validator in &signed.record.members {
+            restart::activate(
+                &self.staging.node(&validator.node_id),
+                &node_password(self.args),
+                signed,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn adopt(&self) -> anyhow::Result<()> {
+        let (data, record, signer) = (self.staging.registry(), self.staging.record(), self.signer);
+        create_private_dir(&data)?;
+        let [key, appointment] =
+            ["authority_key", "appointment.json"].map(|name| self.staging.path().join(name));
+        if let Some(appointed) = &signer.appointment {
+            write_atomic(&appointment, &serde_json::to_vec(appointed)?)?;
+        }
+        let credentials = Credentials {
+            appointment: signer.appointment.as_ref().map(|_| appointment.as_path()),
+            records: None,
+            restart: Some(&record),
+        };
+        let document = if let Some(key) =
+            self.args.plan.text(Role::Registry, "AUTHORITY_PUBLIC_KEY")
+        {
+            adopt_outside(&data, self.genesis, key.trim().parse()?, credentials)?
+        } else {
+            let (password, place) = (key_password(self.args)?, key_path(self.args, self.staging)?);
+            let password = password.as_deref().map(String::as_str);
+            write_atomic(&key, key_file::write(&signer.key, password).as_bytes())?;
+            let adopted = adopt(&data, &place, self.genesis, &key, credentials, password);
+            remove_if_there(&key)?;
+            adopted?
+        };
+        adopt_restart(&data, &document, &record)
+    }
+}

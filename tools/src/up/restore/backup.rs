@@ -1,0 +1,289 @@
+//! The backup that a restore reads: an archive, or a single one.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow, bail, ensure};
+use axolotl_archive::{ArchiveError, Branch, Route};
+use axolotl_chain::{Chain, Holdings, Position, Timelines, verify_history};
+use axolotl_client::output;
+use axolotl_common::{Epoch, Height, KeyPair, registry_backup};
+use axolotl_ledger::ChainSpec;
+use axolotl_registry::backup::Contents;
+use axolotl_service::backup_url::BackupUrl;
+use axolotl_settings::{Role, Sources, saved::SavedSettings};
+use axolotl_storage::files::At;
+use tokio::time::{Instant, sleep_until};
+
+use super::RestoreArgs;
+use crate::{
+    backup::{
+        follow::SEGMENT_INTERVAL,
+        single::{CHAIN, CLEAR, GENESIS, REGISTRY},
+        stored::{AccessArgs, Listed, plain_directory, single_in, url_of},
+    },
+    snapshot::{genesis_of, read_file},
+    up::UpArgs,
+};
+
+/// Longest wait for the next block of an old site that is idle.
+const MAX_BLOCK_WAIT: Duration = Duration::from_secs(60);
+
+/// A backup whose password is known.
+pub(super) struct Backup {
+    pub(super) url: BackupUrl,
+    pub(super) spec: Arc<ChainSpec>,
+    /// File with the genesis document.
+    pub(super) genesis: PathBuf,
+    /// The registry's backup, encrypted and decrypted.
+    pub(super) registry_file: Vec<u8>,
+    pub(super) registry: Contents,
+    pub(super) key: Option<KeyPair>,
+    blocks: Blocks,
+    listed_at: Instant,
+}
+
+enum Blocks {
+    Archive(Box<Listed>),
+    Single {
+        snapshot: PathBuf,
+        holdings: Box<Holdings>,
+    },
+}
+
+/// Verified blocks of a backup.
+pub(super) struct Span {
+    pub(super) holdings: Holdings,
+    route: Option<Route>,
+}
+
+impl Backup {
+    /// Opens SOURCE, or else the archive of the site's settings. `own` are those that its registry was started with.
+    pub(super) fn find(
+        args: &RestoreArgs,
+        up: &UpArgs,
+        own: Option<&SavedSettings>,
+        sources: &Sources,
+        work: &Path,
+    ) -> anyhow::Result<Option<Self>> {
+        let setting = |name| {
+            up.plan
+                .text(Role::Registry, name)
+                .or_else(|| Some(&own?.get(Role::Registry, name)?.value))
+                .map(PathBuf::from)
+        };
+        let access = AccessArgs {
+            password_file: args
+                .access
+                .password_file
+                .clone()
+                .or_else(|| setting("BACKUP_PASSWORD_FILE")),
+            credentials_file: args
+                .access
+                .credentials_file
+                .clone()
+                .or_else(|| setting("BACKUP_CREDENTIALS_FILE")),
+        };
+        let Some(source) = args.source.clone().or_else(|| setting("BACKUP_URL")) else {
+            return Ok(None);
+        };
+        match Self::open(&source, &access, sources, work) {
+            Err(error)
+                if args.source.is_none()
+                    && matches!(error.downcast_ref(), Some(ArchiveError::NoArchive)) =>
+            {
+                output::note(&format!("warning: BACKUP_URL: {error:#}"));
+                Ok(None)
+            }
+            Err(error) if args.source.is_none() => {
+                Err(error
+                    .context("BACKUP_URL (`axolotl up` and `axolotl recover` work without it)"))
+            }
+            opened => opened.map(Some),
+        }
+    }
+
+    pub(super) fn open(
+        source: &Path,
+        access: &AccessArgs,
+        sources: &Sources,
+        work: &Path,
+    ) -> anyhow::Result<Self> {
+        let url = match url_of(source)? {
+            BackupUrl::Directory(path) => BackupUrl::Directory(std::path::absolute(path)?),
+            bucket => bucket,
+        };
+        let single = plain_directory(&url).map(single_in).transpose()?;
+        let (password, name) = (access.password()?, || url.to_string());
+        let decrypt = |file: Vec<u8>| {
+            let (key, json) = registry_backup::decrypt(&password, &file).with_context(name)?;
+            anyhow::Ok((
+                key,
+                serde_json::from_slice::<Contents>(&json).with_context(name)?,
+                file,
+            ))
+        };
+        let ((key, registry, registry_file), spec, genesis, blocks) = match single {
+            Some(single) => {
+                let [registry, genesis, snapshot] =
+                    [REGISTRY, GENESIS, CHAIN].map(|name| single.file(name));
+                let registry = decrypt(fs::read(&registry).at("read", &registry)?)?;
+                let (_, spec) = genesis_of(&genesis)?;
+                let (contents, history) =
+                    read_file(&snapshot, |file| Ok(verify_history(&spec, file)?))?;
+                let holdings = Holdings {
+                    oldest_block: contents.oldest_block(),
+                    position: history.position(),
+                }
+                .into();
+                (
+                    registry,
+                    spec,
+                    genesis,
+                    Blocks::Single { snapshot, holdings },
+                )
+            }
+            None => {
+                let (listed, genesis) = (
+                    Listed::open(&url, access, &password, sources)?,
+                    work.join(GENESIS),
+                );
+                let registry = listed.archive.registry().map_err(|error| match error {
+ArchiveError::Damaged { .. } => anyhow!("{url}: {error}. Delete it to use the registry's previous backup, which may have older settings"),
+error => anyhow!("{url}: the registry's backup: {error}"),
+})?;
+                (
+                    decrypt(registry)?,
+                    listed.genesis(&genesis).with_context(name)?,
+                    genesis,
+                    Blocks::Archive(listed.into()),
+                )
+            }
+        };
+        Ok(Self {
+            url,
+            spec,
+            genesis,
+            registry_file,
+            registry,
+            key,
+            blocks,
+            listed_at: Instant::now(),
+        })
+    }
+
+    pub(super) fn is_archive(&self) -> bool {
+        matches!(self.blocks, Blocks::Archive(_))
+    }
+
+    /// Returns its timelines, the latest last.
+    pub(super) fn branches(&self) -> Vec<Branch> {
+        match &self.blocks {
+            Blocks::Archive(listed) => listed.branches.clone(),
+            Blocks::Single { holdings, .. } => {
+                let position: &Position = &holdings.position;
+                vec![Branch {
+                    id: position.timelines.current().into(),
+                    end: position.height,
+                    newest: Some(position.clone()),
+                }]
+            }
+        }
+    }
+
+    /// Returns the highest epoch that it shows.
+    pub(super) fn highest_epoch(&self) -> Epoch {
+        let epochs = self.branches().into_iter().map(|branch| {
+            branch
+                .newest
+                .map_or(branch.id.epoch, |newest| newest.epoch.max(branch.id.epoch))
+        });
+        epochs.max().unwrap_or_default()
+    }
+
+    /// Verifies and returns the blocks of a chain that come nearest to `target`.
+    pub(super) fn span(
+        &mut self,
+        line: &Timelines,
+        target: Height,
+    ) -> anyhow::Result<Option<Span>> {
+        Ok(match &mut self.blocks {
+            Blocks::Archive(listed) => {
+                let found = listed
+                    .verify(&self.spec, |verifier| verifier.route(line, target))
+                    .with_context(|| self.url.to_string())?;
+                listed
+                    .lost
+                    .drain(..)
+                    .for_each(|error| output::note(&format!("warning: {error}")));
+                found.map(|(route, position)| Span {
+                    holdings: Holdings {
+                        oldest_block: route.base.holdings.oldest_block,
+                        position,
+                    },
+                    route: Some(route),
+                })
+            }
+            Blocks::Single { holdings, .. } => {
+                let Position {
+                    timelines, height, ..
+                } = &holdings.position;
+                (*height <= target && line.includes(timelines, *height)).then(|| Span {
+                    holdings: Holdings::clone(holdings),
+                    route: None,
+                })
+            }
+        })
+    }
+
+    /// Loads a span into a new chain.
+    pub(super) fn load(&self, span: &Span, chain: &Chain) -> anyhow::Result<()> {
+        match (&self.blocks, &span.route) {
+            (Blocks::Archive(listed), Some(route)) => {
+                listed
+                    .archive
+                    .read_base(&route.base, |snapshot| chain.import_snapshot(snapshot))??;
+                let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
+                bar.wrap_iter(listed.archive.blocks(route))
+                    .try_for_each(|blocks| Ok(chain.replay(&blocks?)?))
+            }
+            (Blocks::Single { snapshot, .. }, _) => {
+                read_file(snapshot, |file| Ok(chain.import_snapshot(file)?)).map(drop)
+            }
+            (Blocks::Archive(_), None) => bail!("the blocks are not of this archive"),
+        }
+    }
+
+    /// Fails if somebody has archived blocks since the backup was opened. Waits long enough for a running archiver to do so.
+    pub(super) async fn ensure_still(&self) -> anyhow::Result<()> {
+        let Blocks::Archive(listed) = &self.blocks else {
+            return Ok(());
+        };
+        let block = Duration::from_millis(self.spec.genesis_params().empty_block_interval_ms);
+        let end = self.listed_at + block.min(MAX_BLOCK_WAIT) + 2 * SEGMENT_INTERVAL;
+        if block > MAX_BLOCK_WAIT && Instant::now() < end {
+            output::note(
+                "warning: this chain makes blocks too rarely for its archive to show whether the old site runs; check that yourself",
+            );
+        }
+        sleep_until(end).await;
+        let ends = listed
+            .archive
+            .catalog(&mut Vec::new())
+            .with_context(|| self.url.to_string())?
+            .ends();
+        ensure!(
+            ends.into_iter().all(|(id, end)| listed
+                .branches
+                .iter()
+                .any(|branch| branch.id == id && branch.end >= end)),
+            "{} still grows, so the old site runs, and a restore would fork its chain; stop that site first",
+            self.url
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! Chooses the way back that loses least (decision 58). Pure.
+
+use std::collections::BTreeSet;
+
+use axolotl_chain::{Holdings, Position};
+use axolotl_common::{Epoch, Height, membership::MAX_EPOCH_STEP};
+use axolotl_storage::data_dir::VolumeIdentity;
+use serde::{Deserialize, Serialize};
+
+/// The ways back, the most preferred first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Procedure {
+    /// The registry and a quorum survive.
+    Start,
+    /// A quorum survives, and follows a restored registry.
+    TakeOver,
+    /// The registry survives, with enough validators to know every final block.
+    Recovery,
+    /// Some validator survives, and nothing has a later block.
+    ForcedRecovery,
+    /// New validators continue from the highest block.
+    Restart,
+}
+
+impl Procedure {
+    pub(super) fn may_lose_blocks(self) -> bool {
+        matches!(self, Self::ForcedRecovery | Self::Restart)
+    }
+}
+
+/// What a node's data directory holds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::up) struct DiskState {
+    pub(super) identity: VolumeIdentity,
+    pub(super) holdings: Holdings,
+    pub(super) is_running: bool,
+    /// Whether it has its consensus log, without which it never votes again.
+    pub(super) has_votes: bool,
+}
+
+/// A surviving node of any role.
+#[derive(Clone, Debug)]
+pub(super) struct Disk {
+    /// Its label in the site, or the path that `--disk` named.
+    pub(super) name: String,
+    /// Whether the site can start it.
+    pub(super) is_in_site: bool,
+    pub(super) state: DiskState,
+}
+
+impl Disk {
+    pub(super) fn position(&self) -> &Position {
+        &self.state.holdings.position
+    }
+
+    /// Whether it can vote in the epoch of a position.
+    pub(super) fn has_seat_at(&self, end: &Position) -> bool {
+        let VolumeIdentity {
+            public_key,
+            volume_id,
+            ..
+        } = self.state.identity;
+        self.state.has_votes
+            && end
+                .validators
+                .iter()
+                .any(|member| (member.public_key, member.volume_id) == (public_key, volume_id))
+    }
+}
+
+/// Orders copies of a chain. A node of an abandoned timeline may have the higher head.
+pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
+    (
+        position.timelines.current().epoch,
+        position.height,
+        position.epoch,
+    )
+}
+
+/// Returns the site's validators that can continue the chain that ends at `end`.
+pub(super) fn survivors<'a>(disks: &'a [Disk], end: &Position) -> Vec<&'a Disk> {
+    let mut keys = BTreeSet::new();
+    let is_on_line = |disk: &Disk| {
+        end.timelines
+            .includes(&disk.position().timelines, disk.position().height)
+    };
+    disks
+        .iter()
+        .filter(|disk| {
+            disk.is_in_site
+                && disk.has_seat_at(end)
+                && is_on_line(disk)
+                && keys.insert(disk.state.identity.public_key)
+        })
+        .collect()
+}
+
+/// Chooses the procedure. `end` is the best of all copies, and `known` the highest block that is known to have been final on its
+/// timeline. `has_registry` means that the site's own registry survives, not a restored one.
+pub(super) fn choose(
+    disks: &[Disk],
+    end: &Position,
+    known: Height,
+    has_registry: bool,
+) -> Procedure {
+    let survivors = survivors(disks, end);
+    let Some(head) = survivors.iter().map(|disk| disk.position().height).max() else {
+        return Procedure::Restart;
+    };
+    // Disks that lack a final block may be old copies, and would sign another at its height. A chain that runs may merely have moved
+    // on during the survey.
+    let is_ahead = |disk: &Disk| {
+        disk.state.is_running
+            && disk.position().timelines == end.timelines
+            && disk.position().height >= known
+    };
+    let running = survivors
+        .iter()
+        .filter(|disk| disk.state.is_running)
+        .count();
+    let are_current = head >= known || (running >= end.quorum && disks.iter().any(is_ahead));
+    match survivors.len() {
+        count if are_current && count >= end.quorum && has_registry => Procedure::Start,
+        count if are_current && count >= end.quorum => Procedure::TakeOver,
+        count if are_current && count >= end.fewest_survivors && has_registry => {
+            Procedure::Recovery
+        }
+        // It keeps a block that survives only as a lock, which a restart drops.
+        count if are_current || (head >= end.height && count < end.fewest_survivors) => {
+            Procedure::ForcedRecovery
+        }
+        _ => Procedure::Restart,
+    }
+}
+
+/// Why a chain cannot restart from a block.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum HeightRefusal {
+    #[error(
+        "block {0} precedes a change of the owners, a revocation or an appointment, which a restore must not undo; choose a later --height"
+    )]
+    Governance(Height),
+    #[error(
+        "no epoch number is left for block {0}: it must be above {1}, and at most {MAX_EPOCH_STEP} above the block's own; choose a later --height"
+    )]
+    NoEpoch(Height, Epoch),
+}
+
+/// Returns the epoch of a restart from `base`. `latest` is the best of all copies, and `highest` the highest epoch seen anywhere.
+pub(super) fn restart_epoch(
+    base: &Position,
+    latest: &Position,
+    highest: Epoch,
+) -> Result<Epoch, HeightRefusal> {
+    let governance = |at: &Position| {
+        (
+            at.generation,
+            at.ownership
+                .clone()
+                .map(|owned| (owned.owners, owned.charter)),
+        )
+    };
+    if governance(base) != governance(latest) {
+        return Err(HeightRefusal::Governance(base.height));
+    }
+    let highest = highest.max(base.epoch);
+    // Half of the free numbers cover epochs that no backup saw, and half remain for another restart from this block.
+    match (base.epoch.0 + MAX_EPOCH_STEP).saturating_sub(highest.0) {
+        0 => Err(HeightRefusal::NoEpoch(base.height, highest)),
+        free => Ok(Epoch(highest.0 + free.div_ceil(2))),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,441 @@
+//! Tables, and all small worlds against an oracle. A mutant is the real code with one fact hidden from it.
+//!
+//! In each world a forced recovery above block 1 left validators 1 to 4, of which 2, 3 and 4 voted for the last block. Node 5
+//! is a spare, unless that block gives it the seat of 4.
+
+use axolotl_chain::{Timeline, Timelines};
+use axolotl_common::{
+    Hash, Member, NodeId, PublicKey, Signature, VolumeId,
+    owners::{Charter, Owner, Ownership, Revocation},
+};
+
+use self::Fate::{Abandoned, Behind, Elsewhere, Head, Lost, NoVotes, Old};
+use super::{
+    Procedure::{ForcedRecovery, Recovery, Restart, Start, TakeOver},
+    *,
+};
+
+/// The last final block.
+const LAST: u64 = 5;
+const VOTERS: [u8; 3] = [2, 3, 4];
+
+/// What became of a node's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Lost,
+    /// It has the last block.
+    Head,
+    /// It has the block before; a voter has the last one as a lock.
+    Behind,
+    /// It is two blocks behind; that of a voter is an old copy.
+    Old,
+    /// As `Behind`, without the consensus log.
+    NoVotes,
+    /// As `Head`, outside the site.
+    Elsewhere,
+    /// It is far ahead on the original timeline.
+    Abandoned,
+}
+
+impl Fate {
+    /// Returns its height on the chain that counts.
+    fn height(self) -> Option<u64> {
+        match self {
+            Head | Elsewhere => Some(LAST),
+            Behind | NoVotes => Some(LAST - 1),
+            Old => Some(LAST - 2),
+            Lost | Abandoned => None,
+        }
+    }
+}
+
+fn member(node: u8) -> Member {
+    Member {
+        node_id: NodeId::numbered(node.into()),
+        public_key: PublicKey([node; 32]),
+        volume_id: VolumeId([node; 16]),
+    }
+}
+
+fn seats(height: u64, moves_seat: bool) -> [u8; 4] {
+    [1, 2, 3, 4 + u8::from(moves_seat && height == LAST)]
+}
+
+fn position(height: u64, moves_seat: bool) -> Position {
+    let forced = Timeline {
+        epoch: Epoch(10),
+        record: Hash([1; 32]),
+        first: Height(2),
+        adopts: None,
+    };
+    Position {
+        genesis: Hash([0; 32]),
+        timelines: Timelines(vec![forced]),
+        height: Height(height),
+        hash: Hash([height as u8; 32]),
+        timestamp: height,
+        epoch: Epoch(10 + u64::from(moves_seat && height == LAST)),
+        validators: seats(height, moves_seat).map(member).into(),
+        quorum: 3,
+        fewest_survivors: 2,
+        generation: 0,
+        ownership: None,
+    }
+}
+
+fn in_epoch(epoch: u64) -> Position {
+    Position {
+        epoch: Epoch(epoch),
+        ..position(LAST, false)
+    }
+}
+
+fn abandoned() -> Position {
+    Position {
+        timelines: Timelines::default(),
+        height: Height(LAST + 4),
+        ..in_epoch(20)
+    }
+}
+
+/// Returns the disks of nodes 1, 2 and so on.
+fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
+    let disk = |(node, fate): (u8, Fate)| {
+        let Member {
+            public_key,
+            volume_id,
+            ..
+        } = member(node);
+        let position = fate
+            .height()
+            .map_or_else(abandoned, |height| position(height, moves_seat));
+        let state = DiskState {
+            identity: VolumeIdentity {
+                volume_id,
+                public_key,
+            },
+            holdings: Holdings {
+                oldest_block: Height(1),
+                position,
+            },
+            is_running: false,
+            has_votes: fate != NoVotes,
+        };
+        Disk {
+            name: node.to_string(),
+            is_in_site: fate != Elsewhere,
+            state,
+        }
+    };
+    (1..)
+        .zip(fates.iter().copied())
+        .filter(|(_, fate)| *fate != Lost)
+        .map(disk)
+        .collect()
+}
+
+/// Chooses beside an archive that has the last block.
+fn chosen(disks: &[Disk], has_registry: bool) -> Procedure {
+    choose(disks, &position(LAST, false), Height(LAST), has_registry)
+}
+
+#[test]
+fn the_procedure_follows_from_what_survives() {
+    // With the registry, and without.
+    let table: &[(&[Fate], [Procedure; 2])] = &[
+        (&[Head, Head, Head, Head], [Start, TakeOver]),
+        (&[Old, Behind, Head], [Start, TakeOver]),
+        // They are indistinguishable from copies made a block earlier.
+        (&[Behind, Behind, Behind], [Restart; 2]),
+        (&[Head, Head], [Recovery, ForcedRecovery]),
+        (&[Behind, Behind], [Restart; 2]),
+        (
+            &[Head, NoVotes, Elsewhere, Abandoned, Head],
+            [ForcedRecovery; 2],
+        ),
+        (&[Behind], [Restart; 2]),
+        (&[Old, Old, Old, Old], [Restart; 2]),
+        (&[Lost, Lost, Lost, Lost, Head], [Restart; 2]),
+        (&[], [Restart; 2]),
+        // The one that is nearly current may be the one that did not vote.
+        (&[Behind, Old, Old], [Restart; 2]),
+    ];
+    for (fates, expected) in table {
+        let found = [true, false].map(|has_registry| chosen(&disks_of(fates, false), has_registry));
+        assert_eq!(found, *expected, "{fates:?}");
+    }
+}
+
+#[test]
+fn a_seat_counts_once_and_only_on_its_volume() {
+    let mut disks = disks_of(&[Head, Head], false);
+    disks.push(disks[0].clone());
+    assert_eq!(chosen(&disks, true), Recovery);
+    disks[1].state.identity.volume_id = VolumeId([9; 16]);
+    assert_eq!(chosen(&disks, true), ForcedRecovery);
+}
+
+#[test]
+fn running_validators_may_trail_a_running_node_but_not_the_archive() {
+    // The spare is surveyed after them, and the archive before.
+    for (spare, expected) in [(Head, Start), (Lost, Restart)] {
+        let mut disks = disks_of(&[Old, Old, Old, Old, spare], false);
+        disks
+            .iter_mut()
+            .for_each(|disk| disk.state.is_running = true);
+        assert_eq!(chosen(&disks, true), expected, "{spare:?}");
+    }
+}
+
+#[test]
+fn copies_rank_by_timeline_then_height_then_epoch() {
+    let copies = [
+        abandoned(),
+        in_epoch(10),
+        in_epoch(11),
+        position(LAST + 1, false),
+    ];
+    assert!(copies.is_sorted_by(|a, b| rank(a) < rank(b)));
+}
+
+#[test]
+fn a_restart_undoes_no_change_of_governance() {
+    let owner = Owner::new("acme".parse().unwrap(), PublicKey([7; 32]));
+    let owned = |owner: &Owner, charter: Option<Charter>| Position {
+        ownership: Some(Ownership {
+            owners: vec![owner.clone()],
+            seats: Vec::new(),
+            charter,
+        }),
+        ..in_epoch(10)
+    };
+    let (base, mut rotated, mut revoking) = (owned(&owner, None), owner.clone(), owner.clone());
+    rotated.key = PublicKey([8; 32]);
+    revoking.revoked.push(Revocation {
+        owner: owner.key,
+        node: member(1).public_key,
+        signature: Signature([0; 64]),
+    });
+    for (base, latest) in [
+        (&in_epoch(10), base.clone()),
+        (&base, owned(&rotated, None)),
+        (&base, owned(&revoking, None)),
+        (&base, owned(&owner, Some(Charter::default()))),
+        (
+            &base,
+            Position {
+                generation: 1,
+                ..base.clone()
+            },
+        ),
+    ] {
+        let refusal = HeightRefusal::Governance(Height(LAST));
+        assert_eq!(restart_epoch(base, &latest, Epoch(10)), Err(refusal));
+        assert_eq!(restart_epoch(&latest, &latest, Epoch(10)), Ok(Epoch(522)));
+    }
+    // A replaced validator is no such change.
+    assert!(restart_epoch(&position(2, true), &position(LAST, true), Epoch(11)).is_ok());
+}
+
+#[test]
+fn a_restart_takes_an_epoch_that_is_new_and_valid_while_there_is_one() {
+    let base = in_epoch(10);
+    let real = |highest: u64| {
+        restart_epoch(&base, &base, Epoch(highest))
+            .ok()
+            .map(|epoch| epoch.0)
+    };
+    let is_right = |rule: &dyn Fn(u64) -> Option<u64>| {
+        (0..2 * MAX_EPOCH_STEP).all(|highest| {
+            let free = highest.max(10) + 1..=10 + MAX_EPOCH_STEP;
+            rule(highest).map_or(free.is_empty(), |epoch| free.contains(&epoch))
+        })
+    };
+    assert!(is_right(&real));
+    assert!(!is_right(&|_| real(0)), "ignores the archive");
+    assert!(
+        !is_right(&|highest| real(highest).map(|_| highest + 512)),
+        "jumps too far"
+    );
+    let repeated: Vec<u64> = std::iter::successors(real(10), |epoch| real(*epoch))
+        .take(20)
+        .collect();
+    assert_eq!(
+        repeated,
+        [522, 778, 906, 970, 1002, 1018, 1026, 1030, 1032, 1033, 1034]
+    );
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mutant {
+    None,
+    RankedByHeight,
+    OldCopiesCount,
+    DamagedSegmentsIgnored,
+    VotesNotNeeded,
+    TimelinesIgnored,
+    OtherCopiesIgnored,
+    RegistryIgnored,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Violation {
+    AbandonedTimeline,
+    TooFewSurvivors,
+    /// The timeline goes on without its last block, and gets another at that height.
+    StaleDisksStart,
+    BelowSurvivingCopy,
+    NeedlessLoss,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct World {
+    fates: [Fate; 5],
+    moves_seat: bool,
+    has_registry: bool,
+    /// The archive's last readable block. The names of its segments reach the last final one.
+    archive: Option<u64>,
+}
+
+impl World {
+    fn all() -> Vec<Self> {
+        let kinds = [Lost, Head, Behind, Old, NoVotes, Elsewhere, Abandoned];
+        let mut worlds = Vec::new();
+        // Node 5 has only the first three fates, and nodes 2 and 3 are interchangeable.
+        for number in 0..3 * 7_usize.pow(4) {
+            let digits = [0, 1, 2, 3, 4].map(|place| number / 7_usize.pow(place) % 7);
+            if digits[1] < digits[2] {
+                continue;
+            }
+            let fates = digits.map(|digit| kinds[digit]);
+            for archive in [None, Some(LAST), Some(LAST - 2)] {
+                for moves_seat in [false, true] {
+                    worlds.extend([true, false].map(|has_registry| Self {
+                        fates,
+                        moves_seat,
+                        has_registry,
+                        archive,
+                    }));
+                }
+            }
+        }
+        worlds
+    }
+
+    /// Plans as the survey does.
+    fn plan(&self, mutant: Mutant) -> (Procedure, Position) {
+        let mut disks = disks_of(&self.fates, self.moves_seat);
+        let archived = self.archive.map(|height| position(height, self.moves_seat));
+        let copies = disks.iter().map(Disk::position).chain(&archived);
+        let best = match mutant {
+            Mutant::RankedByHeight => copies.max_by_key(|copy| copy.height),
+            _ => copies.max_by_key(|copy| rank(copy)),
+        };
+        let mut end = best.unwrap().clone();
+        let (height, mut known) = (
+            end.height,
+            self.archive.map_or(end.height, |_| Height(LAST)),
+        );
+        match mutant {
+            Mutant::OldCopiesCount => known = Height(0),
+            Mutant::DamagedSegmentsIgnored => known = height,
+            Mutant::OtherCopiesIgnored => end.height = Height(0),
+            Mutant::VotesNotNeeded => disks
+                .iter_mut()
+                .for_each(|disk| disk.state.has_votes = true),
+            Mutant::TimelinesIgnored => disks
+                .iter_mut()
+                .for_each(|disk| disk.state.holdings.position.timelines = end.timelines.clone()),
+            _ => {}
+        }
+        let has_registry = self.has_registry && mutant != Mutant::RegistryIgnored;
+        (
+            choose(&disks, &end, known, has_registry),
+            Position { height, ..end },
+        )
+    }
+
+    /// Judges the plan by what really happened.
+    fn violation(&self, mutant: Mutant) -> Option<Violation> {
+        let best = self
+            .fates
+            .into_iter()
+            .filter_map(Fate::height)
+            .chain(self.archive)
+            .max()?;
+        // Without a trace of the last block, no plan can know of its record, or recognise an old copy.
+        if best < LAST
+            && self.archive.is_none()
+            && (self.moves_seat || self.fates[1..4].contains(&Old))
+        {
+            return None;
+        }
+        let mut able = seats(best, self.moves_seat)
+            .map(|node| (node, self.fates[usize::from(node) - 1]))
+            .to_vec();
+        able.retain(|(_, fate)| matches!(fate, Head | Behind | Old));
+        let head = able.iter().filter_map(|(_, fate)| fate.height()).max();
+        let has_lock = able
+            .iter()
+            .any(|(node, fate)| *fate == Behind && VOTERS.contains(node));
+        let has_last = head == Some(LAST);
+        // So many continue their timeline once they run, whatever the plan is called.
+        let suffice = able.len() >= 3 || (able.len() == 2 && self.has_registry);
+
+        let (procedure, end) = self.plan(mutant);
+        let (is_possible, kept) = match procedure {
+            Start => (able.len() >= 3 && self.has_registry, Some(LAST)),
+            TakeOver => (able.len() >= 3, Some(LAST)),
+            Recovery => (able.len() >= 2 && self.has_registry, Some(LAST)),
+            ForcedRecovery => (!able.is_empty(), head),
+            Restart => (true, Some(end.height.0)),
+        };
+        let violations = [
+            (end.timelines.0.is_empty(), Violation::AbandonedTimeline),
+            (!is_possible, Violation::TooFewSurvivors),
+            (
+                procedure != Restart && suffice && !has_last && !has_lock,
+                Violation::StaleDisksStart,
+            ),
+            (kept < Some(best), Violation::BelowSurvivingCopy),
+            (
+                procedure.may_lose_blocks() && suffice && has_last,
+                Violation::NeedlessLoss,
+            ),
+        ];
+        violations
+            .into_iter()
+            .find_map(|(occurs, violation)| occurs.then_some(violation))
+    }
+}
+
+#[test]
+fn no_plan_loses_more_than_it_says_or_must() {
+    for world in World::all() {
+        assert_eq!(
+            world.violation(Mutant::None),
+            None,
+            "{world:?}: {:?}",
+            world.plan(Mutant::None).0
+        );
+    }
+}
+
+#[test]
+fn the_oracle_catches_each_mutant() {
+    let worlds = World::all();
+    for (mutant, violation) in [
+        (Mutant::RankedByHeight, Violation::AbandonedTimeline),
+        (Mutant::OldCopiesCount, Violation::StaleDisksStart),
+        (Mutant::DamagedSegmentsIgnored, Violation::StaleDisksStart),
+        (Mutant::VotesNotNeeded, Violation::TooFewSurvivors),
+        (Mutant::TimelinesIgnored, Violation::TooFewSurvivors),
+        (Mutant::OtherCopiesIgnored, Violation::BelowSurvivingCopy),
+        (Mutant::RegistryIgnored, Violation::NeedlessLoss),
+    ] {
+        let is_caught = worlds
+            .iter()
+            .any(|world| world.violation(mutant) == Some(violation));
+        assert!(is_caught, "{mutant:?} is not caught");
+    }
+}

@@ -1,0 +1,193 @@
+//! Shows what survives, and the plan.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use axolotl_chain::Position;
+use axolotl_client::{output, table};
+use axolotl_common::{Epoch, Hash, Height};
+use serde::Serialize;
+
+use super::{
+    plan::Procedure,
+    survey::{Plan, Survey},
+};
+use crate::backup::inspect::block_time;
+
+/// The output of `axolotl restore`.
+#[derive(Serialize)]
+pub(super) struct Report {
+    found: Vec<Found>,
+    has_registry: bool,
+    procedure: Procedure,
+    #[serde(flatten)]
+    end: End,
+    block_hash: Hash,
+    genesis_hash: Hash,
+    /// Of a restart: the lowest block that comes back, and the new epoch.
+    oldest_block: Option<Height>,
+    epoch: Option<Epoch>,
+    /// The flags that give the consent for this plan.
+    pub(super) needs: Vec<&'static str>,
+    /// Whether it was carried out.
+    pub(super) restored: bool,
+    #[serde(skip)]
+    timestamp: u64,
+}
+
+#[derive(Serialize)]
+struct Found {
+    source: String,
+    kind: &'static str,
+    #[serde(flatten)]
+    end: End,
+}
+
+#[derive(Serialize)]
+struct End {
+    timeline: Epoch,
+    height: Height,
+    time: String,
+}
+
+impl From<&Position> for End {
+    fn from(position: &Position) -> Self {
+        Self {
+            timeline: position.timelines.current().epoch,
+            height: position.height,
+            time: block_time(position.timestamp),
+        }
+    }
+}
+
+impl Report {
+    pub(super) fn new(survey: &Survey, plan: &Plan, needs: Vec<&'static str>) -> Self {
+        let mut found = Vec::new();
+        for disk in &survey.disks {
+            let kind = if disk.has_seat_at(&plan.end) {
+                "validator"
+            } else {
+                "node"
+            };
+            found.push(Found {
+                source: disk.name.clone(),
+                kind,
+                end: disk.position().into(),
+            });
+        }
+        if let Some(backup) = &survey.backup {
+            let ends = backup
+                .branches()
+                .into_iter()
+                .filter_map(|branch| branch.newest);
+            found.extend(ends.map(|end| Found {
+                source: backup.url.to_string(),
+                kind: "backup",
+                end: (&end).into(),
+            }));
+        }
+        let first = plan
+            .span
+            .as_ref()
+            .map(|span| &span.holdings)
+            .or(plan.disk.as_ref().map(|disk| &disk.state.holdings));
+        Self {
+            found,
+            has_registry: survey.registry.is_some(),
+            procedure: plan.procedure,
+            end: (&plan.end).into(),
+            block_hash: plan.end.hash,
+            genesis_hash: plan.end.genesis,
+            oldest_block: first.map(|holdings| holdings.oldest_block),
+            epoch: plan.epoch,
+            needs,
+            restored: false,
+            timestamp: plan.end.timestamp,
+        }
+    }
+
+    /// Prints the plan; to stderr if stdout is for JSON.
+    pub(super) fn show(&self, is_json: bool) -> anyhow::Result<()> {
+        match is_json {
+            true => output::note(&self.text()),
+            false => output::print(&self.text())?,
+        }
+        Ok(())
+    }
+
+    fn text(&self) -> String {
+        let cells = |Found { source, kind, end }: &Found| {
+            [
+                source.clone(),
+                (*kind).to_owned(),
+                end.timeline.to_string(),
+                end.height.to_string(),
+                end.time.clone(),
+            ]
+            .map(table::plain)
+        };
+        let rows: Vec<_> = self.found.iter().map(cells).collect();
+        let steps = match self.procedure {
+            Procedure::Start => "start the registry and the surviving validators",
+            Procedure::TakeOver => {
+                "restore the registry, which takes over the surviving validators"
+            }
+            Procedure::Recovery => {
+                "start the survivors; the registry recovers the quorum with new validators"
+            }
+            Procedure::ForcedRecovery => "force a recovery from the surviving validators",
+            Procedure::Restart => "restart the chain with new validators",
+        };
+        let age = Duration::from_secs(
+            UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs()
+                .saturating_sub(self.timestamp),
+        );
+        let loss = if self.procedure.may_lose_blocks() {
+            "every later block, with its transactions"
+        } else {
+            "nothing"
+        };
+        let mut facts = vec![
+            (
+                "Registry",
+                if self.has_registry {
+                    "found"
+                } else {
+                    "not found"
+                }
+                .to_owned(),
+            ),
+            ("Plan", steps.to_owned()),
+            (
+                "Last block",
+                format!(
+                    "{} at {} ({} ago)",
+                    self.end.height,
+                    self.end.time,
+                    humantime::format_duration(age)
+                ),
+            ),
+            ("Loses", loss.to_owned()),
+        ];
+        let oldest = self.oldest_block.filter(|oldest| *oldest > Height(1));
+        facts.extend(oldest.map(|oldest| {
+            (
+                "History",
+                format!("starts at block {oldest}; the state is complete"),
+            )
+        }));
+        facts.extend(self.epoch.map(|epoch| ("New epoch", epoch.to_string())));
+        facts.extend((!self.needs.is_empty()).then(|| ("Needs", self.needs.join(" "))));
+        format!(
+            "{}\n{}\n",
+            table::render(
+                ["FOUND", "KIND", "TIMELINE", "HEIGHT", "TIME"],
+                &rows,
+                false
+            ),
+            table::facts(&facts)
+        )
+    }
+}

@@ -1,0 +1,327 @@
+//! Finds what survives of a chain, and what that allows.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_chain::Position;
+use axolotl_client::output;
+use axolotl_common::{Epoch, Height, error_chain};
+use axolotl_registry::store::{self, Store, StoreCopy};
+use axolotl_registry_core::stored::Stored;
+use axolotl_settings::{Role, Sources};
+
+use super::{
+    RestoreArgs,
+    backup::{Backup, Span},
+    disk,
+    plan::{self, Disk, Procedure, rank},
+    site::{self, Site},
+};
+use crate::{
+    backup::stored::shortfall,
+    up::{UpArgs, new_site::node_password, ready::needs_take_over},
+};
+
+/// What survives.
+pub(super) struct Survey {
+    pub(super) backup: Option<Backup>,
+    pub(super) disks: Vec<Disk>,
+    /// Disks of the site that cannot be read, each with the cause.
+    pub(super) unreadable: Vec<String>,
+    /// Data directory of the site's registry, if that knows a chain.
+    pub(super) registry: Option<PathBuf>,
+    /// The store of that registry and that of the backup, in this order, as far as they exist.
+    pub(super) stores: Vec<Stored>,
+    /// Whether `RECOVERY_TRUST` is `byzantine`.
+    suspects_liars: bool,
+}
+
+/// What a restore will do.
+pub(super) struct Plan {
+    pub(super) procedure: Procedure,
+    /// The last block that is sure to be kept.
+    pub(super) end: Position,
+    /// Of a restart: the blocks from the backup, …
+    pub(super) span: Option<Span>,
+    /// … the disk that has the rest, …
+    pub(super) disk: Option<Disk>,
+    /// … and the new epoch.
+    pub(super) epoch: Option<Epoch>,
+}
+
+/// Reads a copy of a store.
+fn load(copy: &StoreCopy, directory: &Path) -> anyhow::Result<Stored> {
+    Store::restore(directory, copy)?;
+    Ok(Store::open(directory)?.load()?)
+}
+
+impl Survey {
+    pub(super) async fn take(
+        site: &Site,
+        registry: Option<PathBuf>,
+        backup: Option<Backup>,
+        (args, up): (&RestoreArgs, &UpArgs),
+        sources: &Sources,
+        work: &Path,
+    ) -> anyhow::Result<Self> {
+        let own = match (&registry, site::operator(up, sources)) {
+            (Some(_), Some(running)) => {
+                let mut stored = load(&running.read("/backup").await?, &work.join("own-store"))?;
+                // Every copy counts as restored.
+                if !needs_take_over(&running.status().await?) {
+                    stored.ledger.provenance = Default::default();
+                }
+                Some(stored)
+            }
+            (Some(directory), None) => {
+                let read = Store::open(&store::directory(directory)).and_then(|store| store.load());
+                Some(read.context(
+                    "the site's registry cannot be read; if it is damaged, move its directory away",
+                )?)
+            }
+            (None, _) => None,
+        };
+        let own = own.filter(|stored| stored.genesis.is_some());
+        let saved = backup
+            .as_ref()
+            .map(|backup| load(&backup.registry.store, &work.join("saved-store")))
+            .transpose()?;
+        let (mut disks, mut unreadable) = (Vec::new(), Vec::new());
+        for (name, state) in site.disks(up).await? {
+            match state {
+                Ok(state) => disks.push(Disk {
+                    name,
+                    is_in_site: true,
+                    state,
+                }),
+                Err(error) => unreadable.push(format!("{name}: {}", error_chain(error.as_ref()))),
+            }
+        }
+        for path in &args.disk {
+            // The directory of a node in a home has its data one level down.
+            let path = Some(path.join("data"))
+                .filter(|data| data.is_dir())
+                .unwrap_or_else(|| path.clone());
+            let name = path.display().to_string();
+            let state = disk::inspect(&path, &node_password(up))
+                .await
+                .with_context(|| format!("--disk {name}"))?;
+            disks.push(Disk {
+                name,
+                is_in_site: false,
+                state,
+            });
+        }
+        let trust = up.plan.text(Role::Registry, "RECOVERY_TRUST");
+        let survey = Self {
+            suspects_liars: trust
+                .is_some_and(|trust| trust.trim().eq_ignore_ascii_case("byzantine")),
+            backup,
+            disks,
+            unreadable,
+            registry: registry.filter(|_| own.is_some()),
+            stores: own.into_iter().chain(saved).collect(),
+        };
+        survey.check_one_chain()?;
+        Ok(survey)
+    }
+
+    fn check_one_chain(&self) -> anyhow::Result<()> {
+        let mut chains: Vec<_> = self
+            .backup
+            .iter()
+            .map(|backup| ("the backup", backup.spec.chain.genesis))
+            .collect();
+        for genesis in self
+            .stores
+            .iter()
+            .filter_map(|stored| stored.genesis.as_ref())
+        {
+            chains.push(("the registry", genesis.read()?.hash()));
+        }
+        chains.extend(
+            self.disks
+                .iter()
+                .map(|disk| (disk.name.as_str(), disk.position().genesis)),
+        );
+        if let Some((name, genesis)) = chains.iter().find(|(_, genesis)| *genesis != chains[0].1) {
+            bail!(
+                "{} belongs to another chain than {name} (genesis {}, not {genesis}); nothing was changed. Name this chain's \
+                 backup, or restore into another --home",
+                chains[0].0,
+                chains[0].1
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether the site has the registry that the nodes obey.
+    pub(super) fn has_own_registry(&self) -> bool {
+        self.registry.is_some() && !self.stores[0].ledger.provenance.is_unconfirmed()
+    }
+
+    /// Chooses the procedure, and verifies the part of the backup that it needs.
+    pub(super) fn plan(&mut self, args: &RestoreArgs) -> anyhow::Result<Plan> {
+        let branches = self
+            .backup
+            .as_ref()
+            .map(Backup::branches)
+            .unwrap_or_default();
+        let mut copies: Vec<Position> = branches
+            .iter()
+            .filter_map(|branch| branch.newest.clone())
+            .collect();
+        copies.extend(self.disks.iter().map(|disk| disk.position().clone()));
+        copies.sort_by_key(rank);
+        let Some(latest) = copies.last() else {
+            self.check_readable()?;
+            ensure!(
+                self.backup.is_none(),
+                "the backup has no intact base snapshot; `axolotl backup verify` says more"
+            );
+            bail!(
+                "nothing survives here; name a backup as SOURCE, the chain with --home or --docker, or a node's data with --disk"
+            );
+        };
+        let timeline = args.timeline.map_or_else(
+            || {
+                branches
+                    .iter()
+                    .map(|branch| branch.id.epoch)
+                    .fold(rank(latest).0, Epoch::max)
+            },
+            Epoch,
+        );
+        let on_timeline = || copies.iter().filter(|copy| rank(copy).0 == timeline);
+        let best = on_timeline().next_back().with_context(|| {
+            format!("no block of timeline {timeline} can be read; choose one from `axolotl backup list` with --timeline")
+        })?;
+        ensure!(
+            on_timeline().all(|copy| copy.timelines == best.timelines),
+            "the chain was restarted twice as timeline {timeline}; move the disks or archived objects of the abandoned restart away"
+        );
+        let differs = on_timeline().find(|copy| {
+            on_timeline().any(|other| other.height == copy.height && other.hash != copy.hash)
+        });
+        if let Some(copy) = differs {
+            bail!(
+                "two copies have different blocks at height {}, so the chain was started from old copies of its disks; move those that do not count away",
+                copy.height
+            );
+        }
+        let ends = branches
+            .iter()
+            .filter(|branch| branch.id == best.timelines.current().into())
+            .map(|branch| branch.end);
+        let known = ends.fold(best.height, Height::max);
+        let procedure =
+            match args.height.is_some() || args.timeline.is_some() || args.unpack.is_some() {
+                true => Procedure::Restart,
+                false => match plan::choose(&self.disks, best, known, self.has_own_registry()) {
+                    // The registry may then want more survivors, and forces nothing if it does not.
+                    Procedure::Recovery if self.suspects_liars => Procedure::ForcedRecovery,
+                    procedure => procedure,
+                },
+            };
+        match procedure.may_lose_blocks() {
+            true => self.check_readable()?,
+            false => self
+                .unreadable
+                .iter()
+                .for_each(|disk| output::note(&format!("warning: {disk}"))),
+        }
+        if procedure != Procedure::Restart {
+            return Ok(Plan {
+                procedure,
+                end: best.clone(),
+                span: None,
+                disk: None,
+                epoch: None,
+            });
+        }
+        let target = args.height.map_or(known, Height);
+        ensure!(
+            target <= known,
+            "--height {target}: the last block is {known}"
+        );
+        let mut plan = self.restart(best, target)?;
+        let of_stores = self
+            .stores
+            .iter()
+            .flat_map(|stored| stored.records.keys().copied());
+        let epochs = copies
+            .iter()
+            .map(|copy| copy.epoch)
+            .chain(of_stores)
+            .chain(self.backup.as_ref().map(Backup::highest_epoch));
+        plan.epoch = Some(plan::restart_epoch(
+            &plan.end,
+            latest,
+            epochs.max().unwrap_or_default(),
+        )?);
+        Ok(plan)
+    }
+
+    /// Refuses to give up blocks that a disk may still hold.
+    fn check_readable(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.unreadable.is_empty(),
+            "these nodes may hold later blocks, and cannot be read. Correct that, or move their data away to give it up:\n  {}",
+            self.unreadable.join("\n  ")
+        );
+        Ok(())
+    }
+
+    /// Finds the sources of a restart from block `target` of the chain that ends at `best`, with as much history as there is.
+    fn restart(&mut self, best: &Position, target: Height) -> anyhow::Result<Plan> {
+        let line = &best.timelines;
+        let usable = || {
+            self.disks
+                .iter()
+                .filter(|disk| line.includes(&disk.position().timelines, disk.position().height))
+        };
+        let disk = usable().filter(|disk| disk.position().height == target);
+        let disk = disk
+            .min_by_key(|disk| {
+                (
+                    std::cmp::Reverse(disk.position().epoch),
+                    disk.state.holdings.oldest_block,
+                )
+            })
+            .cloned();
+        let oldest = disk.as_ref().map(|disk| disk.state.holdings.oldest_block);
+        let span = match self.backup.as_mut().filter(|_| oldest != Some(Height(1))) {
+            Some(backup) => backup.span(line, target)?,
+            None => None,
+        };
+        let reached = span.as_ref().map(|span| span.holdings.position.height);
+        let (end, span) = match (&disk, span) {
+            (Some(disk), span) => {
+                let adds_history = |span: &Span| {
+                    Some(span.holdings.oldest_block) < oldest && reached.map(Height::next) >= oldest
+                };
+                (disk.position().clone(), span.filter(adds_history))
+            }
+            (None, Some(span)) if reached == Some(target) => {
+                (span.holdings.position.clone(), Some(span))
+            }
+            (None, _) => {
+                ensure!(
+                    self.backup.is_some(),
+                    "--height needs a backup as SOURCE, unless a disk ends at that block"
+                );
+                let of_disks = usable()
+                    .map(|disk| disk.position().height)
+                    .filter(|height| *height < target);
+                bail!(shortfall(of_disks.chain(reached).max(), target));
+            }
+        };
+        Ok(Plan {
+            procedure: Procedure::Restart,
+            end,
+            span,
+            disk,
+            epoch: None,
+        })
+    }
+}

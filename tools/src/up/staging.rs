@@ -1,0 +1,146 @@
+//! The directory in which a restore prepares a registry, and after a restart its validators, before they replace a site's own.
+//!
+//! ```text
+//! restart.json         the signed record, to which holders of offline keys add their approvals
+//! nodes/nodeK/data/    the new validators
+//! registry/
+//! ready                from here on, a repeated command only finishes the move
+//! ```
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use anyhow::{bail, ensure};
+use axolotl_client::output;
+use axolotl_common::{NodeId, SignedRecord};
+use axolotl_storage::files::{At, create_private_dir, sync_dir, write_atomic};
+
+use super::{
+    SiteArgs, UpArgs,
+    home::{Description, Home, STAGING, quoted},
+    restore::WORK,
+};
+use crate::snapshot::restart::read_json;
+
+/// Directory that keeps what a restore has replaced.
+pub(super) const SUPERSEDED: &str = "superseded";
+const READY: &str = "ready";
+
+/// The staging directory of a site, which need not exist.
+pub(super) struct Staging(PathBuf);
+
+impl Staging {
+    pub(super) fn of(site: &SiteArgs) -> anyhow::Result<Self> {
+        Ok(Self(site.directory()?.join(STAGING)))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub(super) fn record(&self) -> PathBuf {
+        self.0.join("restart.json")
+    }
+
+    pub(super) fn registry(&self) -> PathBuf {
+        self.0.join("registry")
+    }
+
+    pub(super) fn node(&self, node: &NodeId) -> PathBuf {
+        self.0.join(format!("nodes/{node}/data"))
+    }
+
+    /// Returns the record of the restart, if one is staged.
+    pub(super) fn restart(&self) -> anyhow::Result<Option<SignedRecord>> {
+        self.record()
+            .exists()
+            .then(|| read_json(&self.record()))
+            .transpose()
+    }
+
+    /// Returns the command that gives up a restart which is not ready.
+    pub(super) fn discard(&self) -> String {
+        format!("rm -r {}", quoted(&self.0.to_string_lossy()))
+    }
+
+    pub(super) fn remove(&self) -> anyhow::Result<()> {
+        if self.0.exists() {
+            fs::remove_dir_all(&self.0).at("remove", &self.0)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.0.join(READY).exists()
+    }
+
+    /// Commits to the move. The mark holds the time, which names the directory of what is replaced.
+    pub(super) fn mark_ready(&self) -> anyhow::Result<()> {
+        let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+        Ok(write_atomic(
+            &self.0.join(READY),
+            time.replace(['-', ':'], "").as_bytes(),
+        )?)
+    }
+
+    /// Creates and returns the directory for what is replaced.
+    pub(super) fn superseded(&self) -> anyhow::Result<PathBuf> {
+        let mark = self.0.join(READY);
+        let path = self
+            .0
+            .with_file_name(SUPERSEDED)
+            .join(fs::read_to_string(&mark).at("read", &mark)?);
+        create_private_dir(&path)?;
+        Ok(path)
+    }
+
+    /// Refuses an ordinary start that would form a new chain, or run half of the old site.
+    pub(super) fn check_absent(&self, has_registry: bool) -> anyhow::Result<()> {
+        let path = self.0.display();
+        ensure!(
+            !self.is_ready(),
+            "{path} holds an unfinished restart; repeat the command that began it"
+        );
+        let mut traces = [self.0.clone(), self.0.with_file_name(WORK)].into_iter();
+        if let Some(trace) = traces.find(|trace| !has_registry && trace.exists()) {
+            bail!(
+                "{0} holds an unfinished restart: repeat `axolotl restore …` or `axolotl up --from-snapshot …`, or discard it with `rm -r {0}`",
+                quoted(&trace.to_string_lossy())
+            );
+        }
+        Ok(())
+    }
+
+    /// Moves what is ready into a home, the registry last. Each step can be repeated.
+    pub(super) fn publish(&self, home: &Home, args: &UpArgs) -> anyhow::Result<()> {
+        if let Some(signed) = self.restart()? {
+            home.describe(&Description {
+                nodes: signed.record.members.len(),
+                spares: args.spares.or_else(|| home.description()?.spares),
+                registry_port: args.registry_port,
+                port: args.port,
+                detached: args.detach,
+            })?;
+        }
+        for name in ["nodes", "registry"] {
+            let (new, place) = (self.0.join(name), home.join(name));
+            if !new.exists() {
+                continue;
+            }
+            if place.exists() {
+                let old = self.superseded()?.join(name);
+                fs::rename(&place, &old).at("move", &place)?;
+                output::note(&format!(
+                    "The old data is kept in {}; never start it again.",
+                    old.display()
+                ));
+            }
+            fs::rename(new, &place).at("move to", &place)?;
+            sync_dir(home.path())?;
+        }
+        self.remove()
+    }
+}
