@@ -1,6 +1,6 @@
 //! Every command of `axolotl`: its declaration, its place in the help, and what it runs.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::LazyLock};
 
 use axolotl_bench::BenchArgs;
 use axolotl_client::wallet::WalletCommandArgs;
@@ -23,8 +23,8 @@ use axolotl_tools::{
     logs::LogsArgs,
     nodes::NodesArgs,
     operate::{
-        self, VerbArgs, params::ParamsArgs, recover::RecoverArgs, scale::ScaleArgs,
-        upgrade::UpgradeArgs,
+        self, VerbArgs, maintenance::MaintenanceCommand, params::ParamsArgs, recover::RecoverArgs,
+        scale::ScaleArgs, upgrade::UpgradeArgs,
     },
     owner::OwnerArgs,
     registry::RegistryCommand,
@@ -32,7 +32,9 @@ use axolotl_tools::{
     snapshot::SnapshotArgs,
     status::StatusArgs,
     tx::TxArgs,
-    up::{BuildImagesArgs, DownArgs, PruneArgs, SiteArgs, SuperviseArgs, UpArgs},
+    up::{
+        BuildImagesArgs, DownArgs, PruneArgs, SiteArgs, SuperviseArgs, UpArgs, restore::RestoreArgs,
+    },
 };
 use clap::Subcommand;
 
@@ -54,9 +56,7 @@ pub(crate) enum Command {
   axolotl up --genesis chain.json           # a custom chain: see `axolotl genesis template`
   axolotl up --docker                       # containers instead of processes
   axolotl up --config chain.toml            # with these settings, saved for later starts
-  axolotl up --nodes 1 --json               # for tests: prints one JSON document when ready
-  axolotl up --from-snapshot backups/axolotl-20260101T030000Z \\
-    --password-file backup.pass --accept-data-loss      # after the loss of all validators")]
+  axolotl up --nodes 1 --json               # for tests: prints one JSON document when ready")]
     #[command(display_order = RUN)]
     Up(Box<UpArgs>),
     /// Restart the registry and the gateway of a home when they exit or hang. Started by `up`.
@@ -81,7 +81,7 @@ The registry deletes removed nodes' data after the retention period. To do so no
     Config(ConfigCommand),
     /// Build the Docker images axolotl-node and axolotl-registry from this binary.
     #[command(after_help = "Example:
-  axolotl build-images --tag 0.1.0")]
+  axolotl build-images --tag 0.4.0")]
     #[command(display_order = RUN)]
     BuildImages(BuildImagesArgs),
     /// Run or administer the registry of a network.
@@ -116,13 +116,21 @@ For a chain or node on another machine, this prints the registry's events.")]
     Scale(ScaleArgs<VerbArgs>),
     /// Upgrade all nodes, one at a time, while the chain keeps running.
     #[command(after_help = "Examples:
-  axolotl upgrade /opt/axolotl-0.2/axolotl  # processes: a binary
-  axolotl upgrade axolotl-node:0.2          # containers and pods: an image")]
+  axolotl upgrade /opt/axolotl-0.4/axolotl  # processes: a binary
+  axolotl upgrade axolotl-node:0.4.0        # containers and pods: an image")]
     #[command(display_order = OPERATE)]
     Upgrade(Box<UpgradeArgs>),
     /// Show or change the gas limit, sizes, block intervals, fees and permissions of the running chain.
     #[command(display_order = OPERATE)]
     Params(Box<ParamsArgs>),
+    /// Take a zone out of service for a reboot or repair, while the chain keeps running.
+    #[command(subcommand)]
+    #[command(after_help = "Examples:
+  axolotl maintenance begin m2 --dry-run    # could the chain do without zone m2?
+  axolotl maintenance begin m2 --for 4h     # returns once m2 can be switched off
+  axolotl maintenance end m2                # returns once m2 has caught up")]
+    #[command(display_order = OPERATE)]
+    Maintenance(Box<MaintenanceCommand>),
     /// Continue a chain that has lost too many validators for an automatic recovery.
     #[command(after_help = "This is the last resort: read docs/disasters.md first.")]
     #[command(display_order = RECOVER)]
@@ -192,14 +200,26 @@ For a chain or node on another machine, this prints the registry's events.")]
     /// Create, show and validate genesis documents.
     #[command(display_order = CREATE)]
     Genesis(GenesisArgs),
-    /// Back up chain and registry while they run, once or on a schedule.
+    /// Back up chain, registry and settings while they run: once, on a schedule, or continuously.
     #[command(after_help = "Examples:
   axolotl backup backups --password-file backup.pass    # the chain of `axolotl up`
   axolotl backup backups --docker --every 6h --keep 8
+  axolotl backup s3://backups/chain --follow --password-file backup.pass --credentials-file s3.env
   axolotl backup backups --registry https://10.0.0.9:9443 --ca ca.pem --admin-token-file token
-`axolotl up --from-snapshot` restores one. With --every, --json prints one line for each backup.")]
+With the setting BACKUP_URL, the registry runs --follow itself. `axolotl restore` restores a backup.
+With --every, --json prints one line for each backup.")]
     #[command(display_order = RECOVER)]
     Backup(Box<BackupArgs>),
+    /// Bring a chain back from whatever survives: disks, registry or backup.
+    #[command(after_help = "Examples:
+  axolotl restore --dry-run                 # what survives here, and the plan
+  axolotl restore s3://backups/chain --password-file backup.pass --credentials-file s3.env
+  axolotl restore backups --password-file backup.pass --disk /mnt/observer
+  axolotl restore backups --password-file backup.pass --height 1200 --docker
+
+It asks before it takes over or drops a block, and overwrites no data.")]
+    #[command(display_order = RECOVER)]
+    Restore(Box<RestoreArgs>),
     /// Export, verify and import state snapshots.
     #[command(display_order = RECOVER)]
     Snapshot(SnapshotArgs),
@@ -246,6 +266,7 @@ impl Command {
             Self::Down(args) => Some(args.site.clone()).filter(SiteArgs::is_docker),
             Self::Config(command) => command.site().cloned(),
             Self::Backup(args) => args.site(),
+            Self::Restore(args) => Some(args.site.clone()),
             _ => None,
         }
     }
@@ -255,6 +276,11 @@ impl Command {
         let sources = &settings.sources;
         match self {
             Self::Up(args) => block_on(tools::up::run(*args, settings, settings::environment())),
+            Self::Restore(args) => block_on(tools::up::restore::run(
+                *args,
+                settings,
+                settings::environment(),
+            )),
             Self::Supervise(args) => block_on(tools::up::supervise(args)),
             Self::Down(args) => block_on(tools::up::down(args, settings)),
             Self::Prune(args) => tools::up::prune(&args),
@@ -267,6 +293,7 @@ impl Command {
             Self::Scale(args) => block_on(operate::scale::run(args, sources)),
             Self::Upgrade(args) => block_on(operate::upgrade::run(*args, sources)),
             Self::Params(args) => block_on(operate::params::run(*args, sources)),
+            Self::Maintenance(command) => block_on(operate::maintenance::run(*command, sources)),
             Self::Recover(args) => block_on(operate::recover::run(args, sources)),
             Self::Balance(args) => block_on(tools::balance::run(args, sources)),
             Self::Send(args) => block_on(tools::send::run(args, sources)),
@@ -300,7 +327,7 @@ pub(crate) fn role_of(command: &str) -> Role {
     match command {
         "registry" => Role::Registry,
         "health" | "doctor" | "keys" | "snapshot" | "conflict" => Role::Node,
-        "up" | "down" | "config" => Role::Launcher,
+        "up" | "restore" | "down" | "config" => Role::Launcher,
         _ => Role::Client,
     }
 }
@@ -334,10 +361,23 @@ pub(crate) fn registry_alone(name: &'static str) -> clap::Command {
     ))
 }
 
+/// Returns what `--version` prints after the program's name. `-V`, peers and the registry get the bare version.
+fn long_version(commit: Option<&str>) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    match commit {
+        None | Some("") => version.to_owned(),
+        Some(commit) => format!("{version} ({commit})"),
+    }
+}
+
 fn as_program(command: clap::Command) -> clap::Command {
+    // Set by `scripts/release.sh`. A build script that asked git would relink the program after every commit.
+    static LONG_VERSION: LazyLock<String> =
+        LazyLock::new(|| long_version(option_env!("SOURCE_COMMIT")));
     help::hide_values(
         command
             .version(env!("CARGO_PKG_VERSION"))
+            .long_version(LONG_VERSION.as_str())
             .subcommand_required(true)
             .arg_required_else_help(true)
             .arg(config_flag()),

@@ -2,35 +2,39 @@
 //!
 //! `axolotl authority` and `axolotl owner` differ in who may approve, and in what they print.
 
+mod appointment;
+pub(crate) mod history;
+mod key;
+pub(crate) mod pending;
 mod records;
+mod review;
 
 use std::{
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use axolotl_client::{
-    json_rpc::JsonRpc,
-    options::{OutputArgs, RpcArgs, advise},
-    output,
-    password::PasswordArgs,
-    table,
-    wallet::store::write_new,
+    options::OutputArgs, output, password::PasswordArgs, table, wallet::store::write_new,
 };
 use axolotl_common::{
-    Approval, ChainId, ChainRef, Decision, Epoch, KeyPair, PublicKey, SignedRecord, key_file,
-    membership::RecordKind,
-    registry_api::{ChangeReport, NodeSelfStatus},
+    Approval, Decision, Epoch, KeyPair, PublicKey, SignedRecord, key_file, membership::RecordKind,
+    registry_api::ChangeReport,
 };
+use axolotl_ledger::ChainSpec;
 use axolotl_service::user_file;
 use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-pub use self::records::RecordsArgs;
-use crate::locate;
+pub(crate) use self::{appointment::Nomination, key::SigningKey, review::Reviewed};
+pub use self::{key::KeyArgs, pending::PendingArgs, records::RecordsArgs};
+
+/// Largest file with a decision: an appointment has the records of tens of thousands of epochs.
+const MAX_DECISION_BYTES: u64 = 256 << 20;
 
 /// Arguments of `new-key`.
 #[derive(Args, Clone, Debug)]
@@ -46,9 +50,35 @@ pub struct NewKeyArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ChangesArgs {
     #[command(flatten)]
-    pub(crate) rpc: RpcArgs,
+    pub(crate) pending: PendingArgs,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
+}
+
+impl ChangesArgs {
+    /// Prints the changes that are meant, or `none`.
+    pub(crate) async fn show(
+        &self,
+        sources: &Sources,
+        is_meant: fn(&ChangeReport) -> bool,
+        none: &str,
+    ) -> anyhow::Result<()> {
+        let mut changes = self.pending.open(sources)?.changes().await?;
+        changes.retain(|change| is_meant(&change.report));
+        if self.output.json {
+            output::print_json(&changes)
+        } else if changes.is_empty() {
+            output::print(none)
+        } else {
+            output::print(
+                &changes
+                    .iter()
+                    .map(Reviewed::describe)
+                    .collect::<Vec<_>>()
+                    .join("\n"),
+            )
+        }
+    }
 }
 
 /// Creates a key file; `shown` returns the line with its public key.
@@ -104,7 +134,7 @@ pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
     path: &Path,
 ) -> anyhow::Result<Option<T>> {
     let name = || path.display().to_string();
-    match user_file::read(path).map(String::into_bytes) {
+    match user_file::read_up_to(path, MAX_DECISION_BYTES).map(String::into_bytes) {
         Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(name),
@@ -116,77 +146,53 @@ pub(crate) fn write_decision(path: &Path, decision: &impl serde::Serialize) -> a
     fs::write(path, text).with_context(|| path.display().to_string())
 }
 
-/// The records that wait for approvals at a node.
-pub(crate) struct Pending {
-    node: JsonRpc,
-    chain: Option<ChainRef>,
-    pub(crate) changes: Vec<ChangeReport>,
-}
-
-impl Pending {
-    pub(crate) async fn at(rpc: &RpcArgs, sources: &Sources) -> anyhow::Result<Self> {
-        let node = locate::rpc(rpc, sources)?;
-        let status = node.call("axolotl_status", json!([])).await;
-        let status: NodeSelfStatus = serde_json::from_value(status.map_err(advise)?)?;
-        let chain = status.chain_id.map(ChainId).zip(status.genesis_hash);
-        Ok(Self {
-            node,
-            chain: chain.map(|(id, genesis)| ChainRef { id, genesis }),
-            changes: status.changes,
-        })
-    }
-
-    /// Approves one of them. The node passes the approval on.
-    pub(crate) async fn approve(
-        &self,
-        change: &ChangeReport,
-        key: &KeyPair,
-    ) -> anyhow::Result<Approval> {
-        let chain = self.chain.context("the node knows no chain yet")?;
-        let approval = Approval::new(
-            &chain,
-            &Decision::Record {
-                hash: change.record,
-            },
-            key,
-        );
-        let taken = self
-            .node
-            .call("axolotl_approveChange", json!([change.record, [approval]]))
-            .await;
-        ensure!(
-            taken.map_err(advise)? == true,
-            "approval of epoch {}: the node is busy; try again, or specify another with --rpc",
-            change.epoch
-        );
-        Ok(approval)
+/// Says how many holders of offline keys, and the owners of how many seats, have yet to sign a file.
+pub(crate) fn still_missing(file: &Path, holders: usize, seats: usize) -> String {
+    let plural = |count| if count == 1 { "" } else { "s" };
+    let missing = [
+        (holders > 0).then(|| format!("{holders} more holder{}", plural(holders))),
+        (seats > 0).then(|| format!("the owner{0} of {seats} more seat{0}", plural(seats))),
+    ];
+    match Vec::from_iter(missing.into_iter().flatten())
+        .join(" and ")
+        .as_str()
+    {
+        "" => format!("{} is complete.\n", file.display()),
+        missing => format!("{} needs {missing}.\n", file.display()),
     }
 }
 
 /// A key, and the chain whose decisions it approves in files.
 pub(crate) struct Approver {
-    pub(crate) chain: ChainRef,
-    pub(crate) key: KeyPair,
-    key_file: PathBuf,
+    pub(crate) spec: Arc<ChainSpec>,
+    pub(crate) key: SigningKey,
 }
 
 impl Approver {
-    pub(crate) fn new(chain: ChainRef, key_file: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn new(genesis: &Path, key: &KeyArgs) -> anyhow::Result<Self> {
         Ok(Self {
-            chain,
-            key: read_key(key_file)?,
-            key_file: key_file.to_owned(),
+            spec: axolotl_genesis::read(genesis)?.0,
+            key: key.open()?,
         })
     }
 
-    /// Adds an approval in the place of an earlier one of this key: nodes expect one of each key at most.
-    pub(crate) fn add(&self, decision: &Decision, approvals: &mut Vec<Approval>) {
-        approvals.retain(|earlier| earlier.key != self.key.public());
-        approvals.push(Approval::new(&self.chain, decision, &self.key));
+    /// Returns how many holders of offline keys have yet to approve.
+    pub(crate) fn missing_holders(&self, decision: &Decision, approvals: &[Approval]) -> usize {
+        let approves = |key: &&PublicKey| {
+            approvals
+                .iter()
+                .any(|one| one.key == **key && one.verify(&self.spec.chain, decision))
+        };
+        let offline = self.spec.authorities.offline.as_ref();
+        offline.map_or(0, |offline| {
+            offline
+                .threshold
+                .saturating_sub(offline.keys.iter().filter(approves).count())
+        })
     }
 
     /// Accepts data loss in an epoch. Returns the decision, and all approvals in the file.
-    pub(crate) fn accept_loss(
+    pub(crate) async fn accept_loss(
         &self,
         epoch: u64,
         file: &Path,
@@ -195,23 +201,28 @@ impl Approver {
             epoch: Epoch(epoch),
         };
         let mut approvals = read_decision(file)?.unwrap_or_default();
-        self.add(&decision, &mut approvals);
+        self.key
+            .approve(&self.spec.chain, &decision, &mut approvals)
+            .await?;
         write_decision(file, &approvals)?;
         Ok((decision, approvals))
     }
 
     /// Approves a restart, unless this key has signed another record with its number, and writes it back to its file.
-    pub(crate) fn approve_restart(
+    pub(crate) async fn approve_restart(
         &self,
         signed: &mut SignedRecord,
         file: &Path,
         records: &RecordsArgs,
     ) -> anyhow::Result<Decision> {
-        records.reserve_epoch(&self.key_file, &self.chain, &signed.record)?;
+        let chain = &self.spec.chain;
+        records.reserve_epoch(self.key.path(), chain, &signed.record)?;
         let decision = Decision::Record {
-            hash: signed.record.hash(&self.chain),
+            hash: signed.record.hash(chain),
         };
-        self.add(&decision, &mut signed.approvals);
+        self.key
+            .approve(chain, &decision, &mut signed.approvals)
+            .await?;
         write_decision(file, signed)?;
         Ok(decision)
     }

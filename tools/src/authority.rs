@@ -5,24 +5,16 @@ mod sign;
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
-use axolotl_client::{
-    options::{OutputArgs, RpcArgs},
-    output,
-    table::{self, plain},
-};
-use axolotl_common::{
-    Appointment, Approval, Authorities, Decision, Epoch, PublicKey, genesis::GenesisDocument,
-    registry_api::ChangeReport,
-};
-use axolotl_service::user_file;
+use axolotl_client::{options::OutputArgs, output};
+use axolotl_common::{Epoch, PublicKey};
 use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 pub use self::sign::SignArgs;
 use crate::approvals::{
-    Approver, ChangesArgs, NewKeyArgs, Pending, RecordsArgs, new_key, read_decision, read_key,
-    read_restart, write_decision,
+    Approver, ChangesArgs, KeyArgs, NewKeyArgs, Nomination, PendingArgs, RecordsArgs, Reviewed,
+    new_key, read_restart, still_missing,
 };
 
 /// Arguments of `axolotl authority`.
@@ -40,7 +32,7 @@ pub enum AuthorityCommand {
     NewKey(NewKeyArgs),
     /// List pending validator set changes and what each is waiting for.
     Changes(ChangesArgs),
-    /// Approve a validator set change so that it takes effect immediately.
+    /// Approve a change with an offline key, or with the `node.key` of a validator that leaves, so that it skips the change delay.
     #[command(after_help = "Example:
   axolotl authority changes                 # shows epochs and records
   axolotl authority approve 12 --key offline1.key")]
@@ -78,11 +70,10 @@ pub struct ApproveArgs {
     /// Hash of the record, as the registry shows it. Another record of this epoch is then never approved.
     #[arg(long, value_name = "HASH")]
     pub record: Option<axolotl_common::Hash>,
-    /// File with an offline key, or `node.key` of a validator that is leaving the validator set.
-    #[arg(long, value_name = "FILE")]
-    pub key: PathBuf,
     #[command(flatten)]
-    rpc: RpcArgs,
+    key: KeyArgs,
+    #[command(flatten)]
+    pending: PendingArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -93,9 +84,8 @@ pub struct HolderArgs {
     /// Genesis document of the chain; every node keeps it as genesis.json.
     #[arg(long, env = "GENESIS_FILE", value_name = "FILE")]
     pub genesis: PathBuf,
-    /// File with an offline key.
-    #[arg(long, value_name = "FILE")]
-    pub key: PathBuf,
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
     /// Decision file: created by the first key holder, completed by the others.
     #[arg(long, value_name = "FILE")]
     pub file: PathBuf,
@@ -146,11 +136,14 @@ pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitC
         AuthorityCommand::NewKey(args) => new_key(&args, |key| {
             ("For a genesis", format!("--offline-key {key}"))
         })?,
-        AuthorityCommand::Changes(args) => changes(&args, sources).await?,
+        AuthorityCommand::Changes(args) => {
+            args.show(sources, |_| true, "No change of the validators waits.\n")
+                .await?;
+        }
         AuthorityCommand::Approve(args) => approve(&args, sources).await?,
-        AuthorityCommand::Appoint(args) => appoint(&args)?,
-        AuthorityCommand::AcceptLoss(args) => accept_loss(&args)?,
-        AuthorityCommand::ApproveRestart(args) => approve_restart(&args)?,
+        AuthorityCommand::Appoint(args) => appoint(&args).await?,
+        AuthorityCommand::AcceptLoss(args) => accept_loss(&args).await?,
+        AuthorityCommand::ApproveRestart(args) => approve_restart(&args).await?,
         AuthorityCommand::Sign(args) => sign::sign(&args)?,
     }
     Ok(ExitCode::SUCCESS)
@@ -158,63 +151,14 @@ pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitC
 
 // Decisions that a node passes on.
 
-/// Returns what a record changes about forks or parameters, or the first owners that it names.
-fn rules(change: &ChangeReport) -> Option<String> {
-    if change.first_owners {
-        let owners = change.owners.iter();
-        let owners: Vec<String> = owners
-            .map(|share| format!("{} {} (seats: {})", share.name, share.key, share.seats))
-            .collect();
-        return Some(format!("first owners: {}", owners.join(", ")));
-    }
-    let fork = change.fork.map(|fork| fork.to_string());
-    fork.or_else(|| change.params.as_ref().map(ToString::to_string))
-}
-
-async fn changes(args: &ChangesArgs, sources: &Sources) -> anyhow::Result<()> {
-    let changes = Pending::at(&args.rpc, sources).await?.changes;
-    if args.output.json {
-        return output::print_json(&changes);
-    }
-    if changes.is_empty() {
-        return output::print("No change of the validators waits.\n");
-    }
-    let row = |change: &ChangeReport| {
-        let names = |nodes: &[axolotl_common::NodeId]| {
-            let names: Vec<&str> = nodes.iter().map(|node| node.as_str()).collect();
-            names.join(", ")
-        };
-        let waits_for = change.waits_for.as_ref();
-        let state = waits_for.map_or("the next block".into(), |notice| notice.message.clone());
-        [
-            plain(change.epoch.to_string()),
-            plain(names(&change.gains)),
-            plain(names(&change.loses)),
-            plain(rules(change).unwrap_or_default()),
-            plain(change.approvals.to_string()),
-            plain(state),
-        ]
-    };
-    let headings = [
-        "EPOCH",
-        "GAIN A SEAT",
-        "LOSE THEIR SEAT",
-        "OTHER CHANGES",
-        "APPROVALS",
-        "WAITS FOR",
-    ];
-    let rows: Vec<_> = changes.iter().map(row).collect();
-    output::print(&table::render(headings, &rows, false))
-}
-
 async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
-    let key = read_key(&args.key)?;
-    let pending = Pending::at(&args.rpc, sources).await?;
+    let (key, pending) = (args.key.open()?, args.pending.open(sources)?);
+    let changes = pending.changes().await?;
     let epoch = Epoch(args.epoch);
-    let is_meant = |change: &&ChangeReport| {
+    let is_meant = |Reviewed { report: change, .. }: &&Reviewed| {
         change.epoch == epoch && args.record.is_none_or(|record| record == change.record)
     };
-    let mut meant = pending.changes.iter().filter(is_meant);
+    let mut meant = changes.iter().filter(is_meant);
     let Some(change) = meant.next() else {
         let which = args
             .record
@@ -229,127 +173,80 @@ async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
              `axolotl authority changes --json`, and name one with --record"
         );
     }
-    if let Some(rules) = rules(change) {
-        output::note(&format!("Epoch {epoch}: {rules}"));
-    }
-    let approval = pending.approve(change, &key).await?;
+    output::note(&change.describe());
+    let (approval, next) = pending.approve(change, &key).await?;
     match args.output.json {
         true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),
-        false => output::print(&format!(
-            "Approved by {}. `axolotl authority changes` shows what is still missing.\n",
-            approval.key
-        )),
+        false => output::print(&format!("Approved by {}. {next}\n", approval.key)),
     }
 }
 
 // Decisions in files.
 
-/// A chain and the keys that may decide about it.
-struct Holder {
-    approver: Approver,
-    authorities: Authorities,
-}
-
-impl Holder {
-    fn new(args: &HolderArgs) -> anyhow::Result<Self> {
-        let name = || args.genesis.display().to_string();
-        let text = user_file::read_up_to(&args.genesis, u64::MAX)
-            .with_context(name)?
-            .into_bytes();
-        let document = GenesisDocument::parse(&text).with_context(name)?;
-        let authorities = document.axolotl().authorities();
-        let approver = Approver::new(document.chain(), &args.key)?;
-        let key = &approver.key;
-        let Some(offline) = &authorities.offline else {
-            bail!("{}: the genesis names no offline keys", name());
-        };
-        ensure!(
-            offline.keys.contains(&key.public()),
-            "{}: {} is none of the offline keys in {}",
-            args.key.display(),
-            key.public(),
-            name()
+impl HolderArgs {
+    fn open(&self) -> anyhow::Result<Approver> {
+        let (approver, genesis) = (
+            Approver::new(&self.genesis, &self.key)?,
+            self.genesis.display(),
         );
-        Ok(Self {
-            approver,
-            authorities,
-        })
-    }
-
-    /// Returns how many approvals are still missing.
-    fn missing(&self, decision: &Decision, approvals: &[Approval]) -> usize {
-        // Owners of seats sign the same files.
-        let holders = self
+        let (spec, key) = (&approver.spec, &approver.key);
+        let advice = if spec.genesis.axolotl().owners.is_empty() {
+            ""
+        } else {
+            "; owners sign with `axolotl owner`"
+        };
+        let offline = spec
             .authorities
             .offline
             .as_ref()
-            .map_or(&[][..], |o| &o.keys);
-        let valid = approvals
-            .iter()
-            .filter(|approval| holders.contains(&approval.key))
-            .filter(|approval| approval.verify(&self.approver.chain, decision))
-            .count();
-        let needed = self.authorities.offline.as_ref().map_or(0, |o| o.threshold);
-        needed.saturating_sub(valid)
+            .with_context(|| format!("{genesis}: the genesis names no offline keys{advice}"))?;
+        ensure!(
+            offline.keys.contains(&key.public()),
+            "{}: {} is none of the offline keys in {genesis}{advice}",
+            key.path().display(),
+            key.public()
+        );
+        Ok(approver)
     }
 
-    fn report(&self, args: &HolderArgs, missing: usize) -> anyhow::Result<()> {
-        if args.output.json {
-            return output::print_json(&json!({ "file": args.file, "missing": missing }));
+    fn report(&self, missing: usize) -> anyhow::Result<()> {
+        if self.output.json {
+            return output::print_json(&json!({ "file": self.file, "missing": missing }));
         }
-        output::print(&match missing {
-            0 => format!("{} is complete.\n", args.file.display()),
-            1 => format!("{} needs 1 more holder.\n", args.file.display()),
-            k => format!("{} needs {k} more holders.\n", args.file.display()),
-        })
+        output::print(&still_missing(&self.file, missing, 0))
     }
 }
 
-fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
-    let holder = Holder::new(&args.holder)?;
-    let file = &args.holder.file;
-    let blank = Appointment {
-        generation: args.generation,
-        key: args.authority,
-        approvals: Vec::new(),
-    };
-    let mut appointment = read_decision(file)?.unwrap_or_else(|| blank.clone());
-    ensure!(
-        appointment.decision() == blank.decision(),
-        "{}: it appoints {} with generation {}; specify another file",
-        file.display(),
-        appointment.key,
-        appointment.generation
-    );
-    let (key, chain) = (&args.holder.key, &holder.approver.chain);
-    args.records.reserve_generation(key, chain, &appointment)?;
-    let decision = appointment.decision();
-    holder.approver.add(&decision, &mut appointment.approvals);
-    write_decision(file, &appointment)?;
-    holder.report(
-        &args.holder,
-        holder.missing(&decision, &appointment.approvals),
-    )
+async fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
+    let holder = args.holder.open()?;
+    let mut nomination = Nomination::open(
+        &args.holder.file,
+        &holder,
+        args.authority,
+        Some(args.generation),
+    )?;
+    nomination.sign_as_holder(&args.records).await?;
+    nomination.report(&args.holder.output)
 }
 
-fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
-    let holder = Holder::new(&args.holder)?;
-    let (decision, approvals) = holder.approver.accept_loss(args.epoch, &args.holder.file)?;
-    holder.report(&args.holder, holder.missing(&decision, &approvals))
+async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
+    let holder = args.holder.open()?;
+    let (decision, approvals) = holder.accept_loss(args.epoch, &args.holder.file).await?;
+    args.holder
+        .report(holder.missing_holders(&decision, &approvals))
 }
 
-pub(crate) fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
+pub(crate) async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let (args, records) = (&args.holder, &args.records);
-    let holder = Holder::new(args)?;
+    let holder = args.open()?;
     let mut signed = read_restart(&args.file)?;
     let decision = holder
-        .approver
-        .approve_restart(&mut signed, &args.file, records)?;
+        .approve_restart(&mut signed, &args.file, records)
+        .await?;
     output::note(&format!(
         "{} validators continue the chain above block {}; every later block is given up",
         signed.record.members.len(),
         signed.record.base_height
     ));
-
-    holder.report(args, holder.missing(&decision, &signed.approvals))
+    args.report(holder.missing_holders(&decision, &signed.approvals))
 }

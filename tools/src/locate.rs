@@ -6,13 +6,15 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_client::{
-    json_rpc::{Endpoint, JsonRpc},
+    http::client_of,
+    json_rpc::JsonRpc,
     options::{
         CALL_TIMEOUT, EndpointArgs, RegistryArgs, RpcArgs, WHICH_CHAIN, check_url, read_token,
     },
     output::Usage,
     registry::RegistryClient,
 };
+use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
 
 use axolotl_settings::{Role, Source, Sources, Value};
 use clap::Args;
@@ -226,10 +228,23 @@ pub(crate) fn rpc_at(
         .get(Role::Client, "RPC_TOKEN_FILE")
         .is_some_and(|value| !is_in_file(&value));
     let token = match own_token {
-        Some(file) if !is_given => read_token("the gateway's token", &file).ok(),
+        Some(file) if !is_given => read_client_token(&file).ok(),
         _ => args.token.read()?,
     };
-    JsonRpc::at(&Endpoint { url, token }, CALL_TIMEOUT)
+    JsonRpc::over(
+        client_of(rpc_trust(sources), token.as_ref(), CALL_TIMEOUT)?,
+        &url,
+    )
+}
+
+/// Returns the CAs for JSON-RPC. `CA_FILE` adds to the system's and may be unusable here, since it is often the registry's alone.
+pub(crate) fn rpc_trust(sources: &Sources) -> Trust {
+    sources
+        .get(Role::Client, "CA_FILE")
+        .map(|value| PathBuf::from(sources.original("CA_FILE", &value.text)))
+        .filter(|file| file.is_file())
+        .and_then(|file| Trust::from_file(&file, |_| None).ok())
+        .map_or(Trust::System, Trust::with_system)
 }
 
 /// Whether a setting was given as a flag.

@@ -3,8 +3,10 @@
 //! Their arguments are generic over the flags that name the chain, so that the older spellings under `axolotl registry` share
 //! declarations and requests with them.
 
+pub mod maintenance;
 pub mod nodes;
 pub mod params;
+pub(crate) mod proposals;
 pub mod recover;
 pub mod scale;
 pub mod upgrade;
@@ -130,18 +132,7 @@ impl<'a> Operation<'a> {
         if self.args.yes {
             return Ok(());
         }
-        ensure!(
-            io::stdin().is_terminal(),
-            Usage("nothing was changed; confirm with --yes".to_owned())
-        );
-        write!(io::stderr(), "Continue? [y/N] ")?;
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        ensure!(
-            ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()),
-            "cancelled; nothing was changed"
-        );
-        Ok(())
+        ask("Continue?", "--yes")
     }
 
     /// Prints the registry's decisions, and waits until `progress` finds them in force.
@@ -163,9 +154,7 @@ impl<'a> Operation<'a> {
             self.watch(progress).await
         };
         if is_json {
-            output::print_json(
-                &json!({ "state": stage, "detail": detail, "decisions": decisions }),
-            )?;
+            print_result(stage, &detail, decisions)?;
         }
         match stage {
             Stage::Failed => bail!(detail),
@@ -215,6 +204,28 @@ impl<'a> Operation<'a> {
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Prints the document of `--json`.
+fn print_result(stage: Stage, detail: &str, decisions: &[Notice]) -> anyhow::Result<()> {
+    output::print_json(&json!({ "state": stage, "detail": detail, "decisions": decisions }))?;
+    Ok(())
+}
+
+/// Asks for a yes on the terminal. Without a terminal, the error names the flag that stands for it.
+pub(crate) fn ask(question: &str, flag: &str) -> anyhow::Result<()> {
+    ensure!(
+        io::stdin().is_terminal(),
+        Usage(format!("nothing was changed; confirm with {flag}"))
+    );
+    write!(io::stderr(), "{question} [y/N] ")?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    ensure!(
+        ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()),
+        "cancelled; nothing was changed"
+    );
+    Ok(())
 }
 
 /// Returns one line for each decision.

@@ -7,22 +7,25 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    options::{OutputArgs, RegistryArgs, RpcArgs},
-    output, table,
+    options::{EndpointArgs, OutputArgs, RegistryArgs, RpcArgs},
+    output,
 };
 use axolotl_common::{
-    Hash, Member, NodeId, PublicKey,
+    Hash, Member, PublicKey,
     owners::{Endorsement, Revocation, Share},
-    registry_api::{ChangeReport, EndorsementRequest, Notice, SeatReport},
+    registry_api::{EndorsementRequest, Notice},
 };
 use axolotl_genesis::{read_node_key, read_validator};
 use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
+
 use serde_json::json;
 
 use super::{
     approvals::{
-        Approver, ChangesArgs, NewKeyArgs, Pending, RecordsArgs, new_key, read_key, read_restart,
+        Approver, ChangesArgs, KeyArgs, NewKeyArgs, Nomination, PendingArgs, RecordsArgs,
+        history::{self, HistoryArgs},
+        new_key, pending, read_restart,
     },
     locate,
     snapshot::restart::read_json,
@@ -46,14 +49,27 @@ pub enum OwnerCommand {
   axolotl owner endorse node6,0xKEY,0xVOLUME --key owner.key --genesis genesis.json
   axolotl owner endorse node6,0xKEY,0xVOLUME --key owner.key --genesis genesis.json --out node6.json    # offline")]
     Endorse(EndorseArgs),
-    /// Permanently bar a node key from your seats. A validator is replaced as soon as you have a spare.
+    /// Permanently bar one of your nodes from the chain. A validator is replaced as soon as you have a spare.
     Revoke(RevokeArgs),
-    /// Send the registry an endorsement or a revocation that was signed with --out.
+    /// Deliver what was signed offline: an endorsement or a revocation to the registry, approvals to a node.
     Submit(SubmitArgs),
     /// Show the changes that are waiting for the owners' approval. Ask a node of your own.
     Changes(ChangesArgs),
     /// Approve a change that `changes` shows.
+    #[command(after_help = "Examples:
+  axolotl owner approve 0xRECORD --key owner.key
+  axolotl owner approve 0xRECORD --key-command ./hsm-sign --public-key 0xKEY
+  axolotl owner approve 0xRECORD --key owner.key --file proposal.json    # offline; from `changes --json`")]
     Approve(ApproveArgs),
+    /// List every past change of validators, owners, parameters and forks with its approvers. Needs no registry.
+    History(HistoryArgs),
+    /// Appoint the authority key of another registry. Each owner adds an approval to the same file; only the first needs a node.
+    #[command(
+        after_help = "Example, by each owner in turn, then on the new registry's machine:
+  axolotl owner appoint 0xKEY --key owner.key --genesis genesis.json --file appointment.json
+  axolotl registry adopt --genesis genesis.json --authority-key new.key --appointment appointment.json"
+    )]
+    Appoint(AppointArgs),
     /// Accept that blocks may be lost, so that the chain can continue after the loss of a quorum. Each owner adds an approval to
     /// the same file.
     AcceptLoss(AcceptLossArgs),
@@ -64,9 +80,8 @@ pub enum OwnerCommand {
 /// An owner key, and the chain for which it signs.
 #[derive(Args, Clone, Debug)]
 pub struct SignerArgs {
-    /// File with the owner key.
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+    #[command(flatten)]
+    key: KeyArgs,
     /// Genesis document of the chain; every node keeps it as genesis.json.
     #[arg(long, env = "GENESIS_FILE", value_name = "FILE")]
     genesis: PathBuf,
@@ -74,7 +89,7 @@ pub struct SignerArgs {
 
 impl SignerArgs {
     fn read(&self) -> anyhow::Result<Approver> {
-        Approver::new(axolotl_genesis::read(&self.genesis)?.0.chain, &self.key)
+        Approver::new(&self.genesis, &self.key)
     }
 }
 
@@ -117,11 +132,13 @@ pub struct RevokeArgs {
 /// Arguments of `submit`.
 #[derive(Args, Clone, Debug)]
 pub struct SubmitArgs {
-    /// File that `endorse` or `revoke` wrote.
+    /// File that `endorse --out`, `revoke --out` or `approve --file` wrote.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
     registry: RegistryArgs,
+    #[command(flatten)]
+    node: EndpointArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -132,9 +149,30 @@ pub struct ApproveArgs {
     /// Hash of the record that you have reviewed. An epoch number would not do: the registry can sign two records with one.
     #[arg(value_name = "RECORD")]
     record: Hash,
-    /// File with the owner key.
+    #[command(flatten)]
+    key: KeyArgs,
+    #[command(flatten)]
+    pending: PendingArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Arguments of `appoint`.
+#[derive(Args, Clone, Debug)]
+pub struct AppointArgs {
+    /// Public key of the new registry, from `axolotl authority new-key`.
+    #[arg(value_name = "PUBLIC_KEY")]
+    authority: PublicKey,
+    /// File with the appointment: created by the first signer, completed by the others.
     #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+    file: PathBuf,
+    /// Authority generation [default: that in the file, or one above the last that the chain has recorded]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    generation: Option<u64>,
+    #[command(flatten)]
+    signer: SignerArgs,
+    #[command(flatten)]
+    records: RecordsArgs,
     #[command(flatten)]
     rpc: RpcArgs,
     #[command(flatten)]
@@ -180,8 +218,17 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
             new_key(&args, |key| ("Owner key", key.to_string()))?;
         }
         OwnerCommand::Endorse(args) => {
-            let Approver { chain, key, .. } = args.signer.read()?;
-            let endorsement = Endorsement::new(&chain, &args.node, &key);
+            let Approver { spec, key } = args.signer.read()?;
+            let (node, volume) = (args.node.public_key, args.node.volume_id);
+            let signature = key
+                .sign(&Endorsement::signed_bytes(&spec.chain, &node, &volume))
+                .await?;
+            let endorsement = Endorsement {
+                owner: key.public(),
+                node,
+                volume,
+                signature,
+            };
             deliver(
                 EndorsementRequest::Endorse(endorsement),
                 &args.delivery,
@@ -190,14 +237,24 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
             .await?;
         }
         OwnerCommand::Revoke(args) => {
-            let Approver { chain, key, .. } = args.signer.read()?;
-            let revocation = Revocation::new(&chain, args.node, &key);
+            let Approver { spec, key } = args.signer.read()?;
+            let signature = key
+                .sign(&Revocation::signed_bytes(&spec.chain, &args.node))
+                .await?;
+            let revocation = Revocation {
+                owner: key.public(),
+                node: args.node,
+                signature,
+            };
             deliver(
                 EndorsementRequest::Revoke(revocation),
                 &args.delivery,
                 sources,
             )
             .await?;
+        }
+        OwnerCommand::Submit(args) if is_list(&args.file) => {
+            submit_approvals(args, sources).await?;
         }
         OwnerCommand::Submit(args) => {
             submit(
@@ -208,12 +265,36 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
             )
             .await?;
         }
-        OwnerCommand::Changes(args) => changes(&args, sources).await?,
+        OwnerCommand::Changes(args) => {
+            args.show(
+                sources,
+                |change| !change.deciders.is_empty(),
+                "No change is waiting for the owners.\n",
+            )
+            .await?;
+        }
+        OwnerCommand::History(args) => history::run(&args, sources).await?,
+        OwnerCommand::Appoint(args) => {
+            let owner = args.signer.read()?;
+            let mut nomination =
+                Nomination::open(&args.file, &owner, args.authority, args.generation)?;
+            nomination
+                .sign_as_owner(|| locate::rpc(&args.rpc, sources), &args.records)
+                .await?;
+            nomination.report(&args.output)?;
+        }
         OwnerCommand::Approve(args) => approve(&args, sources).await?,
-        OwnerCommand::AcceptLoss(args) => accept_loss(&args)?,
-        OwnerCommand::ApproveRestart(args) => approve_restart(&args)?,
+        OwnerCommand::AcceptLoss(args) => accept_loss(&args).await?,
+        OwnerCommand::ApproveRestart(args) => approve_restart(&args).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether a file begins like the output of `changes --json`, even if it is damaged further on.
+fn is_list(file: &Path) -> bool {
+    file.is_file()
+        && axolotl_service::user_file::read(file)
+            .is_ok_and(|text| text.trim_start().starts_with('['))
 }
 
 /// Reads a file that `endorse` or `revoke` wrote.
@@ -256,151 +337,76 @@ async fn submit(
     }
 }
 
-async fn changes(args: &ChangesArgs, sources: &Sources) -> anyhow::Result<()> {
-    let mut changes = Pending::at(&args.rpc, sources).await?.changes;
-    changes.retain(|change| !change.deciders.is_empty());
+async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result<()> {
+    let node = locate::rpc(
+        &RpcArgs {
+            local: args.registry.local,
+            endpoint: args.node,
+        },
+        sources,
+    )?;
+    let states = pending::submit(&node, &args.file).await?;
     if args.output.json {
-        return output::print_json(&changes);
+        return output::print_json(&Vec::from_iter(
+            states
+                .iter()
+                .map(|(record, state)| json!({ "record": record, "detail": state })),
+        ));
     }
-    if changes.is_empty() {
-        return output::print("No change is waiting for the owners.\n");
-    }
-    let described: Vec<String> = changes.iter().map(describe).collect();
-    output::print(&described.join("\n"))
-}
-
-/// Returns everything that an owner agrees to by approving a record.
-fn describe(change: &ChangeReport) -> String {
-    let labels = |nodes: &[NodeId]| {
-        nodes
-            .iter()
-            .map(NodeId::as_str)
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
-    let waits_for = change.waits_for.as_ref();
-    let mut facts = vec![
-        ("Record", change.record.to_string()),
-        ("Epoch", change.epoch.to_string()),
-        ("Gain a seat", labels(&change.gains)),
-        ("Lose their seat", labels(&change.loses)),
-        (
-            "Fork",
-            change.fork.map(|fork| fork.to_string()).unwrap_or_default(),
-        ),
-        (
-            "Parameters",
-            change
-                .params
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
-        ),
-        (
-            "Waits for",
-            waits_for.map(|why| why.message.clone()).unwrap_or_default(),
-        ),
-    ];
-    facts.retain(|(_, value)| !value.is_empty());
-    let row = |share: &Share, state: &str| {
-        [
-            share.name.to_string(),
-            share.key.to_string(),
-            share.seats.to_string(),
-            state.to_owned(),
-        ]
-        .map(table::plain)
-    };
-    let named = |shares: &'_ [Share], share: &Share| {
-        shares
-            .iter()
-            .find(|other| other.name == share.name)
-            .cloned()
-    };
-    let after = change.owners.iter().map(|share| {
-        let state = match named(&change.deciders, share) {
-            _ if change.first_owners => "new".to_owned(),
-            None => "new".to_owned(),
-            Some(before) if before.key != share.key => "new key".to_owned(),
-            Some(before) if before.seats != share.seats => format!("had {}", before.seats),
-            Some(_) => String::new(),
-        };
-        row(share, &state)
-    });
-    let removed = change
-        .deciders
-        .iter()
-        .filter(|share| named(&change.owners, share).is_none());
-    let rows: Vec<_> = after
-        .chain(removed.map(|share| row(share, "removed")))
-        .collect();
-    let owners = table::render(["OWNER", "KEY", "SEATS", "CHANGE"], &rows, false);
-    let seat = |seat: &SeatReport| {
-        [
-            seat.owner.to_string(),
-            seat.node_id.to_string(),
-            seat.public_key.to_string(),
-        ]
-        .map(table::plain)
-    };
-    let rows: Vec<_> = change.seats.iter().map(seat).collect();
-    let seats = table::render(["SEAT OF", "NODE", "NODE KEY"], &rows, false);
-    format!("{}\n{owners}\n{seats}", table::facts(&facts))
+    states.iter().try_for_each(|(record, state)| {
+        output::print(&format!("Submitted the approvals of {record}. {state}\n"))
+    })
 }
 
 async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
-    let key = read_key(&args.key)?;
-    let pending = Pending::at(&args.rpc, sources).await?;
-    let record = args.record;
-    let Some(change) = pending
-        .changes
-        .iter()
-        .find(|change| change.record == record)
-    else {
+    let (key, pending, record) = (args.key.open()?, args.pending.open(sources)?, args.record);
+    let changes = pending.changes().await?;
+    let Some(change) = changes.iter().find(|change| change.report.record == record) else {
         bail!(
-            "record {record} is not pending at this node; `axolotl owner changes` lists those that are"
+            "record {record} is not pending here; `axolotl owner changes` lists those that are, and `axolotl status` shows what became of it"
         );
     };
     let Some(owner) = change
+        .report
         .deciders
         .iter()
         .find(|owner| owner.key == key.public())
     else {
         bail!(
             "{}: not the key of an owner who decides about this record",
-            args.key.display()
+            key.path().display()
         );
     };
-    let approval = pending.approve(change, &key).await?;
-    match args.output.json {
-        true => output::print_json(
-            &json!({ "record": record, "owner": owner.name, "approval": approval }),
-        ),
-        false => output::print(&format!(
-            "{}\nApproved by {}. `axolotl owner changes` shows what is still missing.\n",
-            describe(&ChangeReport {
-                waits_for: None,
-                ..change.clone()
-            }),
-            owner.name
-        )),
+    if !args.output.json {
+        output::print(&change.describe())?;
     }
+    let (approval, next) = pending.approve(change, &key).await?;
+    if args.output.json {
+        return output::print_json(
+            &json!({ "record": record, "owner": owner.name, "approval": approval, "detail": next }),
+        );
+    }
+    output::print(&format!("\nApproved by {}. {next}\n", owner.name))
 }
 
-fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
-    let (_, approvals) = args.signer.read()?.accept_loss(args.epoch, &args.file)?;
+async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
+    let (_, approvals) = args
+        .signer
+        .read()?
+        .accept_loss(args.epoch, &args.file)
+        .await?;
     // The owners of that epoch are not in the genesis if they have changed since.
     match args.output.json {
         true => output::print_json(&json!({ "file": args.file, "approvals": approvals.len() })),
         false => output::print(&format!(
-            "Approvals in {}: {}. POST /recover needs those of the owners of more than two thirds of the seats.\n",
+            "Approvals in {}: {}. `axolotl recover --approvals` needs those of the owners of more than two thirds of the seats.\n",
             args.file.display(),
             approvals.len()
         )),
     }
 }
 
-fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
+async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let approver = args.signer.read()?;
     let mut signed = read_restart(&args.file)?;
     let ownership = signed
@@ -411,10 +417,12 @@ fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     ensure!(
         ownership.owner_with(&approver.key.public()).is_some(),
         "{}: not the key of an owner in {}",
-        args.signer.key.display(),
+        approver.key.path().display(),
         args.file.display()
     );
-    approver.approve_restart(&mut signed, &args.file, &args.records)?;
+    approver
+        .approve_restart(&mut signed, &args.file, &args.records)
+        .await?;
     let base = signed.record.base_height;
     output::note(&format!(
         "every block above {base} is given up, and the seats are these:"
@@ -429,6 +437,13 @@ fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         ));
     }
 
+    if let Some(charter) = &ownership.charter {
+        output::note(&format!(
+            "  fault model {}; barred node keys: {}",
+            charter.fault_model,
+            charter.barred.len()
+        ));
+    }
     // A restart may change the shares, and those of the snapshot count: `snapshot restart apply` decides.
     let approves = |share: &Share| {
         signed

@@ -2,6 +2,7 @@
 //!
 //! The file is made and read by [`axolotl_chain`]; this module finds the chain, and leaves nothing half done.
 
+mod dump;
 pub(crate) mod restart;
 
 use std::{
@@ -26,6 +27,7 @@ use axolotl_client::{
     wallet::store::write_new,
 };
 use axolotl_common::SignedRecord;
+use axolotl_common::{Appointment, PublicKey};
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
 use axolotl_storage::{
     DataDir, DataDirError,
@@ -36,7 +38,10 @@ use axolotl_storage::{
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-pub use self::restart::{ApplyArgs, RestartCommand, SignArgs};
+pub use self::{
+    dump::DumpArgs,
+    restart::{ApplyArgs, RestartCommand, SignArgs},
+};
 use super::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Arguments of `axolotl snapshot`.
@@ -64,9 +69,17 @@ pub enum SnapshotCommand {
   axolotl snapshot verify --genesis genesis.json chain.snapshot
   zstd -dc chain.snapshot.zst | axolotl snapshot verify --genesis genesis.json /dev/stdin")]
     Verify(VerifyArgs),
+    /// Write a stopped node's state in the format of `geth dump`, to move to a new chain or another client.
+    #[command(after_help = "Example:
+  axolotl snapshot dump --data-dir /var/lib/axolotl state.jsonl
+All blocks are replayed to find addresses and storage slots, so none may be pruned.")]
+    Dump(DumpArgs),
     /// Restart a chain from a snapshot with new validators, after losing all of the old ones.
     #[command(subcommand)]
     Restart(RestartCommand),
+    /// Inspect a mounted volume, for `axolotl restore --docker`.
+    #[command(hide = true)]
+    Volume(crate::up::VolumeArgs),
 }
 
 /// Arguments of `axolotl snapshot export`.
@@ -137,7 +150,9 @@ pub fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
             }
             print("is valid", &args.file, &contents, &args.output, &[])?;
         }
+        SnapshotCommand::Dump(args) => dump::run(&args)?,
         SnapshotCommand::Restart(command) => restart::run(&command)?,
+        SnapshotCommand::Volume(args) => args.run()?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -147,10 +162,23 @@ pub(crate) struct Verified {
     pub(crate) spec: Arc<ChainSpec>,
     pub(crate) contents: SnapshotContents,
     /// Records of the epochs since the genesis.
-    records: Vec<SignedRecord>,
+    pub(crate) records: Vec<SignedRecord>,
 }
 
 impl Verified {
+    /// Checks that a key may sign the next record.
+    pub(crate) fn check_authority(
+        &self,
+        key: PublicKey,
+        appointment: Option<&Appointment>,
+    ) -> anyhow::Result<()> {
+        let last = self
+            .records
+            .last()
+            .map_or_else(|| self.spec.genesis.epoch(), |signed| signed.record.clone());
+        restart::check_authority(&self.spec, last.ownership.as_deref(), key, appointment)
+    }
+
     /// Returns the size of the last validator set.
     pub(crate) fn validators(&self) -> usize {
         match self.records.last() {
@@ -172,7 +200,7 @@ pub(crate) fn verify(genesis: &Path, file: &Path) -> anyhow::Result<Verified> {
 }
 
 /// Reads a genesis document: what it says beside its accounts, and the chain's parameters.
-fn genesis_of(path: &Path) -> anyhow::Result<(GenesisHead, Arc<ChainSpec>)> {
+pub(crate) fn genesis_of(path: &Path) -> anyhow::Result<(GenesisHead, Arc<ChainSpec>)> {
     if !path.exists() {
         bail!(
             "{}: no such file; specify the genesis document of the chain with --genesis",
@@ -191,7 +219,7 @@ fn parameters_of(head: &GenesisHead) -> anyhow::Result<Arc<ChainSpec>> {
 }
 
 /// Reads a file with a progress bar.
-fn read_file<T>(
+pub(crate) fn read_file<T>(
     path: &Path,
     read: impl FnOnce(&mut dyn std::io::Read) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
@@ -209,7 +237,7 @@ fn read_file<T>(
 /// An export was asked of a directory that a node uses.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{} is in use by process {pid}: export needs a stopped node. Use `axolotl backup`, or stop an observer or the whole chain \
+    "{} is in use by process {pid}: this needs a stopped node. Use `axolotl backup`, or stop an observer or the whole chain \
      (`axolotl down`); a validator that stops alone is replaced",
     path.display()
 )]
@@ -218,32 +246,31 @@ struct NodeIsRunning {
     pid: String,
 }
 
-fn export(args: &ExportArgs) -> anyhow::Result<()> {
-    check_data_dir(&args.data_dir)?;
-    if args.file.is_dir() {
-        let why = "it is a directory; specify a file in it";
-        bail!(Usage(format!("{}: {why}", args.file.display())));
-    }
-    let dir = args.password.open(&args.data_dir);
+/// Locks the data directory of a stopped node, and opens its chain for reading.
+pub(crate) fn open_stopped(
+    data_dir: &Path,
+    password: &KeyPasswordArgs,
+) -> anyhow::Result<(DataDir, Chain)> {
+    let dir = password.open(data_dir);
     if let Err(error) = &dir
         && let Some(DataDirError::Locked { pid, .. }) = error.downcast_ref()
     {
-        let (path, pid) = (args.data_dir.clone(), pid.clone());
+        let (path, pid) = (data_dir.to_owned(), pid.clone());
         bail!(NodeIsRunning { path, pid });
     }
     let dir = dir?;
     let head = dir.genesis_head()?.with_context(|| {
         format!(
             "{}: it holds no chain yet; start its node first",
-            args.data_dir.display()
+            data_dir.display()
         )
     })?;
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(&args.data_dir, parameters_of(&head)?, accounts)?;
+    let chain = open_chain(data_dir, parameters_of(&head)?, accounts)?;
     let (head, logged) = (chain.head().height(), chain.logged_height());
     if head < logged {
         output::note(&format!(
-            "warning: the blocks above {head} are damaged on this node, which had {logged}; the file ends at block {head}"
+            "warning: the blocks above {head} are damaged on this node, which had {logged}; its chain ends at block {head}"
         ));
     }
     // The file ends at the newest block then. From here on the chain is only read.
@@ -251,6 +278,16 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     if dir.was_stopped() {
         dir.mark_stopped()?;
     }
+    Ok((dir, chain))
+}
+
+fn export(args: &ExportArgs) -> anyhow::Result<()> {
+    check_data_dir(&args.data_dir)?;
+    if args.file.is_dir() {
+        let why = "it is a directory; specify a file in it";
+        bail!(Usage(format!("{}: {why}", args.file.display())));
+    }
+    let (_locked, chain) = open_stopped(&args.data_dir, &args.password)?;
 
     let unfinished = Unfinished::beside(&args.file);
     let file = unfinished.create()?;
@@ -277,7 +314,11 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
 }
 
 /// Opens the chain of a data directory that this program has locked.
-fn open_chain(dir: &Path, spec: Arc<ChainSpec>, accounts: GenesisState) -> anyhow::Result<Chain> {
+pub(crate) fn open_chain(
+    dir: &Path,
+    spec: Arc<ChainSpec>,
+    accounts: GenesisState,
+) -> anyhow::Result<Chain> {
     let options = StorageOptions {
         // A checkpoint drops older history: how much the node keeps is not known here.
         state_history: StateHistory::All,

@@ -1,6 +1,7 @@
 //! `axolotl status`: shows the state of the network, as the registry sees it, and of its gateway.
 
 pub(crate) mod gateway;
+mod maintenance;
 mod readiness;
 
 use std::{
@@ -21,7 +22,8 @@ use axolotl_settings::Sources;
 use clap::Args;
 
 use self::gateway::GatewayStatus;
-use crate::locate::{ChainArgs, Purpose};
+use crate::locate::{ChainArgs, Purpose, rpc_trust};
+use crate::operate::proposals;
 
 /// Arguments of `axolotl status`.
 #[derive(Args, Clone, Debug)]
@@ -32,11 +34,11 @@ pub struct StatusArgs {
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
     /// Exit with 1 if the gateway is not ready, the quorum is lost, fewer nodes than the target are healthy, a spare
-    /// is not ready, or healing is off or blocked.
+    /// is not ready, healing is off or blocked, or a maintenance has expired. Nodes of a zone under maintenance may be absent.
     #[arg(long)]
     check: bool,
-    /// With --check: also exit with 1 if an etcd member or the last standby replica is missing, or if the loss of one of several
-    /// zones would need an operator.
+    /// With --check: also exit with 1 if an etcd member or the last standby replica is missing, a zone is under maintenance, or
+    /// the loss of one of several zones would need an operator.
     #[arg(long, requires = "check")]
     strict: bool,
     #[command(flatten)]
@@ -66,8 +68,8 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     let mut value = registry.read("/status").await?;
     note_supervisor(&mut value)?;
     let gateway = match &args.gateway {
-        Some(url) => Some(GatewayStatus::at(url, args.timeout).await?),
-        None => GatewayStatus::of(&registry, args.timeout).await?,
+        Some(url) => Some(GatewayStatus::at(url, rpc_trust(sources), args.timeout).await?),
+        None => GatewayStatus::of(&registry, rpc_trust(sources), args.timeout).await?,
     };
     if args.output.json {
         if let Some(fields) = value.as_object_mut() {
@@ -241,6 +243,9 @@ pub(crate) fn render(
     for words in readiness::lines(status, colours) {
         line(&mut text, &words);
     }
+    if let Some(model) = status.fault_model {
+        line(&mut text, &format!("Fault model: {model}"));
+    }
     for owner in &status.owners {
         let nodes = in_order(status).into_iter();
         let own = nodes.filter(|node| node.owner.as_ref() == Some(&owner.name));
@@ -271,6 +276,10 @@ pub(crate) fn render(
             line(&mut text, &format!("What to do: {advice}"));
         }
     }
+    if let Some(reserved) = &status.maintenance {
+        let summary = Colour::Yellow.paint(&maintenance::describe(reserved), colours);
+        line(&mut text, &format!("Maintenance: {summary}"));
+    }
     if let Some(upgrade) = status.upgrade.as_ref().filter(|u| u.phase.is_shown()) {
         line(&mut text, &format!("Upgrade {upgrade}"));
     }
@@ -286,6 +295,13 @@ pub(crate) fn render(
             &format!("Last backup: {age}, {kind}up to block {}", summary.height),
         );
     }
+    if let Some(archive) = status.archive {
+        let progress = match archive.height {
+            Some(height) => format!("up to block {height}, {} s behind", archive.lag_seconds),
+            None => "no restorable block reported yet".to_owned(),
+        };
+        line(&mut text, &format!("Continuous backup: {progress}"));
+    }
     if let Some(next) = status.forks.and_then(|forks| forks.next) {
         line(&mut text, &format!("Next fork: {next}"));
     }
@@ -297,9 +313,17 @@ pub(crate) fn render(
                 &format!("Parameters from height {}: {values}", next.height),
             );
         }
-        if let Some(pending) = &params.pending {
+        // A registry of an earlier release lists no proposals.
+        if let Some(pending) = params
+            .pending
+            .as_ref()
+            .filter(|_| status.proposals.is_empty())
+        {
             line(&mut text, &format!("Parameter change: {pending}"));
         }
+    }
+    for words in proposals::lines(&status.proposals) {
+        line(&mut text, &words);
     }
     for words in disks(status) {
         line(&mut text, &words);
@@ -658,6 +682,34 @@ node10  -      -       -          -      -        -             -       -       
         assert!(has_target_nodes(&status));
         let text = render(&status, None, now(), false);
         assert!(text.contains("\n1 of 2 spares ready\n"), "{text}");
+    }
+
+    #[test]
+    fn a_maintenance_excuses_only_its_own_nodes() {
+        let mut status = status();
+        (
+            status.target_nodes,
+            status.spares.target,
+            status.healthy_nodes,
+        ) = (1, 1, 0);
+        for node in status.nodes.values_mut() {
+            node.is_healthy = false;
+        }
+        status.nodes.get_mut(&NodeId::numbered(10)).unwrap().role = Role::Standby;
+        for (phase, nodes, has_quorum, faults) in [
+            ("ready", json!(["node2", "node10"]), true, [0, 1]),
+            ("ready", json!(["node2"]), true, [1, 2]),
+            ("ready", json!(["node10"]), true, [1, 2]),
+            ("preparing", json!(["node2", "node10"]), false, [1, 2]),
+            ("expired", json!([]), true, [3, 3]),
+        ] {
+            let shown = json!({"zone": "a", "phase": phase, "until": "2026-01-01T01:00:00Z", "nodes": nodes});
+            status.maintenance = serde_json::from_value(shown).unwrap();
+            status.consensus_possible = has_quorum;
+            let found = [false, true].map(|strict| readiness::faults(&status, strict).len());
+            assert_eq!(found, faults, "{phase} {nodes}");
+            assert!(render(&status, None, now(), false).contains("\nMaintenance: zone a "));
+        }
     }
 
     #[test]

@@ -15,6 +15,21 @@ fn walk(command: &clap::Command, path: &[&str], visit: &mut dyn FnMut(&clap::Com
 }
 
 #[test]
+fn the_long_version_names_a_known_commit() {
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(
+        long_version(Some("0123abcd")),
+        format!("{version} (0123abcd)")
+    );
+    assert_eq!(long_version(Some("")), version);
+    assert_eq!(long_version(None), version);
+    let built = long_version(option_env!("SOURCE_COMMIT"));
+    assert_eq!(command().get_long_version(), Some(built.as_str()));
+    // Packages and images are named after this line.
+    assert_eq!(command().render_version(), format!("axolotl {version}\n"));
+}
+
+#[test]
 fn the_command_line_is_consistent() {
     command().debug_assert();
     // Release builds lack clap's own check.

@@ -187,7 +187,7 @@ fn an_empty_variable_is_unset_unless_it_replaces_a_default() {
 #[test]
 fn paths_are_expanded_and_nothing_else() {
     for (role, name, argument) in every_setting() {
-        let is_path = has_type::<std::path::PathBuf>(&argument);
+        let is_path = has_type::<std::path::PathBuf>(&argument) || name == "BACKUP_URL";
         for text in ["~/a", "$HOME/a", "${HOME}/a"] {
             for sources in every_source(&name, text) {
                 assert_eq!(

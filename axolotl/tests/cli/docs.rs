@@ -109,6 +109,12 @@ async fn the_page_shows_what_the_commands_print() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     // The files that the page speaks of.
+    home.write("backup.pass", "archive format 1\n");
+    std::os::unix::fs::symlink(
+        page().with_file_name("../tests/formats/archive"),
+        home.path("archive"),
+    )
+    .unwrap();
     home.write("alice.pass", "correct horse battery staple\n");
     home.write(
         "offline1.key",
@@ -191,8 +197,7 @@ fn commands_below(path: &str) -> Vec<String> {
 fn all_commands(path: &str, found: &mut Vec<(String, bool)>) {
     let below = commands_below(path);
     found.push((path.to_owned(), below.is_empty()));
-    // What the registry's commands print is in docs/operations.md.
-    for inner in below.iter().filter(|_| path != "registry") {
+    for inner in &below {
         all_commands(inner, found);
     }
 }
@@ -223,9 +228,11 @@ fn every_command_has_its_help_and_an_example_on_the_page() {
         let needs_system = [
             "build-images",
             "logs",
+            "maintenance ",
             "nodes ",
             "params ",
             "recover",
+            "registry ",
             "scale",
             "upgrade ",
         ];

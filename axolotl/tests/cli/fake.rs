@@ -293,6 +293,7 @@ impl World {
             }
             "eth_getTransactionReceipt" => self.receipt(hash()),
             "eth_getTransactionByHash" => self.transaction(hash()),
+            "axolotl_getEpochRecords" => json!([]),
             "axolotl_status" => json!({"node_id": "node1", "public_key": key(1),
                 "peer_id": key(1).peer_id(), "volume_id": VolumeId([1; 16]), "incarnation": 1,
                 "version": if self.faults.old_version { "0.0.9" } else { env!("CARGO_PKG_VERSION") },

@@ -215,7 +215,7 @@ impl Solo {
     }
 
     fn open(&self) -> anyhow::Result<Chain> {
-        let (spec, genesis) = ChainSpec::from_document(self.document()?)?;
+        let (spec, genesis) = ChainSpec::of_existing_chain(self.document()?)?;
         let options = StorageOptions::default();
         Ok(Chain::open(
             &self.data,

@@ -210,3 +210,29 @@ async fn a_snapshot_file_and_an_old_key_make_no_second_chain() -> anyhow::Result
     node.stop(&copy).await?;
     Ok(())
 }
+
+#[tokio::test]
+async fn a_custom_genesis_of_the_first_release_continues_but_starts_no_chain() -> anyhow::Result<()>
+{
+    let home = tempfile::tempdir()?;
+    let solo = Solo::new(home.path())?;
+    let mut old: Value = serde_json::from_slice(&fs::read(&solo.genesis)?)?;
+    old["axolotl"] = json!({
+        "validators": old["axolotl"]["validators"],
+        "timing": { "emptyBlockIntervalMs": 100 },
+    });
+    old["gasLimit"] = 1_000_000_000.into();
+    old["config"]["bpo1Time"] = 0.into();
+    fs::write(&solo.genesis, old.to_string())?;
+    let fields = ["gasLimit", "config.osakaTime", "config.bpo1Time"];
+    solo.start().refuses(2, &fields).await?;
+
+    old["config"]["terminalTotalDifficulty"] = json!(5.875e22);
+    fs::write(&solo.genesis, old.to_string())?;
+    fs::copy(&solo.genesis, solo.data.join("genesis.json"))?;
+    solo.grow(&[Vec::new()])?;
+    let node = solo.start().spawn()?;
+    node.reaches(3).await?;
+    node.stop(&solo.data).await?;
+    Ok(())
+}

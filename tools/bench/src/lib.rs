@@ -17,6 +17,7 @@
 
 mod book;
 mod contracts;
+pub mod disk;
 pub mod fill;
 mod highest;
 mod latency;
@@ -89,6 +90,9 @@ pub enum BenchCommand {
   axolotl node --data-dir chain/node1 …                 # each with the others as --bootstrap-peers"
     )]
     Fill(fill::FillArgs),
+    /// Show the disk usage of a stopped node, by log and table.
+    #[command(after_help = "Example:\n  axolotl bench disk /var/lib/axolotl")]
+    Disk(disk::DiskArgs),
 }
 
 /// Arguments of a load.
@@ -218,8 +222,10 @@ pub async fn run(
     gateway_at: FindGateway,
     locate: &dyn Fn(&RegistryArgs) -> anyhow::Result<RegistryClient>,
 ) -> anyhow::Result<ExitCode> {
-    if let Some(BenchCommand::Fill(args)) = args.command {
-        return fill::run(&args);
+    match &args.command {
+        Some(BenchCommand::Fill(args)) => return fill::run(args),
+        Some(BenchCommand::Disk(args)) => return disk::run(args),
+        None => {}
     }
     let mut args = args.load;
     args.found = args

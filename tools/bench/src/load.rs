@@ -353,8 +353,11 @@ impl Load {
             if indices.is_empty() {
                 return;
             }
+            let permit = self.gates[group % self.targets.len()].acquire().await;
+            let permit = permit.expect("the semaphore is never closed");
             // Never given up half-way: its answer belongs into the book.
             self.send(self.target(group), &indices).await;
+            drop(permit);
             tokio::select! {
                 () = self.settled(&indices) => {}
                 () = tokio::time::sleep_until(end.into()) => return,

@@ -14,7 +14,7 @@ use axolotl_service::{
     bearer::BearerToken,
     http_client::Trust,
     registry_urls::{InvalidUrl, RegistryUrls},
-    rpc_access::Unauthorized,
+    rpc_access::{Unauthorized, read_client_token},
     user_file,
 };
 use axolotl_settings::value;
@@ -84,7 +84,10 @@ impl RpcTokenArgs {
     pub fn read(&self) -> anyhow::Result<Option<BearerToken>> {
         self.rpc_token_file
             .as_deref()
-            .map(|file| read_token("--rpc-token-file", file))
+            .map(|file| {
+                read_client_token(file)
+                    .with_context(|| format!("--rpc-token-file {}", file.display()))
+            })
             .transpose()
     }
 }

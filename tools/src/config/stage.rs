@@ -1,6 +1,8 @@
 //! The first service of the Compose file. It stops the start if a setting is wrong, and gives each role copies of its own files:
 //! the services run as a user that cannot read the host's secrets.
 
+mod backup;
+
 use std::{
     fs,
     os::unix::fs::chown,
@@ -10,7 +12,12 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_client::output;
 use axolotl_genesis::read_template;
-use axolotl_settings::{Faults, Launcher, Plan, Role, marks::Input};
+use axolotl_service::backup_url::BackupUrl;
+use axolotl_settings::{
+    Faults, Launcher, Plan, Role,
+    marks::Input,
+    saved::{PLAN_FILE, SavedSettings},
+};
 use axolotl_storage::{
     files::{copy_text, write_atomic},
     genesis_file::is_large,
@@ -25,7 +32,7 @@ use crate::up::{IMAGE_USER, check::check_methods};
 pub struct StageArgs {
     /// Directory in which the host's files are mounted, each under its setting's name in lower case.
     from: PathBuf,
-    /// Directory with the volume of each role.
+    /// Directory with the volume of each role, and the directory of BACKUP_URL.
     to: PathBuf,
     /// The host's AXOLOTL_CONFIG.
     #[arg(long, default_value = "")]
@@ -58,30 +65,60 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
     {
         read_template(template.as_ref()).context("GENESIS_TEMPLATE_FILE")?;
     }
+    if let Some(Ok(url)) = plan
+        .text(Role::Registry, "BACKUP_URL")
+        .map(str::parse::<BackupUrl>)
+    {
+        let credentials = plan.text(Role::Registry, "BACKUP_CREDENTIALS_FILE");
+        backup::check(
+            &url,
+            sources.variable("AXOLOTL_BACKUP_DIR"),
+            credentials.is_some(),
+        )?;
+        if matches!(url, BackupUrl::Directory(_)) {
+            backup::share(&args.to.join("backup"))?;
+        }
+    }
     for role in Role::SERVICES {
-        // The registry hands the nodes' files to the replacements that it starts.
-        let of_nodes = plan
-            .of(Role::Node)
-            .values()
-            .filter(|_| role == Role::Registry);
-        let values = plan.of(role).values().chain(of_nodes);
-        let files: Vec<&Path> = values
-            .filter(|value| is_mounted(&value.text))
-            .map(|value| value.text.as_ref())
+        // The registry hands the nodes' files to the replacements that it starts, and backs up those of every role.
+        let files: Vec<&Path> = Role::SERVICES
+            .into_iter()
+            .filter(|owner| *owner == role || role == Role::Registry)
+            .flat_map(|owner| plan.of(owner))
+            .filter(|(name, value)| sources.catalogue.is::<Input>(name) && is_mounted(&value.text))
+            .map(|(_, value)| value.text.as_ref())
             .collect();
         let volume = args.to.join(role.name());
         fill(&volume, &files).with_context(|| volume.display().to_string())?;
     }
+    hand_over(plan, args)?;
     output::print("The settings are valid.\n")
 }
 
-/// Leaves a directory with copies of exactly these files.
+/// Gives the registry the settings of every role, for its backups. They name the copies in its volume.
+fn hand_over(mut plan: Plan, args: &StageArgs) -> anyhow::Result<()> {
+    plan.map_files(|path| {
+        let copy = Path::new(path).strip_prefix(&args.from);
+        copy.map_or(path.to_owned(), |name| name.to_string_lossy().into_owned())
+    });
+    let saved = SavedSettings::new(plan.catalogue(), |role| plan.of(role).clone());
+    let file = args.to.join(Role::Registry.name()).join(PLAN_FILE);
+    // A running registry must never find a file that it cannot read.
+    let new = file.with_extension("new");
+    write_atomic(&new, &saved.to_json())?;
+    chown(&new, Some(IMAGE_USER), Some(IMAGE_USER))
+        .and_then(|()| fs::rename(&new, &file))
+        .with_context(|| file.display().to_string())
+}
+
+/// Leaves a directory with copies of exactly these files, besides the plan.
 fn fill(directory: &Path, files: &[&Path]) -> anyhow::Result<()> {
     for old in fs::read_dir(directory)? {
         let old = old?;
-        if files
-            .iter()
-            .all(|file| file.file_name() != Some(&old.file_name()))
+        if old.file_name() != PLAN_FILE
+            && files
+                .iter()
+                .all(|file| file.file_name() != Some(&old.file_name()))
         {
             fs::remove_file(old.path())?;
         }

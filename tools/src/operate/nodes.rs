@@ -25,7 +25,8 @@ pub enum NodesCommand<A: Args> {
     Remove(Labels<A>),
     /// Allow externally managed nodes to become validators.
     Approve(Labels<A>),
-    /// Prevent nodes from becoming validators. A current validator is drained first.
+    /// Prevent nodes from becoming validators. Drain a current validator first. A node that is also removed is barred: no peer
+    /// accepts it until it is approved again.
     Revoke(Labels<A>),
     /// Delete the data of removed nodes before the retention period expires.
     Prune {
@@ -123,7 +124,8 @@ _ => {}
             Self::Drain(_) => ("drained", !has_seat && is_down),
             Self::Start(_) => ("started", node.is_some_and(|node| node.is_healthy)),
             Self::Remove(_) => ("removed", node.is_none()),
-            Self::Approve(_) => ("approved", node.is_some_and(|node| node.approved)),
+            // A node that was barred is not listed until it runs again.
+            Self::Approve(_) => ("approved", node.is_none_or(|node| node.approved)),
             Self::Revoke(_) => ("revoked", !has_seat || status.chain_id.is_none()),
             Self::Prune { .. } => (
                 "pruned",

@@ -1,5 +1,6 @@
 //! `axolotl params`.
 
+mod administrators;
 mod values;
 
 use std::{fmt::Write as _, process::ExitCode};
@@ -9,7 +10,7 @@ use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Epoch, Height, ParamsChange,
     params::ParamsRequest,
-    registry_api::{Notice, ParamsStatus, StatusResponse},
+    registry_api::{Notice, ParamsStatus, ProposalState, ProposalStatus, StatusResponse},
 };
 use axolotl_service::user_file::value;
 use axolotl_settings::Sources;
@@ -17,7 +18,7 @@ use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{Operation, Progress, VerbArgs, ViewArgs};
+use super::{Operation, Progress, VerbArgs, ViewArgs, proposals};
 
 /// Arguments of `axolotl params`.
 #[derive(Args, Clone, Debug)]
@@ -46,7 +47,8 @@ pub enum ParamsCommand<A: Args, V: Args> {
   empty-block-interval=30s     up to 1m
   fee-recipient=ADDRESS        or none
   block-reward=2ether
-  permissions=ADDRESS          switches permissions on for good, with this administrator
+  permissions=ADDRESS,ADDRESS  switches permissions on for good, with these administrators
+  permissions=NEW,-OLD         replaces an administrator; needs owners or offline keys
 
 Examples:
   axolotl params set gas-limit=30000000
@@ -87,8 +89,8 @@ pub(crate) async fn send(
         .command(method, "/params", request.map(|request| json!(request)))
         .await?
         .json()?;
-    let epoch = signed.field("epoch").and_then(serde_json::Value::as_u64);
-    Ok((signed, Epoch(epoch.context("the registry named no epoch")?)))
+    let epoch = proposals::epoch_of(&signed)?;
+    Ok((signed, epoch))
 }
 
 /// Shows or changes the parameters.
@@ -109,27 +111,41 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
         ParamsCommand::Cancel(args) => (args, None),
     };
     let operation = Operation::new(&flags, sources)?;
-    if let Some(administrator) = request
-        .as_ref()
-        .and_then(|request| request.values.permissions_administrator)
-    {
-        operation.confirm(&format!("This switches permissions on permanently. Only {administrator}, and accounts to which it gives a role, can then send \
-             transactions."))?;
+    if let Some(roles) = request.as_ref().and_then(|request| request.values.roles()) {
+        administrators::confirm(&operation, &roles, sources).await?;
     }
     let (decision, epoch) = send(&operation.registry, request.as_ref()).await?;
     if let Ok(status) = operation.registry.status().await {
         for warning in status.params.iter().flat_map(|params| &params.warnings) {
             output::note(&format!("warning: {}", warning.message));
         }
+        proposals::caveat(&status)
+            .into_iter()
+            .for_each(output::note);
     }
+    let is_withdrawal = decision
+        .field("why")
+        .is_some_and(|why| why["data"]["change"] == json!(ParamsChange::Withdraw));
     operation
         .finish(&[decision], |status| {
-            progress(status, epoch, request.as_ref())
+            proposals::withdrawal(status, epoch)
+                .filter(|_| is_withdrawal)
+                .unwrap_or_else(|| progress(status, epoch, request.as_ref()))
         })
         .await
 }
 
 fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsRequest>) -> Progress {
+    let own = status
+        .proposals
+        .iter()
+        .find(|proposal| proposal.epoch == epoch);
+    if let Some(own) = own.filter(|own| {
+        own.state == ProposalState::Withdrawn
+            || (own.state == ProposalState::Void && own.waits_for.is_some())
+    }) {
+        return Progress::failed(format!("proposal {own}"));
+    }
     // The registry signs the record again, with a higher number, if another one is carried in its place.
     let Some(params) = status
         .params
@@ -140,13 +156,45 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
             .params
             .as_ref()
             .and_then(|params| params.pending.as_ref());
+        let line = pending.map_or("waiting for a block".to_owned(), ToString::to_string);
         return Progress::pending(
-            pending.map_or("waiting for a block".to_owned(), ToString::to_string),
+            match status
+                .proposals
+                .first()
+                .filter(|proposal| proposal.state.is_open())
+            {
+                Some(ProposalStatus {
+                    state,
+                    approved_by,
+                    waits_for,
+                    ..
+                }) => {
+                    let why = waits_for
+                        .as_ref()
+                        .map(|why| format!("; {why}"))
+                        .unwrap_or_default();
+                    format!("{state} (approvals: {}{why}); {line}", approved_by.len())
+                }
+                None => line,
+            },
         );
     };
     let Some(request) = request else {
         return Progress::done("a block has carried the cancellation".to_owned());
     };
+    // Values do not show who administers, so a record that was issued again must be in force itself.
+    let last = status
+        .proposals
+        .iter()
+        .find(|proposal| proposal.epoch >= epoch);
+    if request.values.roles().is_some()
+        && own.is_none()
+        && last.is_some_and(|last| last.state != ProposalState::InForce)
+    {
+        return Progress::failed(
+            "the change was cancelled or replaced; see `axolotl status`".to_owned(),
+        );
+    }
     match &params.next {
         Some(next) if next.params.updated(&request.values) == next.params => {
             let line = format!(
@@ -204,7 +252,8 @@ pub(crate) fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<Str
         if pending.change == ParamsChange::Withdraw {
             writeln!(
                 text,
-                "validators drop the previous record when they receive this one; should a block carry it first, `axolotl params show` has its values"
+                "withdrawing: validators drop the previous record when they receive this one; should a block carry it first, \
+                 `axolotl params show` has its values"
             )?;
         }
     }

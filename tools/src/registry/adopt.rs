@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_registry_server::{
-    adopt::{adopt, adopt_outside, adopt_records, adopt_restart},
+    adopt::{Credentials, adopt, adopt_outside, adopt_records, adopt_restart},
     config::SigningArgs,
 };
 use axolotl_service::password;
@@ -16,10 +16,10 @@ pub struct AdoptArgs {
     /// Genesis document of the chain; every node keeps it as genesis.json.
     #[arg(long)]
     pub genesis: PathBuf,
-    /// Backup of the authority key, or a new key appointed by the offline keys.
+    /// Backup of the authority key, or a new key appointed by the owners or offline keys.
     #[arg(long, required_unless_present = "authority_command")]
     pub authority_key: Option<PathBuf>,
-    /// Appointment of a new authority key, from `axolotl authority appoint`.
+    /// Appointment of a new authority key, from `axolotl owner appoint` or `axolotl authority appoint`.
     #[arg(long)]
     pub appointment: Option<PathBuf>,
     /// Restart record from `axolotl snapshot restart`, if the chain was restarted from a snapshot.
@@ -54,17 +54,22 @@ impl AdoptArgs {
 /// Creates the store; returns what the command prints.
 pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
     let password = password::of_keys(args.key_password_file.as_deref())?;
-    let (data_dir, appointment) = (&args.data_dir, args.appointment.as_deref());
+    let data_dir = &args.data_dir;
+    let credentials = Credentials {
+        appointment: args.appointment.as_deref(),
+        records: args.records.as_deref(),
+        restart: args.restart.as_deref(),
+    };
     let document = match (args.signing.command(), &args.authority_key) {
         (Some(command), _) => {
-            adopt_outside(data_dir, &args.genesis, command.public(), appointment)?
+            adopt_outside(data_dir, &args.genesis, command.public(), credentials)?
         }
         (None, Some(key)) => adopt(
             data_dir,
             &args.key_path(),
             &args.genesis,
             key,
-            appointment,
+            credentials,
             password.as_ref().map(|password| password.as_str()),
         )?,
         (None, None) => bail!("specify the authority key with --authority-key"),
@@ -72,9 +77,7 @@ pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
     if let Some(restart) = &args.restart {
         adopt_restart(&args.data_dir, &document, restart)?;
     }
-    if let Some(records) = &args.records {
-        adopt_records(&args.data_dir, &document, records)?;
-    }
+    adopt_records(data_dir, credentials.records(&document)?)?;
     Ok(format!(
         "{} now holds a store for chain {} (genesis {}); start it with `axolotl registry serve`\n",
         args.data_dir.display(),

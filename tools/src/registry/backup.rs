@@ -83,7 +83,7 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
         AuthorityKey::Outside(_) => None,
     };
     let appointment = read_appointment(&appointment_path(data_dir))?;
-    let bytes = encrypted(&password, key, appointment, store);
+    let bytes = encrypted(&password, key, appointment, store, None);
     // A bare name has no directory that could be synced.
     let file = std::path::absolute(&args.file)?;
     replace(&file, 0o600, &bytes)?;
@@ -115,18 +115,8 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
     let key_file = args.operator.secrets.key_path();
     let password = password::of_keys(args.operator.secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
-    if let Some(authority) = &authority {
-        write_key(&key_file, authority, password)?;
-        // A key that was there before stays: it must be the same.
-        load_or_make_key(&key_file, password, Some(public))?;
-    }
-    if let Some(appointment) = &contents.appointment {
-        let text = serde_json::to_vec_pretty(appointment)?;
-        write_new(&appointment_path(data_dir), 0o644, &text)?;
-    }
-    // The store comes last: once it is there, the command is refused.
+    install(data_dir, &key_file, authority.as_ref(), password, &contents)?;
     let store_dir = store::directory(data_dir);
-    Store::restore(&store_dir, &contents.store)?;
     for made in [&store_dir, &key_file, &appointment_path(data_dir)] {
         give(made, &owner);
     }
@@ -138,6 +128,30 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
         data_dir.display(),
         humantime::format_duration(age)
     ))
+}
+
+/// Writes key, appointment and store of a backup into a data directory. `password` encrypts the key.
+pub(crate) fn install(
+    data_dir: &Path,
+    key_file: &Path,
+    authority: Option<&KeyPair>,
+    password: Option<&str>,
+    contents: &Contents,
+) -> anyhow::Result<()> {
+    if let Some(authority) = authority {
+        write_key(key_file, authority, password)?;
+        // A key that was there before stays: it must be the same.
+        load_or_make_key(key_file, password, Some(authority.public()))?;
+    }
+    if let Some(appointment) = &contents.appointment {
+        let text = serde_json::to_vec_pretty(appointment)?;
+        write_new(&appointment_path(data_dir), 0o644, &text)?;
+    }
+    // The store comes last: once it is there, the command is refused.
+    Ok(Store::restore(
+        &store::directory(data_dir),
+        &contents.store,
+    )?)
 }
 
 /// Makes the data directory, for its owner alone. Returns the owner: that of the directory if it is there, else of the

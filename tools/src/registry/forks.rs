@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::flags::OperatorArgs;
-use crate::operate::messages;
+use crate::operate::proposals;
 
 /// Arguments of `forks`.
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ pub struct ForksArgs {
     /// Activation height: the first block under the fork's rules.
     #[arg(long = "at", value_name = "HEIGHT", requires = "fork", value_parser = user_file::value::number)]
     pub height: Option<u64>,
-    /// Cancel the scheduled activation.
+    /// Cancel the activation, whether it is scheduled or still proposed.
     #[arg(long, conflicts_with = "fork")]
     pub cancel: bool,
     /// The registry.
@@ -46,8 +46,6 @@ pub(super) async fn run(args: &ForksArgs, sources: &Sources) -> anyhow::Result<S
             return Ok(text);
         }
     };
-    Ok(messages(&[registry
-        .command(method, "/forks", body)
-        .await?
-        .json()?]))
+    let decision = registry.command(method, "/forks", body).await?.json()?;
+    Ok(proposals::report(&registry, &decision).await?.0)
 }

@@ -1,16 +1,17 @@
 //! The operator's commands about the owners of the seats.
 
+use axolotl_client::output;
 use axolotl_common::{
-    PublicKey,
+    FaultModel, PublicKey, QuorumRule,
     owners::{Founder, OwnerName},
     registry_api::OwnerChange,
 };
-use axolotl_settings::Sources;
+use axolotl_settings::{Sources, value};
 use clap::Subcommand;
 use serde_json::json;
 
 use super::flags::OperatorArgs;
-use crate::operate::{decide, messages};
+use crate::operate::{decide, proposals};
 
 /// Changes of the owners.
 #[derive(Debug, Subcommand)]
@@ -75,7 +76,17 @@ pub enum OwnersCommand {
         #[command(flatten)]
         operator: OperatorArgs,
     },
-    /// Withdraw every proposal that is waiting for the owners' approval.
+    /// Choose the fault model that validators enforce. On a chain of an earlier release this adopts the charter, which also lets the
+    /// owners appoint a registry.
+    SetFaultModel {
+        /// crash, or byzantine: the registry's operator cannot fork the chain, but few validator sets recover a quorum automatically.
+        #[arg(value_parser = value::choice(FaultModel::NAMES))]
+        model: FaultModel,
+        /// The registry.
+        #[command(flatten)]
+        operator: OperatorArgs,
+    },
+    /// Withdraw the open proposal, whether it is about owners, parameters or a fork.
     Withdraw(OperatorArgs),
 }
 
@@ -102,6 +113,9 @@ impl OwnersCommand {
                 operator,
             } => (OwnerChange::SetSeats { name, seats }, operator),
             Self::Move { from, to, operator } => (OwnerChange::Move { from, to }, operator),
+            Self::SetFaultModel { model, operator } => {
+                (OwnerChange::SetFaultModel { model }, operator)
+            }
             Self::Withdraw(operator) => (OwnerChange::Withdraw, operator),
         }
     }
@@ -110,8 +124,21 @@ impl OwnersCommand {
 /// Runs a command; returns what it prints.
 pub(super) async fn run(command: OwnersCommand, sources: &Sources) -> anyhow::Result<String> {
     let (change, operator) = command.into_parts();
-    let mut text =
-        messages(&[decide(&operator.connect(sources)?, "/owners", Some(json!(change))).await?]);
+    let registry = operator.connect(sources)?;
+    let decision = decide(&registry, "/owners", Some(json!(change))).await?;
+    let (mut text, status) = proposals::report(&registry, &decision).await?;
+    let (n, rules) = (
+        status.target_nodes,
+        [QuorumRule::Byzantine, QuorumRule::Majority],
+    );
+    if let OwnerChange::SetFaultModel { model } = change
+        && let Some(rule) = rules
+            .into_iter()
+            .find(|rule| rule.quorum(n) == status.quorum)
+        && let Some(warning) = model.warning(rule, n)
+    {
+        output::note(&format!("warning: {warning}"));
+    }
     if change != OwnerChange::Withdraw {
         text.push_str(
             "This takes effect once the owners of more than two thirds of the seats approve it: `axolotl owner changes`\n",

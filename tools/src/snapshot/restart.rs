@@ -12,10 +12,11 @@ use axolotl_client::{
     table,
     wallet::store::write_new,
 };
+use axolotl_common::PublicKey;
 use axolotl_common::{
     Appointment, Epoch, Hash, Height, KeyPair, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
-    owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession},
+    owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession, complete_charter},
     recovery::{RestartFault, old_validator, restart_record},
     registry_api::EndorsementRequest,
 };
@@ -163,14 +164,14 @@ pub(crate) fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), Usage>
 /// Checks that a key may sign the records of a chain.
 pub(crate) fn check_authority(
     spec: &ChainSpec,
-    key: &KeyPair,
+    owners: Option<&Ownership>,
+    key: PublicKey,
     appointment: Option<&Appointment>,
 ) -> anyhow::Result<()> {
-    let authority = spec.authorities.appointed(&spec.chain, appointment);
+    let authority = spec.authorities.appointed(&spec.chain, owners, appointment);
     ensure!(
-        authority.is_some_and(|authority| authority.key == key.public()),
-        "{} is not the authority key of this chain; name that key, or its appointment with --appointment",
-        key.public()
+        authority.is_some_and(|authority| authority.key == key),
+        "{key} is not the authority key of this chain; name that key, or its appointment with --appointment"
     );
     Ok(())
 }
@@ -205,6 +206,7 @@ impl Restart {
             let seat = |member| endorsed_seat(ownership, &self.endorsements, member);
             record.ownership = Some(Box::new(Ownership {
                 owners: ownership.owners.clone(),
+                charter: ownership.charter.clone(),
                 seats: record
                     .members
                     .iter()
@@ -212,6 +214,11 @@ impl Restart {
                     .collect::<anyhow::Result<_>>()?,
             }));
         }
+        complete_charter(
+            &mut record,
+            head.validators.ownership(),
+            self.appointment.as_ref(),
+        );
         check_succession(&chain.spec().chain, &head.validators, &record)?;
         Ok(SignedRecord {
             appointment: self.appointment.map(Box::new),
@@ -278,8 +285,13 @@ fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let (head, spec) = (chain.head(), chain.spec());
     let base = (head.height(), Hash(head.hash.0));
     confirm_loss(args.accept_data_loss, base.0)?;
-    check_authority(spec, &key, restart.appointment.as_ref())
-        .with_context(|| args.authority_key.display().to_string())?;
+    check_authority(
+        spec,
+        head.validators.ownership(),
+        key.public(),
+        restart.appointment.as_ref(),
+    )
+    .with_context(|| args.authority_key.display().to_string())?;
     let signed = restart.sign(&chain, &key)?;
     let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);

@@ -120,6 +120,35 @@ fn a_chain_moves_to_a_new_node() {
 }
 
 #[test]
+fn a_dump_replaces_nothing_and_leaves_nothing_half_done() {
+    let place = Place::new(3);
+    let dump_with = |genesis: Option<&str>| {
+        dump::run(&DumpArgs {
+            file: place.path("state"),
+            data_dir: place.path("node"),
+            genesis: genesis.map(|name| place.path(name)),
+            password: KeyPasswordArgs::default(),
+            output: OutputArgs { json: false },
+        })
+    };
+    fs::write(place.path("cut.json"), "{").unwrap();
+    for genesis in ["cut.json", "missing.json"] {
+        dump_with(Some(genesis)).unwrap_err();
+        assert!(!place.path("state").exists() && !place.path("state.tmp").exists());
+    }
+    // The directory of another run stays.
+    fs::create_dir(place.path("state.tmp")).unwrap();
+    dump_with(None).unwrap_err();
+    fs::remove_dir(place.path("state.tmp")).unwrap();
+
+    dump_with(None).unwrap();
+    assert!(place.path("state").exists() && !place.path("state.tmp").exists());
+    assert!(DataDir::open(&place.path("node")).unwrap().was_stopped());
+    let error = dump_with(None).unwrap_err();
+    assert!(error.is::<Usage>(), "{error:?}");
+}
+
+#[test]
 fn a_link_in_place_of_the_unfinished_file_is_not_followed() {
     let place = Place::new(1);
     fs::write(place.path("other"), "of somebody else").unwrap();
@@ -216,12 +245,14 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
         fs::write(&key, hex::encode([seed; 32])).unwrap();
         let holder = HolderArgs {
             genesis: place.path("genesis.json"),
-            key,
+            key: key.into(),
             file: place.path(file),
             output: OutputArgs { json: false },
         };
         let records = RecordsArgs::default();
-        approve_restart(&ApproveRestartArgs { holder, records })
+        tokio::runtime::Runtime::new()
+            .unwrap()
+            .block_on(approve_restart(&ApproveRestartArgs { holder, records }))
     };
     // The second holder has lost the key.
     for seed in [HOLDERS[0], HOLDERS[2]] {

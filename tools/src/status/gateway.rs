@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_client::{
-    http::{ask_here, cause, client_of, http_client},
+    http::{ask_here, cause, client_of},
     registry::{Refusal, RegistryClient},
 };
 use axolotl_common::registry_api::Notice;
@@ -63,6 +63,7 @@ impl GatewayStatus {
     /// another host, which is usually closed to this one.
     pub(crate) async fn of(
         registry: &RegistryClient,
+        trust: Trust,
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
         let settings = match registry.fetch("/dashboard/settings.json").await {
@@ -74,7 +75,9 @@ impl GatewayStatus {
             settings.map(|settings| settings.gateway),
             loopback(registry.urls().current()),
         ) {
-            (Ok(Configured::Origin { origin }), _) => Self::at(&origin, timeout).await.map(Some),
+            (Ok(Configured::Origin { origin }), _) => {
+                Self::at(&origin, trust, timeout).await.map(Some)
+            }
             (Ok(Configured::Port(port)), Some(host)) => {
                 Self::local((host, port).into(), timeout).await.map(Some)
             }
@@ -90,9 +93,9 @@ impl GatewayStatus {
     }
 
     /// Probes a gateway, and verifies its certificate as a client would.
-    pub(crate) async fn at(url: &str, timeout: Duration) -> anyhow::Result<Self> {
+    pub(crate) async fn at(url: &str, trust: Trust, timeout: Duration) -> anyhow::Result<Self> {
         let url = url.trim_end_matches('/');
-        let http = http_client(timeout)?;
+        let http = client_of(trust, None, timeout)?;
         let request = http.get(format!("{url}{PROBE}"));
         Ok(Self::new(&http, url, request.send().await).await)
     }

@@ -3,23 +3,41 @@
 use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{Notice, STORE_DEGRADED, StatusResponse, ZONE_AT_RISK, ZoneLoss},
+    registry_api::{
+        MAINTENANCE_EXPIRED, MaintenancePhase, Notice, STORE_DEGRADED, StatusResponse,
+        ZONE_AT_RISK, ZoneLoss,
+    },
 };
 
-use super::{has_target_nodes, spares_ready, too_few};
+use super::{has_target_nodes, maintenance, spares_ready, too_few};
 
 /// Returns why `--check` fails. `strict` adds the risks that a running, healing chain may have.
 pub(super) fn faults(status: &StatusResponse, strict: bool) -> Vec<String> {
     let mut faults = Vec::new();
+    let counted = maintenance::excused(status);
     if !status.consensus_possible {
         faults.push(too_few(status));
-    } else if !has_target_nodes(status) {
+    } else if !has_target_nodes(&counted) {
         faults.push(format!(
             "fewer nodes than the target of {} are healthy",
             status.target_nodes
         ));
     }
-    faults.extend(spares_ready(status).filter(|_| status.spares.ready < status.spares.target));
+    faults.extend(spares_ready(status).filter(|_| counted.spares.ready < counted.spares.target));
+    if let Some(reserved) = &status.maintenance {
+        // An expired reservation has the phase `ending` once its end is requested.
+        let has_expired = reserved.phase == MaintenancePhase::Expired
+            || status
+                .warnings
+                .iter()
+                .any(|warning| warning.code == MAINTENANCE_EXPIRED);
+        if strict || has_expired {
+            faults.push(format!(
+                "a maintenance has not ended: {}",
+                maintenance::describe(reserved)
+            ));
+        }
+    }
     faults.extend(
         status
             .readiness

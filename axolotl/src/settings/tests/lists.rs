@@ -45,6 +45,20 @@ fn check(
     );
 }
 
+/// Compares a file with its copy. A link would not survive a clone on Windows, and Compose has `include` only since 2.20.
+fn check_copy(original: &str, copy: &str) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let (text, path) = (fs::read(root.join(original)).unwrap(), root.join(copy));
+    assert!(!path.is_symlink(), "{copy} is a link");
+    if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
+        return fs::write(path, text).unwrap();
+    }
+    assert!(
+        fs::read(path).unwrap() == text,
+        "{copy} differs from {original}; run this test with AXOLOTL_UPDATE_DOCS=1"
+    );
+}
+
 #[test]
 fn the_compose_file_and_the_chart_list_the_declared_settings() {
     const COMPOSE: &str = "docker-compose.registry.yml";
@@ -102,6 +116,7 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
         |line| !line.is_empty(),
         files.map(mount),
     );
+    check_copy(COMPOSE, "docker-compose.yml");
 
     let of_chart = all.iter().filter_map(|name| {
         let Chart(value) = catalogue.mark(name)?;

@@ -3,8 +3,10 @@
 #[cfg(test)]
 mod tests;
 
-use anyhow::{Context, anyhow, ensure};
-use axolotl_common::params::{AccountAddress, FeeMultiple, Param, ParamsUpdate, Wei};
+use anyhow::{Context, anyhow, bail, ensure};
+use axolotl_common::params::{
+    AccountAddress, Administrators, FeeMultiple, Param, ParamsUpdate, Wei,
+};
 use axolotl_ledger::{amount::Amount, params::typed_address};
 use axolotl_service::user_file::value;
 
@@ -71,9 +73,26 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             update.block_reward = Some(Wei(reward.context("expected less than 2^128 wei")?));
         }
         Param::Permissions => {
-            let advice = "name the first administrator. Permissions cannot be switched off, but an administrator can give \
+            let advice = "name the administrators, separated by commas. Permissions cannot be switched off, but an administrator can give \
                           every account a role";
-            update.permissions_administrator = Some(typed_address(text).context(advice)?);
+            let mut roles = Administrators::default();
+            for account in text.split(',').map(str::trim) {
+                match account.strip_prefix('-') {
+                    Some(account) => roles.revoke.push(typed_address(account).context(advice)?),
+                    None => roles.grant.push(typed_address(account).context(advice)?),
+                }
+            }
+            // Another order must not make another proposal.
+            roles.grant.sort_by_key(|account| account.0);
+            roles.revoke.sort_by_key(|account| account.0);
+            match (&roles.grant[..], &roles.revoke[..]) {
+                // Every release reads this form.
+                ([only], []) => update.permissions_administrator = Some(*only),
+                ([], _) => bail!(
+                    "name an account that stays or becomes an administrator too, so that one is certain to remain"
+                ),
+                _ => update.administrators = Some(roles),
+            }
         }
     }
     Ok(())

@@ -1,0 +1,88 @@
+//! Every past change of a chain with its approvers, from a node alone.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::ensure;
+use axolotl_client::{
+    json_rpc::{JsonRpc, RpcError},
+    options::{OutputArgs, RpcArgs, advise},
+    output, table,
+};
+use axolotl_common::{Epoch, registry_api::PastChange, text::printable};
+use axolotl_settings::Sources;
+use clap::Args;
+use serde_json::json;
+
+use crate::locate;
+
+/// Arguments of `history`.
+#[derive(Args, Clone, Debug)]
+pub struct HistoryArgs {
+    #[command(flatten)]
+    rpc: RpcArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(super) async fn page(node: &JsonRpc, after: Epoch) -> Result<Vec<PastChange>, RpcError> {
+    node.get("axolotl_getEpochRecords", json!([after])).await
+}
+
+/// Returns all changes since the genesis.
+pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastChange>> {
+    let mut all: Vec<PastChange> = Vec::new();
+    loop {
+        let page = page(node, all.last().map_or(Epoch(0), |last| last.epoch))
+            .await
+            .map_err(advise)?;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        for change in page {
+            let follows = all.last().is_none_or(|last| {
+                change.signed.record.succeeds == last.record && change.epoch > last.epoch
+            });
+            ensure!(
+                follows,
+                "{} lacks the record before epoch {}; ask another node with --rpc",
+                node.url(),
+                change.epoch
+            );
+            all.push(change);
+        }
+    }
+}
+
+pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result<()> {
+    let all = fetch(&locate::rpc(&args.rpc, sources)?).await?;
+    if args.output.json {
+        return output::print_json(&all);
+    }
+    if all.is_empty() {
+        return output::print("Nothing has changed since the genesis.\n");
+    }
+    let row = |past: &PastChange| {
+        let time = UNIX_EPOCH
+            .checked_add(Duration::from_secs(past.timestamp))
+            .map(output::time_text);
+        let approvers = if past.approved_by.is_empty() {
+            "-".to_owned()
+        } else {
+            printable(&past.approved_by.join(", ")).into_owned()
+        };
+        [
+            past.epoch.to_string(),
+            past.height.to_string(),
+            time.unwrap_or_default(),
+            approvers,
+            past.change.clone(),
+        ]
+        .map(table::plain)
+    };
+    let rows: Vec<_> = all.iter().map(row).collect();
+    output::print(&table::render(
+        ["EPOCH", "BLOCK", "TIME", "APPROVED BY", "CHANGE"],
+        &rows,
+        false,
+    ))
+}

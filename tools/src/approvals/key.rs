@@ -1,0 +1,119 @@
+//! The key of an owner or of a holder: in a file, or behind a program.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow};
+use axolotl_common::{Approval, ChainRef, Decision, PublicKey, Signature};
+use axolotl_registry::signing::{AuthorityKey, SigningCommand, SigningFault};
+use clap::Args;
+
+use super::read_key;
+
+/// Where the signing key is.
+#[derive(Args, Clone, Debug)]
+pub struct KeyArgs {
+    /// File with your key.
+    #[arg(long, value_name = "FILE", required_unless_present = "key_command")]
+    key: Option<PathBuf>,
+    /// Program that signs instead, such as an HSM client: the message on standard input, the Ed25519 signature in hexadecimal on
+    /// standard output.
+    #[arg(
+        long,
+        value_name = "PROGRAM",
+        conflicts_with = "key",
+        requires = "public_key"
+    )]
+    key_command: Option<PathBuf>,
+    /// Public key of that program's signatures.
+    #[arg(
+        long,
+        value_name = "KEY",
+        conflicts_with = "key",
+        requires = "key_command"
+    )]
+    public_key: Option<PublicKey>,
+}
+
+impl From<PathBuf> for KeyArgs {
+    fn from(file: PathBuf) -> Self {
+        Self {
+            key: Some(file),
+            key_command: None,
+            public_key: None,
+        }
+    }
+}
+
+impl KeyArgs {
+    pub(crate) fn open(&self) -> anyhow::Result<SigningKey> {
+        let path = self
+            .key_command
+            .clone()
+            .or(self.key.clone())
+            .context("specify --key")?;
+        let key = match self.public_key {
+            Some(public) => AuthorityKey::Outside(SigningCommand::new(path.clone(), public)),
+            None => AuthorityKey::Here(read_key(&path)?),
+        };
+        Ok(SigningKey { key, path })
+    }
+}
+
+/// A key that is ready to sign.
+pub(crate) struct SigningKey {
+    key: AuthorityKey,
+    path: PathBuf,
+}
+
+impl SigningKey {
+    pub(crate) fn public(&self) -> PublicKey {
+        self.key.public()
+    }
+
+    /// Returns its file or program.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) async fn sign(&self, message: &[u8]) -> anyhow::Result<Signature> {
+        match &self.key {
+            AuthorityKey::Here(key) => Ok(key.sign(message)),
+            AuthorityKey::Outside(command) => command.sign(message).await.map_err(|fault| {
+                anyhow!("--key-command {}: {}", self.path.display(), cause(fault))
+            }),
+        }
+    }
+
+    /// Adds an approval in the place of an earlier one of this key: nodes expect one of each key at most.
+    pub(crate) async fn approve(
+        &self,
+        chain: &ChainRef,
+        decision: &Decision,
+        approvals: &mut Vec<Approval>,
+    ) -> anyhow::Result<Approval> {
+        let approval = Approval {
+            key: self.public(),
+            signature: self.sign(&decision.sign_bytes(chain)).await?,
+        };
+        approvals.retain(|earlier| earlier.key != approval.key);
+        approvals.push(approval);
+        Ok(approval)
+    }
+}
+
+/// Describes a fault without the names of the registry's settings.
+fn cause(fault: SigningFault) -> String {
+    match fault {
+        SigningFault::NotStarted { cause, .. } => format!("failed to start: {cause}"),
+        SigningFault::Silent { seconds, .. } => format!("did not sign within {seconds} s"),
+        SigningFault::Failed {
+            status, complaint, ..
+        } => format!("failed ({status}): {complaint:?}"),
+        SigningFault::NoSignature { answer, .. } => {
+            format!("returned {answer:?}, expected a signature of 128 hexadecimal digits")
+        }
+        SigningFault::OtherKey { .. } | SigningFault::Unsteady { .. } => {
+            "does not sign with the key in --public-key".to_owned()
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Records that wait for approvals: at a node, or in a file that was carried to an offline machine.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_client::{
+    json_rpc::{JsonRpc, RpcError},
+    options::{RpcArgs, advise},
+};
+use axolotl_common::{
+    Approval, Decision, Hash,
+    authority::MAX_OFFLINE_KEYS,
+    registry_api::{ChangeReport, NodeSelfStatus},
+};
+use axolotl_jsonrpc::error::ErrorKind;
+use axolotl_settings::Sources;
+use clap::Args;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{Reviewed, SigningKey, history, read_decision, write_decision};
+use crate::locate;
+
+/// Time for a node to show an approval. Behind a gateway, another node may answer, which gets it by gossip.
+const SHOWN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Where the record is.
+#[derive(Args, Clone, Debug)]
+pub struct PendingArgs {
+    /// Work offline, on the output of `changes --json`. Approvals are added to the file, for `axolotl owner submit`.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    rpc: RpcArgs,
+}
+
+impl PendingArgs {
+    pub(crate) fn open(&self, sources: &Sources) -> anyhow::Result<Pending> {
+        Ok(match &self.file {
+            Some(file) => Pending::File(file.clone()),
+            None => Pending::Node(locate::rpc(&self.rpc, sources)?),
+        })
+    }
+}
+
+/// The place of the records that wait.
+pub(crate) enum Pending {
+    Node(JsonRpc),
+    File(PathBuf),
+}
+
+impl Pending {
+    pub(crate) async fn changes(&self) -> anyhow::Result<Vec<Reviewed>> {
+        match self {
+            Self::Node(node) => at_node(node).await,
+            Self::File(file) => in_file(file),
+        }
+    }
+
+    /// Approves a record. Returns the approval, and a sentence on what follows.
+    pub(crate) async fn approve(
+        &self,
+        change: &Reviewed,
+        key: &SigningKey,
+    ) -> anyhow::Result<(Approval, String)> {
+        let (hash, mut review) = (change.report.record, change.review.clone());
+        let approval = key
+            .approve(
+                &change.chain,
+                &Decision::Record { hash },
+                &mut review.signed.approvals,
+            )
+            .await?;
+        let next = match self {
+            Self::Node(node) => deliver(node, change, &[approval]).await?,
+            Self::File(file) => {
+                let mut all = in_file(file)?;
+                all.retain(|other| other.report.record != hash);
+                all.push(
+                    ChangeReport {
+                        review: Some(Box::new(review)),
+                        waits_for: None,
+                        ..change.report.clone()
+                    }
+                    .try_into()?,
+                );
+                write_decision(file, &all)?;
+                format!(
+                    "It counts once a node has it: axolotl owner submit {}",
+                    file.display()
+                )
+            }
+        };
+        Ok((approval, next))
+    }
+}
+
+async fn at_node(node: &JsonRpc) -> anyhow::Result<Vec<Reviewed>> {
+    let status: NodeSelfStatus = match node.get("axolotl_status", json!([true])).await {
+        Err(RpcError::Refused { code, .. }) if code == ErrorKind::InvalidParams as i64 => bail!(
+            "{} runs an older release, which does not show its records; ask an upgraded node with --rpc, or use that release's program",
+            node.url()
+        ),
+        status => status.map_err(advise)?,
+    };
+    status.changes.into_iter().map(Reviewed::try_from).collect()
+}
+
+fn in_file(file: &Path) -> anyhow::Result<Vec<Reviewed>> {
+    let reports: Option<Vec<ChangeReport>> =
+        read_decision(file).context("expected the output of `changes --json`")?;
+    let reports = reports.with_context(|| format!("{}: there is no such file", file.display()))?;
+    reports.into_iter().map(Reviewed::try_from).collect()
+}
+
+/// Passes the approvals in a file to a node. Returns each record with a sentence on its state.
+pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(Hash, String)>> {
+    let mut states = Vec::new();
+    for change in in_file(file)?
+        .iter()
+        .filter(|change| change.report.approvals > 0)
+    {
+        states.push((
+            change.report.record,
+            deliver(node, change, &change.review.signed.approvals).await?,
+        ));
+    }
+    ensure!(
+        !states.is_empty(),
+        "{}: it holds no approval; add one with `approve --file`",
+        file.display()
+    );
+    Ok(states)
+}
+
+/// Sends approvals, and waits until the node shows them or the record is final.
+async fn deliver(
+    node: &JsonRpc,
+    change: &Reviewed,
+    approvals: &[Approval],
+) -> anyhow::Result<String> {
+    let (record, deadline) = (change.report.record, Instant::now() + SHOWN_TIMEOUT);
+    ensure!(
+        approvals
+            .iter()
+            .all(|approval| approval.verify(&change.chain, &Decision::Record { hash: record })),
+        "record {record}: an approval is damaged; have it signed again"
+    );
+    loop {
+        for some in approvals.chunks(MAX_OFFLINE_KEYS) {
+            node.call("axolotl_approveChange", json!([record, some]))
+                .await
+                .map_err(advise)?;
+        }
+        sleep(POLL_INTERVAL).await;
+        if let Some(held) = at_node(node)
+            .await?
+            .iter()
+            .find(|held| held.report.record == record)
+        {
+            if approvals.iter().all(|own| {
+                held.review
+                    .signed
+                    .approvals
+                    .iter()
+                    .any(|one| one.key == own.key)
+            }) {
+                return Ok(held
+                    .report
+                    .waits_for
+                    .as_ref()
+                    .map_or("The record waits for the next block.".to_owned(), |why| {
+                        format!("The record waits: {why}.")
+                    }));
+            }
+        } else {
+            let later = match history::page(node, change.review.predecessor.number).await {
+                Err(RpcError::Refused { .. }) => {
+                    return Ok(
+                        "The record is no longer pending; `axolotl status` shows its state."
+                            .to_owned(),
+                    );
+                }
+                later => later.map_err(advise)?,
+            };
+            if let Some(successor) = later.first() {
+                ensure!(
+                    successor.record == record,
+                    "record {record} is void: epoch {} ({}) took force in its place; `axolotl status` shows whether it was issued again",
+                    successor.epoch,
+                    successor.change
+                );
+                return Ok("The record is in force.".to_owned());
+            }
+        }
+        ensure!(
+            Instant::now() < deadline,
+            "record {record}: {} did not take the approval; the record was withdrawn, or the key has no say in it",
+            node.url()
+        );
+    }
+}

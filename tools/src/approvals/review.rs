@@ -1,0 +1,277 @@
+//! What an approver sees before signing. The record is hashed here, and all that it changes is read from it.
+
+#[cfg(test)]
+mod tests;
+
+use anyhow::{Context, ensure};
+use axolotl_client::table;
+use axolotl_common::{
+    ChainId, ChainRef, EpochRecord, ParamsChange, ValidatorSet,
+    membership::RecordKind,
+    owners::{Share, check_succession},
+    params::FixedParams,
+    proposal::{approvers, describe, newly_barred},
+    registry_api::{ChangeReport, Review, SeatReport},
+};
+use serde::Serialize;
+
+/// A change whose report matches its record. As JSON it reads as a [`ChangeReport`] again.
+#[derive(Debug, Serialize)]
+pub(crate) struct Reviewed {
+    #[serde(flatten)]
+    pub(crate) report: ChangeReport,
+    pub(crate) approved_by: Vec<String>,
+    /// The quorum once the record is in force.
+    quorum: usize,
+    warnings: Vec<String>,
+    pub(super) review: Review,
+    #[serde(skip)]
+    pub(super) chain: ChainRef,
+    #[serde(skip)]
+    old: ValidatorSet,
+}
+
+impl TryFrom<ChangeReport> for Reviewed {
+    type Error = anyhow::Error;
+
+    fn try_from(claimed: ChangeReport) -> anyhow::Result<Self> {
+        let review = *claimed.review.context(
+            "the record itself is missing, so it cannot be checked; ask a node of this release",
+        )?;
+        let chain = ChainRef {
+            id: ChainId(review.chain_id),
+            genesis: review.genesis_hash,
+        };
+        let (signed, record) = (&review.signed, &review.signed.record);
+        let [old, new] = [&review.predecessor, record]
+            .map(|record| ValidatorSet::new(&chain, record, review.quorum_rule));
+        ensure!(
+            new.record_hash() == claimed.record
+                && record.succeeds == old.record_hash()
+                && record.kind.is_planned(),
+            "record {}: its contents do not match its hash; do not approve it, and fetch it again from a node of your own",
+            claimed.record
+        );
+        check_succession(&chain, &old, record)
+            .with_context(|| format!("record {}", claimed.record))?;
+        let mut warnings = seat_warnings(&old, &new);
+        warnings.extend(rule_warnings(&review));
+        Ok(Self {
+            report: ChangeReport::new(signed, new.record_hash(), &old, claimed.waits_for),
+            approved_by: approvers(&chain, review.offline_keys.as_ref(), &old, signed),
+            quorum: new.quorum(),
+            warnings,
+            review,
+            chain,
+            old,
+        })
+    }
+}
+
+impl Reviewed {
+    fn record(&self) -> &EpochRecord {
+        &self.review.signed.record
+    }
+
+    /// Returns everything that an approver agrees to.
+    pub(crate) fn describe(&self) -> String {
+        let (report, record, old) = (&self.report, self.record(), &self.old);
+        let mut facts = vec![
+            ("Record", report.record.to_string()),
+            (
+                "Chain",
+                format!("{} (genesis {})", self.chain.id, self.chain.genesis),
+            ),
+            ("Epoch", report.epoch.to_string()),
+            ("Change", describe(old, record)),
+        ];
+        facts.extend(
+            self.parameters()
+                .into_iter()
+                .map(|line| ("Parameter", line)),
+        );
+        let (before, after) = (old.ownership(), record.ownership.as_deref());
+        for (name, keys) in [
+            ("Bars", newly_barred(before, after)),
+            ("Unbars", newly_barred(after, before)),
+        ] {
+            facts.extend(keys.iter().map(|key| (name, key.to_string())));
+        }
+        facts.push((
+            "Quorum",
+            format!(
+                "{} of {} -> {} of {}",
+                old.quorum(),
+                old.len(),
+                self.quorum,
+                record.members.len()
+            ),
+        ));
+        facts.extend(
+            self.warnings
+                .iter()
+                .map(|warning| ("Warning", warning.clone())),
+        );
+        facts.push((
+            "Approvals",
+            if self.approved_by.is_empty() {
+                "none".to_owned()
+            } else {
+                self.approved_by.join(", ")
+            },
+        ));
+        facts.extend(
+            report
+                .waits_for
+                .as_ref()
+                .map(|why| ("Waits for", why.message.clone())),
+        );
+        if report.owners.is_empty() {
+            let gains = record
+                .members
+                .iter()
+                .filter(|member| !old.members().contains(member));
+            facts.extend(gains.map(|member| {
+                (
+                    "New key",
+                    format!("{} {}", member.node_id, member.public_key),
+                )
+            }));
+            return table::facts(&facts);
+        }
+        let seat = |seat: &SeatReport| {
+            [
+                seat.owner.to_string(),
+                seat.node_id.to_string(),
+                seat.public_key.to_string(),
+            ]
+            .map(table::plain)
+        };
+        let seats: Vec<_> = report.seats.iter().map(seat).collect();
+        [
+            table::facts(&facts),
+            self.owners(),
+            table::render(["SEAT OF", "NODE", "NODE KEY"], &seats, false),
+        ]
+        .join("\n")
+    }
+
+    /// Returns each parameter that the record sets, with its old and its new value.
+    fn parameters(&self) -> Vec<String> {
+        let schedule = &self.review.params;
+        let old = schedule.newest().entries();
+        let new = match self.record().kind.params() {
+            Some(ParamsChange::Set(request)) => request.values.entries(),
+            Some(ParamsChange::Cancel | ParamsChange::Revoke) => schedule
+                .in_force
+                .entries()
+                .into_iter()
+                .filter(|entry| !old.contains(entry))
+                .collect(),
+            _ => Vec::new(),
+        };
+        let line = |(param, after)| {
+            let before = old
+                .iter()
+                .find(|(other, _)| *other == param)
+                .map_or("", |(_, value)| value);
+            format!("{param}: {before} -> {after}")
+        };
+        new.into_iter().map(line).collect()
+    }
+
+    fn owners(&self) -> String {
+        let (old, new) = (
+            self.old
+                .ownership()
+                .map(|owned| owned.shares())
+                .unwrap_or_default(),
+            &self.report.owners,
+        );
+        let row = |share: &Share, state: String| {
+            [
+                share.name.to_string(),
+                share.key.to_string(),
+                share.seats.to_string(),
+                state,
+            ]
+            .map(table::plain)
+        };
+        let after = new.iter().map(|share| {
+            let state = match old.iter().find(|before| before.name == share.name) {
+                None => "new".to_owned(),
+                Some(before) if before.key != share.key => "new key".to_owned(),
+                Some(before) if before.seats != share.seats => format!("had {}", before.seats),
+                Some(_) => String::new(),
+            };
+            row(share, state)
+        });
+        let removed = old
+            .iter()
+            .filter(|share| new.iter().all(|kept| kept.name != share.name));
+        let rows: Vec<_> = after
+            .chain(removed.map(|share| row(share, "removed".to_owned())))
+            .collect();
+        table::render(["OWNER", "KEY", "SEATS", "CHANGE"], &rows, false)
+    }
+}
+
+fn seat_warnings(old: &ValidatorSet, new: &ValidatorSet) -> Vec<String> {
+    let (n, occupied, quorum) = (new.len(), new.occupants().count(), new.quorum());
+    let (mut warnings, moves_seats) = (Vec::new(), old.members() != new.members());
+    if moves_seats && occupied <= quorum {
+        warnings.push(format!("{occupied} of {n} seats would be occupied and the quorum is {quorum}, so one failure would halt the chain"));
+    }
+    let shares = new
+        .ownership()
+        .filter(|_| moves_seats || old.ownership().is_none())
+        .into_iter()
+        .flat_map(|owned| owned.shares());
+    let large: Vec<String> = shares
+        .filter(|share| 3 * share.seats >= n)
+        .map(|share| share.name.to_string())
+        .collect();
+    if !large.is_empty() {
+        warnings.push(format!(
+            "an owner of a third of the seats can block every change, also by losing its key: {}",
+            large.join(", ")
+        ));
+    }
+    if moves_seats || old.fault_model() != new.fault_model() {
+        warnings.extend(new.fault_model().warning(new.rule(), n));
+    }
+    if (old.ownership().is_some(), old.charter().is_some())
+        != (new.ownership().is_some(), new.charter().is_some())
+    {
+        warnings.push("this cannot be undone, and nodes of a release that does not support it stop following the chain".to_owned());
+    }
+    warnings
+}
+
+fn rule_warnings(review: &Review) -> Vec<String> {
+    let (kind, before) = (&review.signed.record.kind, review.params.newest());
+    if matches!(kind, RecordKind::Fork(change) if change.fork().is_some()) {
+        return vec!["a fork cannot be undone once its height has come".to_owned()];
+    }
+    let Some(request) = kind.params().and_then(ParamsChange::request) else {
+        return Vec::new();
+    };
+    let fixed = FixedParams {
+        timing: review.timing.clone(),
+        max_log_bytes: None,
+    };
+    let mut warnings: Vec<String> = fixed
+        .warnings(&before.updated(&request.values))
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    if request.values.roles().is_some() {
+        let effect = if before.permissions {
+            "these accounts become administrators, or after `-` lose their role; other administrators stay"
+        } else {
+            "permissions cannot be switched off, and at first only these administrators can send transactions"
+        };
+        warnings.push(format!("{effect}. Compare each address digit by digit"));
+    }
+    warnings
+}

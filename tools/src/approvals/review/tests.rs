@@ -1,0 +1,98 @@
+use axolotl_common::{
+    Epoch, Hash, KeyPair, Member, NodeId, ParamsSchedule, QuorumRule, VolumeId,
+    genesis::Timing,
+    params::{ParamsRequest, ParamsUpdate},
+};
+
+use super::*;
+
+const CHAIN: ChainRef = ChainRef {
+    id: ChainId(7),
+    genesis: Hash([7; 32]),
+};
+
+fn floor(wei: u64) -> RecordKind {
+    let values = ParamsUpdate {
+        base_fee_floor: Some(wei),
+        ..ParamsUpdate::default()
+    };
+    RecordKind::Params(ParamsChange::Set(Box::new(ParamsRequest {
+        values,
+        height: None,
+    })))
+}
+
+fn report() -> ChangeReport {
+    let key = KeyPair::from_seed(&[1; 32]);
+    let member = Member {
+        node_id: NodeId::numbered(1),
+        public_key: key.public(),
+        volume_id: VolumeId([1; 16]),
+    };
+    let predecessor = EpochRecord::genesis(&CHAIN, vec![member]);
+    let old = ValidatorSet::new(&CHAIN, &predecessor, QuorumRule::Byzantine);
+    let record = EpochRecord {
+        number: Epoch(1),
+        kind: floor(18_000_000_000_000_000_000),
+        succeeds: old.record_hash(),
+        ..predecessor.clone()
+    };
+    let signed = record.sign(&CHAIN, &key);
+    let mut report = ChangeReport::new(&signed, signed.record.hash(&CHAIN), &old, None);
+    report.review = Some(Box::new(Review {
+        chain_id: 7,
+        genesis_hash: CHAIN.genesis,
+        signed,
+        predecessor,
+        params: ParamsSchedule::default(),
+        quorum_rule: old.rule(),
+        timing: Timing::default(),
+        offline_keys: None,
+    }));
+    report
+}
+
+#[test]
+fn values_come_from_the_record_whatever_the_node_claims() {
+    let claimed = ChangeReport {
+        params: floor(1).params().cloned(),
+        ..report()
+    };
+    let reviewed = Reviewed::try_from(claimed).unwrap();
+    let text = reviewed.describe();
+    assert!(
+        text.contains("base-fee-floor: 1000000000wei -> 18000000000000000000wei"),
+        "{text}"
+    );
+    assert!(text.contains("at least 378000 ether"), "{text}");
+    assert_eq!(
+        serde_json::from_str::<ChangeReport>(&serde_json::to_string(&reviewed).unwrap()).unwrap(),
+        report()
+    );
+}
+
+#[test]
+fn a_record_that_does_not_match_its_hash_is_refused() {
+    let edits: [fn(&mut Review); 3] = [
+        |review| review.signed.record.kind = floor(1),
+        |review| review.predecessor.members.clear(),
+        |review| review.chain_id = 8,
+    ];
+    for edit in edits {
+        let mut altered = report();
+        edit(altered.review.as_mut().unwrap());
+        assert!(
+            Reviewed::try_from(altered)
+                .unwrap_err()
+                .to_string()
+                .contains("do not match its hash")
+        );
+    }
+    assert!(
+        Reviewed::try_from(ChangeReport {
+            review: None,
+            ..report()
+        })
+        .is_err()
+    );
+}

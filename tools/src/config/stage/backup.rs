@@ -1,0 +1,108 @@
+//! Checks that the registry's container can reach `BACKUP_URL`, and lets it write to a directory of the host.
+//!
+//! The directory keeps its owner, who can therefore read the archive. The registry writes as a member of its group.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    path::Path,
+};
+
+use anyhow::ensure;
+use axolotl_archive::Archive;
+use axolotl_client::output;
+use axolotl_common::error_chain;
+use axolotl_service::backup_url::BackupUrl;
+use axolotl_storage::files::{At, FileError};
+
+use crate::up::IMAGE_USER;
+
+/// What an archive consists of. Other files in its directory stay as they are.
+const PARTS: [&str; 5] = ["key.age", "genesis.age", "bases", "blocks", "registry"];
+
+/// Refuses a place that would never get a backup. `mounted` is the host's directory that Compose mounts.
+pub(super) fn check(
+    url: &BackupUrl,
+    mounted: Option<&str>,
+    has_credentials: bool,
+) -> anyhow::Result<()> {
+    match url {
+        BackupUrl::Directory(path) => ensure!(
+            mounted.map(Path::new) == Some(path.as_path()),
+            "BACKUP_URL is a directory, which Compose must mount; create it and set AXOLOTL_BACKUP_DIR={} too, or use \
+             `axolotl up --docker`",
+            path.display()
+        ),
+        BackupUrl::Bucket(bucket) => ensure!(
+            has_credentials || bucket.uses_instance_role,
+            "BACKUP_URL needs BACKUP_CREDENTIALS_FILE, since containers do not get the shell's AWS keys; put \
+             AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… into that file"
+        ),
+    }
+    Ok(())
+}
+
+/// Lets the images' user write to the mounted directory, and continue an archive that another user started there.
+pub(super) fn share(directory: &Path) -> anyhow::Result<()> {
+    let Ok(entries) = fs::read_dir(directory) else {
+        anyhow::bail!(
+            "BACKUP_URL is no directory that a container can read; check its path and permissions"
+        );
+    };
+    let is_empty = entries
+        .flatten()
+        .all(|entry| entry.file_name() == "lost+found");
+    ensure!(
+        is_empty || Archive::is_in(directory) || allows(&fs::metadata(directory)?, 0o7),
+        "BACKUP_URL holds other files, which the registry must not get access to; name an empty directory"
+    );
+    let mut parts = PARTS
+        .iter()
+        .map(|name| directory.join(name))
+        .filter(|path| path.exists() && Archive::is_in(directory));
+    let shared = grant(directory).and_then(|_| parts.try_for_each(|path| grant_all(&path)));
+    // Storage that fails must not keep the chain down. The registry reports the lag.
+    if let Err(error) = shared {
+        output::note(&format!(
+            "warning: BACKUP_URL: {}; make it writable for user {IMAGE_USER}",
+            error_chain(&error)
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the images' user has these permission bits.
+fn allows(file: &fs::Metadata, bits: u32) -> bool {
+    let shift = match (file.uid(), file.gid()) {
+        (IMAGE_USER, _) => 6,
+        (_, IMAGE_USER) => 3,
+        _ => 0,
+    };
+    (file.mode() >> shift) & bits == bits
+}
+
+/// Makes a directory writable, or a file readable. Returns whether it is a directory.
+fn grant(path: &Path) -> Result<bool, FileError> {
+    let file = fs::symlink_metadata(path).at("look at", path)?;
+    let bits = if file.is_dir() { 0o7 } else { 0o4 };
+    if !file.is_symlink() && !allows(&file, bits) {
+        chown(path, None, Some(IMAGE_USER))
+            .and_then(|()| {
+                fs::set_permissions(path, Permissions::from_mode(file.mode() | (bits << 3)))
+            })
+            .at("change the group of", path)?;
+    }
+    Ok(file.is_dir())
+}
+
+fn grant_all(path: &Path) -> Result<(), FileError> {
+    if grant(path)? {
+        for entry in fs::read_dir(path).at("list", path)? {
+            grant_all(&entry.at("list", path)?.path())?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,216 @@
+//! `axolotl maintenance`.
+//!
+//! It runs around reboots, when the registry may be starting or failing over. Both requests are idempotent, so unlike other
+//! commands it repeats them until the registry has decided.
+
+use std::{path::Path, process::ExitCode, time::Duration};
+
+use axolotl_client::{
+    options, output,
+    registry::{Refusal, RegistryClient},
+};
+use axolotl_common::{
+    Zone,
+    registry_api::{
+        AWAITING_HEARTBEATS, BeginMaintenance, EndMaintenance, MAX_MAINTENANCE_S, MaintenancePhase,
+        MaintenanceStatus, Notice,
+    },
+};
+use axolotl_settings::Sources;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{Operation, PROGRESS_INTERVAL, Progress, Stage, VerbArgs, print_result};
+use crate::locate::{Purpose, Target};
+
+/// Commands about the maintenance of a zone.
+#[derive(Clone, Debug, Subcommand)]
+pub enum MaintenanceCommand {
+    /// Reserve a zone, and wait until it can be switched off without halting the chain.
+    Begin {
+        /// When the reservation expires, at most 7 days from now. Repeat the command to renew it.
+        #[arg(long = "for", default_value = "1h", value_parser = seconds, value_name = "TIME")]
+        duration_s: u64,
+        /// The zone.
+        #[command(flatten)]
+        args: ZoneArgs,
+    },
+    /// Wait until the zone has caught up, release it, and rebalance the seats.
+    End(ZoneArgs),
+}
+
+/// A zone of a chain.
+#[derive(Args, Clone, Debug)]
+pub struct ZoneArgs {
+    /// The zone, as `axolotl status` shows it.
+    zone: Zone,
+    /// Show the registry's decision, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    operator: VerbArgs,
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    Some(options::time(text)?.as_secs())
+        .filter(|seconds| (1..=MAX_MAINTENANCE_S).contains(seconds))
+        .ok_or("expected a time from 1 second to 7 days")
+}
+
+/// Starts or ends a maintenance, and waits until the zone can go, or is back.
+///
+/// # Errors
+/// When the registry refuses, or the result is not in force in time.
+pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Result<ExitCode> {
+    let (args, started) = (command.args(), Instant::now());
+    let view = &args.operator.view;
+    let target = view.chain.find(sources, Purpose::Operate)?;
+    let (registry, decision) = match command.submit(&target, args.operator.timeout).await {
+        Ok(decided) => decided,
+        Err(error) => {
+            if view.output.json {
+                let refusal = error.downcast_ref::<Refusal>().and_then(|refusal| {
+                    Some(Notice::new(refusal.reason.as_deref()?, &refusal.detail))
+                });
+                print_result(Stage::Failed, &format!("{error:#}"), refusal.as_slice())?;
+            }
+            return Err(error);
+        }
+    };
+    if args.dry_run {
+        output::note("Dry run: nothing is changed.");
+    }
+    let remaining = VerbArgs {
+        no_wait: args.operator.no_wait || args.dry_run,
+        timeout: args.operator.timeout.saturating_sub(started.elapsed()),
+        ..args.operator.clone()
+    };
+    let operation = Operation {
+        args: &remaining,
+        target,
+        registry,
+    };
+    let progress = match command {
+        MaintenanceCommand::Begin { .. } => beginning,
+        MaintenanceCommand::End(_) => ending,
+    };
+    operation
+        .finish(&[decision], |status| {
+            progress(&args.zone, status.maintenance.as_ref())
+        })
+        .await
+}
+
+impl MaintenanceCommand {
+    fn args(&self) -> &ZoneArgs {
+        match self {
+            Self::Begin { args, .. } | Self::End(args) => args,
+        }
+    }
+
+    /// Sends the request until the registry has decided, or the time is up.
+    async fn submit(
+        &self,
+        target: &Target,
+        timeout: Duration,
+    ) -> anyhow::Result<(RegistryClient, Notice)> {
+        let (zone, dry_run) = (self.args().zone.clone(), self.args().dry_run);
+        let (path, body) = match *self {
+            Self::Begin { duration_s, .. } => (
+                "/maintenance/begin",
+                json!(BeginMaintenance {
+                    zone,
+                    duration_s,
+                    dry_run
+                }),
+            ),
+            Self::End(_) => ("/maintenance/end", json!(EndMaintenance { zone, dry_run })),
+        };
+        let (started, mut shown) = (Instant::now(), String::new());
+        loop {
+            let error = match self.args().operator.view.chain.operator(target) {
+                Ok(registry) => {
+                    let sent =
+                        async { registry.whole(registry.post(path, &body).await?).await }.await;
+                    match sent {
+                        Ok(answer) => return Ok((registry, answer.json()?)),
+                        Err(error) if error.downcast_ref().is_some_and(is_final) => {
+                            return Err(error);
+                        }
+                        Err(error) => error,
+                    }
+                }
+                Err(error) if may_start(target) => error,
+                Err(error) => return Err(error),
+            };
+            if started.elapsed() >= timeout {
+                return Err(error);
+            }
+            let line: String = error.to_string().lines().take(1).collect();
+            if line != shown {
+                output::note(&format!("  waiting for the registry: {line}"));
+                shown = line;
+            }
+            sleep(PROGRESS_INTERVAL).await;
+        }
+    }
+}
+
+fn is_final(refusal: &Refusal) -> bool {
+    !refusal.code.is_server_error() && refusal.reason.as_deref() != Some(AWAITING_HEARTBEATS)
+}
+
+/// Whether a registry's control socket may still appear. A mistyped directory is not worth waiting for.
+fn may_start(target: &Target) -> bool {
+    matches!(target, Target::Local(chain) if chain.data_dir().is_some_and(Path::is_dir))
+}
+
+fn beginning(zone: &Zone, found: Option<&MaintenanceStatus>) -> Progress {
+    let lost = |how| {
+        Progress::failed(format!(
+            "the maintenance of zone {zone} {how}; do not switch the zone off"
+        ))
+    };
+    let Some(own) = found.filter(|found| found.zone == *zone) else {
+        return lost("was ended meanwhile");
+    };
+    match own.phase {
+        MaintenancePhase::Preparing => waiting(own, "cannot be switched off yet"),
+        MaintenancePhase::Ready => Progress::done(format!(
+            "zone {zone} can be switched off until {}; afterwards run `axolotl maintenance end {zone}`",
+            own.until
+        )),
+        MaintenancePhase::Ending => lost("was ended meanwhile"),
+        MaintenancePhase::Expired => lost("has expired"),
+    }
+}
+
+fn ending(zone: &Zone, found: Option<&MaintenanceStatus>) -> Progress {
+    match found {
+        None => Progress::done("no zone is under maintenance".to_owned()),
+        Some(other) if other.zone != *zone => Progress::done(format!(
+            "zone {zone} is not under maintenance, but zone {} is",
+            other.zone
+        )),
+        Some(own) => match own.phase {
+            MaintenancePhase::Ending | MaintenancePhase::Expired => {
+                waiting(own, "is still under maintenance")
+            }
+            MaintenancePhase::Preparing | MaintenancePhase::Ready => {
+                Progress::failed(format!("zone {zone} was reserved again meanwhile"))
+            }
+        },
+    }
+}
+
+fn waiting(maintenance: &MaintenanceStatus, state: &str) -> Progress {
+    let zone = &maintenance.zone;
+    Progress::pending(match &maintenance.waiting {
+        Some(why) => format!("zone {zone} {state}: {why}"),
+        None => format!("zone {zone} {state}"),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,104 @@
+//! Asks before an account becomes an administrator that may be a typo.
+
+use alloy_primitives::{Address, U256};
+use anyhow::Context;
+use axolotl_client::options::{EndpointArgs, RpcTokenArgs};
+use axolotl_common::{params::Administrators, registry_api::StatusResponse};
+use axolotl_ledger::permissions::PERMISSIONS_ADDRESS;
+use axolotl_settings::{Role, Sources};
+use serde_json::json;
+
+use crate::{
+    locate::{self, Target},
+    operate::Operation,
+};
+
+/// Confirms switching permissions on, and any administrator that has never sent a transaction, or is to lose a role that it lacks.
+pub(super) async fn confirm(
+    operation: &Operation<'_>,
+    roles: &Administrators,
+    sources: &Sources,
+) -> anyhow::Result<()> {
+    let status = operation.registry.status().await?;
+    let mut lines = Vec::new();
+    if !super::of(&status)?.in_force.permissions {
+        lines.push(format!(
+            "This switches permissions on permanently. Only the administrators ({roles}), and accounts to which they give a role, can \
+             then send transactions. Without owners or offline keys, nobody else can ever replace them."
+        ));
+    }
+    let doubts = doubts(&operation.target, &status, roles, sources).await;
+    lines.extend(doubts.unwrap_or_else(|error| {
+        vec![format!(
+            "Could not check the addresses for typos: {error:#}\nAXOLOTL_RPC and RPC_TOKEN_FILE name a node and its token."
+        )]
+    }));
+    if lines.is_empty() {
+        Ok(())
+    } else {
+        operation.confirm(&lines.join("\n"))
+    }
+}
+
+async fn doubts(
+    target: &Target,
+    status: &StatusResponse,
+    roles: &Administrators,
+    sources: &Sources,
+) -> anyhow::Result<Vec<String>> {
+    let setting = |name| sources.get(Role::Client, name).map(|value| value.text);
+    let endpoint = EndpointArgs {
+        rpc: String::new(),
+        token: RpcTokenArgs {
+            rpc_token_file: setting("RPC_TOKEN_FILE").map(Into::into),
+        },
+    };
+    let node = match target {
+        Target::Local(chain) if chain.gateway.is_some() => {
+            locate::rpc_at(target, &endpoint, sources)?
+        }
+        _ => {
+            let validator = status
+                .nodes
+                .values()
+                .find(|node| node.voting)
+                .map(|node| node.rpc_url.clone());
+            let url = setting("AXOLOTL_RPC")
+                .or(validator)
+                .context("no validator is up")?;
+            locate::rpc_at(&Target::Url { url }, &endpoint, sources)?
+        }
+    };
+    anyhow::ensure!(
+        Some(node.chain_id().await?) == status.chain_id,
+        "{} serves another chain",
+        node.url()
+    );
+    let (mut doubts, has_fees) = (Vec::new(), super::of(status)?.in_force.base_fee_floor > 0);
+    for account in roles.grant.iter().map(|account| Address::from(account.0)) {
+        if node.nonce(account).await? == 0 {
+            doubts.push(format!(
+                "{account} has never sent a transaction on this chain, so it may be mistyped."
+            ));
+        }
+        if has_fees && node.balance(account).await?.is_zero() {
+            doubts.push(format!(
+                "{account} has no ether to pay for gas; fund it first, or set base-fee-floor=0 too."
+            ));
+        }
+    }
+    for account in roles.revoke.iter().map(|account| Address::from(account.0)) {
+        let role: U256 = node
+            .get(
+                "eth_getStorageAt",
+                json!([PERMISSIONS_ADDRESS, account.into_word(), "latest"]),
+            )
+            .await?;
+        if role.is_zero() {
+            doubts.push(format!(
+                "{account} has no role to lose, so it may be mistyped."
+            ));
+        }
+    }
+    Ok(doubts)
+}

@@ -1,0 +1,119 @@
+//! What the commands that propose or withdraw say about the life cycle.
+
+use std::{fmt::Write as _, time::Duration};
+
+use anyhow::{Context, bail};
+use axolotl_client::registry::RegistryClient;
+use axolotl_common::{
+    Epoch,
+    registry_api::{Notice, ProposalState, ProposalStatus, StatusResponse},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{POLL_INTERVAL, Progress, Stage};
+
+/// Time for a block to carry a withdrawal that needs no change delay.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the number of the record that the registry has signed.
+pub(super) fn epoch_of(decision: &Notice) -> anyhow::Result<Epoch> {
+    decision
+        .field("epoch")
+        .and_then(serde_json::Value::as_u64)
+        .map(Epoch)
+        .context("the registry named no epoch")
+}
+
+/// Returns how far the record with this number is, if it is a withdrawal. Those are not listed themselves.
+pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progress> {
+    let meant = status
+        .proposals
+        .iter()
+        .find(|proposal| proposal.epoch <= epoch)
+        .filter(|proposal| proposal.epoch < epoch)?;
+    // A block may carry one that the withdrawn proposal had replaced.
+    let carried = status.proposals.iter().find(|other| {
+        other.succeeds == meant.succeeds
+            && other.epoch < epoch
+            && other.state == ProposalState::InForce
+    });
+    let meant = carried.unwrap_or(meant);
+    let line = format!("proposal {meant}");
+    Some(match meant.state {
+        ProposalState::Withdrawn | ProposalState::Void => Progress::done(line),
+        ProposalState::InForce => Progress::failed(format!("the withdrawal came too late: {line}")),
+        _ => Progress::pending(line),
+    })
+}
+
+/// Returns a line for the newest proposal, and for each earlier one that a block could still carry.
+pub(crate) fn lines(proposals: &[ProposalStatus]) -> impl Iterator<Item = String> {
+    let shown = proposals
+        .iter()
+        .enumerate()
+        .filter(|(place, proposal)| *place == 0 || proposal.state.is_open());
+    shown.map(|(_, proposal)| format!("Proposal {proposal}"))
+}
+
+/// Returns what a proposal that was just signed still needs, apart from a block.
+pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
+    let open = status
+        .proposals
+        .first()
+        .filter(|proposal| proposal.state.is_open())?;
+    if !status.consensus_possible {
+        return Some(
+            "This is only a proposal, and too few validators report to this registry: they are down, or follow another one.",
+        );
+    }
+    matches!(
+        open.state,
+        ProposalState::Proposed | ProposalState::IssuedAgain
+    )
+    .then_some("This is only a proposal so far; `axolotl status` shows what it waits for.")
+}
+
+/// Describes a decision and the proposals that it concerns, once a withdrawal has had a moment to become final.
+pub(crate) async fn report(
+    registry: &RegistryClient,
+    decision: &Notice,
+) -> anyhow::Result<(String, StatusResponse)> {
+    let (epoch, deadline) = (epoch_of(decision)?, Instant::now() + WITHDRAWAL_TIMEOUT);
+    let status = loop {
+        let status = registry
+            .status()
+            .await
+            .with_context(|| format!("{decision}; `axolotl status` shows its progress"))?;
+        let is_delayed = status
+            .params
+            .iter()
+            .flat_map(|params| &params.pending)
+            .any(|pending| pending.delay_s > 0);
+        match withdrawal(&status, epoch) {
+            Some(Progress {
+                stage: Stage::Failed,
+                detail,
+            }) => bail!(detail),
+            Some(Progress {
+                stage: Stage::Pending,
+                ..
+            }) if !is_delayed && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            _ => break status,
+        }
+    };
+    let mut text = format!("{decision}\n");
+    for line in lines(&status.proposals) {
+        writeln!(text, "{line}")?;
+    }
+    if status
+        .proposals
+        .iter()
+        .any(|proposal| proposal.state == ProposalState::Withdrawing)
+    {
+        text.push_str("Validators drop a withdrawn or replaced proposal on receipt. That is final once a block carries another record.\n");
+    }
+    if let Some(caveat) = caveat(&status) {
+        writeln!(text, "{caveat}")?;
+    }
+    Ok((text, status))
+}

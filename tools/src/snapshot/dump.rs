@@ -1,0 +1,158 @@
+//! `axolotl snapshot dump`: the state of a stopped node in the format of `geth dump`.
+
+use std::{
+    fs::{self, DirBuilder},
+    io::ErrorKind,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, bail};
+use axolotl_chain::{DumpContents, DumpProgress, Head};
+use axolotl_client::{
+    options::OutputArgs,
+    output::{self, Usage},
+    table,
+};
+use axolotl_storage::files::{At, sync_dir};
+use clap::Args;
+use indicatif::ProgressBar;
+use serde_json::json;
+
+use super::{MadeDir, Unfinished, open_stopped, parent};
+use crate::keys::{KeyPasswordArgs, check_data_dir};
+
+/// Time between lines of progress where there is no terminal: a replay can take hours.
+const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Arguments of `axolotl snapshot dump`.
+#[derive(Args, Clone, Debug)]
+pub struct DumpArgs {
+    /// New file for the dump. Its directory also needs room for a temporary copy of the state.
+    pub file: PathBuf,
+    /// Data directory of the node, which must be stopped and have all blocks.
+    #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// Genesis document of the chain, if the data directory has only its summary.
+    #[arg(long, value_name = "FILE")]
+    pub genesis: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) password: KeyPasswordArgs,
+    #[command(flatten)]
+    pub(super) output: OutputArgs,
+}
+
+pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
+    check_data_dir(&args.data_dir)?;
+    check_new(&args.file)?;
+    let (dir, chain) = open_stopped(&args.data_dir, &args.password)?;
+    let genesis = args.genesis.clone().unwrap_or_else(|| dir.genesis_path());
+    if !genesis.exists() {
+        bail!(
+            "{}: no such file; specify the genesis document of the chain, with its accounts, with --genesis",
+            genesis.display()
+        );
+    }
+    let mut scratch = args.file.clone();
+    scratch.as_mut_os_string().push(".tmp");
+    let _made = create_scratch(&scratch)?;
+    let unfinished = Unfinished(scratch.join("unfinished"));
+    let mut file = unfinished.create()?;
+    let mut display = ProgressDisplay::new();
+    let outcome = chain.dump_state(&genesis, &scratch, &mut file, &mut |progress| {
+        display.show(progress);
+    });
+    display.bar.finish_and_clear();
+    let contents = outcome.with_context(|| args.data_dir.display().to_string())?;
+    file.sync_all().at("sync", &unfinished.0)?;
+    // The first check may be hours old.
+    check_new(&args.file)?;
+    fs::rename(&unfinished.0, &args.file).at("rename to", &args.file)?;
+    sync_dir(parent(&args.file))?;
+    print(args, &chain.head(), contents)
+}
+
+fn check_new(file: &Path) -> Result<(), Usage> {
+    if file.symlink_metadata().is_ok() {
+        let why = "it already exists; specify a new file";
+        return Err(Usage(format!("{}: {why}", file.display())));
+    }
+    Ok(())
+}
+
+/// Creates the directory for all temporary files. One that exists is not ours to use or to remove.
+fn create_scratch(path: &Path) -> anyhow::Result<MadeDir<'_>> {
+    let created = DirBuilder::new().mode(0o700).create(path);
+    if matches!(&created, Err(error) if error.kind() == ErrorKind::AlreadyExists) {
+        bail!(
+            "{}: another dump is running or was interrupted; remove it, or specify another file",
+            path.display()
+        );
+    }
+    created.at("create directory", path)?;
+    Ok(MadeDir {
+        path,
+        was_there: false,
+        is_kept: false,
+    })
+}
+
+/// A bar for each phase on a terminal, and lines elsewhere.
+struct ProgressDisplay {
+    bar: ProgressBar,
+    phase: &'static str,
+    noted: Instant,
+}
+
+impl ProgressDisplay {
+    fn new() -> Self {
+        let phase = "reading the genesis";
+        Self {
+            bar: output::spinner(phase),
+            phase,
+            noted: Instant::now(),
+        }
+    }
+
+    fn show(&mut self, progress: DumpProgress) {
+        let (phase, done, total) = match progress {
+            DumpProgress::Replaying(replay) => ("replaying blocks", replay.done, replay.total),
+            DumpProgress::Writing { done, total } => ("writing accounts and slots", done, total),
+        };
+        if phase != self.phase {
+            self.bar.finish_and_clear();
+            self.bar = output::long_bar(total).with_message(phase);
+            self.phase = phase;
+        }
+        self.bar.set_position(done);
+        if self.noted.elapsed() >= NOTE_INTERVAL {
+            self.noted = Instant::now();
+            if self.bar.is_hidden() {
+                output::note(&format!("{phase}: {done} of {total}"));
+            }
+        }
+    }
+}
+
+fn print(args: &DumpArgs, head: &Head, contents: DumpContents) -> anyhow::Result<()> {
+    let DumpContents { accounts, slots } = contents;
+    if args.output.json {
+        let bytes = fs::metadata(&args.file).at("look at", &args.file)?.len();
+        return output::print_json(&json!({
+            "file": args.file,
+            "bytes": bytes,
+            "height": head.height(),
+            "block_hash": head.hash,
+            "state_root": head.header.state_root,
+            "accounts": accounts,
+            "slots": slots,
+        }));
+    }
+    output::print(&table::facts(&[
+        ("Dump", format!("{} is written", args.file.display())),
+        ("Block", format!("{} {}", head.height(), head.hash)),
+        ("State root", head.header.state_root.to_string()),
+        ("State", format!("{accounts} accounts, {slots} slots")),
+    ]))
+}
