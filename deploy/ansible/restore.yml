@@ -1,0 +1,21 @@
+# Rebuilds a site whose etcd has lost its quorum for good, from its backup and any surviving disks.
+# It prints the plan, and goes on only with -e old_site_is_off=true -e accept_data_loss=true.
+- name: Check the invocation
+  ansible.builtin.import_playbook: plays/guard.yml
+
+- name: Restore the chain
+  hosts: axolotl
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  vars: {axolotl_action: restore}
+  tasks:
+    - name: Check
+      ansible.builtin.import_role: {name: axolotl, tasks_from: check}
+
+    - name: Restore, unless an interrupted run has done so
+      ansible.builtin.include_role: {name: axolotl, tasks_from: restore}
+      when: not axolotl_plan.restored
+
+- name: Deploy the restored chain
+  ansible.builtin.import_playbook: site.yml

@@ -1,0 +1,15 @@
+# What an inventory may set; docs/production.md explains each. Paths are relative to the inventory.
+axolotl_package: ""
+axolotl_genesis: ""
+axolotl_validators: 4
+axolotl_backup_url: ""
+axolotl_backup_credentials: ""
+axolotl_alert_webhook_url: ""
+axolotl_node_settings: {}
+axolotl_registry_settings: {}
+axolotl_gateway_settings: {}
+axolotl_files: []
+axolotl_certificate_days: 365
+axolotl_renew_days: 90
+axolotl_timeout: 600
+axolotl_site_dir: "{{ inventory_file | splitext | first }}.site"

@@ -1,0 +1,312 @@
+"""Places a site's services on its machines, and says why a run must not start.
+
+These are pure functions of the inventory and of what `axolotl_facts` found. They are not in the program, because bare machines
+are checked before anything is installed. All that concerns the chain is the program's decision (decision 60).
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import ceil
+from pathlib import PurePosixPath
+from typing import Any
+
+Json = Mapping[str, Any]
+
+REPLICAS = 3
+MIN_VALIDATORS = 4
+# Two machines may then differ by twice this, and validators tolerate 15 s.
+MAX_SKEW_SECONDS = 5
+# Earlier releases have an etcd older than 3.4.17.
+SYSTEMS = {"debian": 12, "ubuntu": 24}
+ZONE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
+# The playbooks rely on their own values of these.
+RESERVED_SETTINGS = {
+    *("ADVERTISE_ADDR", "DATA_DIR", "NODE_ID", "ROLE", "ZONE", "RUNTIME", "REGISTRY_URL", "REPLICA_URL", "STORE_URL"),
+    *("PORT", "HTTP_PORT", "RPC_PORT", "GATEWAY_PORT", "TLS_PORT", "GENESIS_NODES", "TARGET_NODES", "GENESIS_TEMPLATE_FILE"),
+    *("ADMIN_TOKEN_FILE", "AUTHORITY_COMMAND", "AUTHORITY_KEY_FILE", "BACKUP_URL"),
+}
+WIPE = "Reinstall it, or stop its services and move /var/lib/axolotl and /etc/axolotl away."
+
+
+def node_ports(slot: int) -> dict[str, int]:
+    return {"PORT": 50050 + slot, "HTTP_PORT": 8079 + slot, "RPC_PORT": 8545 + slot}
+
+
+@dataclass
+class Site:
+    """The facts of each machine that stays, and what the operator asks for."""
+
+    machines: Mapping[str, Json]
+    wanted: Json
+
+    def having(self, fact: str) -> list[str]:
+        return [name for name, machine in self.machines.items() if machine[fact]]
+
+    def first(self, fact: str) -> Any:
+        return next((self.machines[name][fact] for name in self.having(fact)), None)
+
+    @property
+    def record(self) -> Json:
+        """The machines' newest copy stands in for a record that was lost or moved."""
+        copies: list[Json] = [machine["record"] for machine in self.machines.values()]
+        newest = max(copies, key=lambda copy: (copy.get("restored_at", ""), len(copy)))
+        return self.wanted["record"] or newest
+
+    @property
+    def is_founding(self) -> bool:
+        return "cluster_id" not in self.record
+
+    @property
+    def restored(self) -> list[str]:
+        """The machine on which a restored store waits for a new etcd cluster."""
+        is_due = self.is_founding and "genesis_hash" in self.record
+        return (self.having("has_staged_restore") or self.having("has_local_store")) if is_due else []
+
+    @property
+    def is_new_chain(self) -> bool:
+        return self.wanted["action"] == "deploy" and "genesis_hash" not in self.record
+
+    @property
+    def members(self) -> Sequence[Json]:
+        cluster = self.first("cluster")
+        return cluster["members"] if cluster else []
+
+    def peer_url(self, name: str) -> str:
+        return f"https://{self.machines[name]['address']}:2380"
+
+    def machine_of(self, member: Json) -> str:
+        """A member has no name until it has started."""
+        return member["name"] or next((name for name in self.machines if self.peer_url(name) == member["url"]), "")
+
+    @property
+    def replicas(self) -> list[str]:
+        """Replicas stay where they are, whatever the order of the inventory."""
+        present = [self.machine_of(member) for member in self.members] or self.having("has_etcd")
+        candidates = dict.fromkeys([*self.restored, *present, *sorted(self.machines)])
+        return sorted([name for name in candidates if name in self.machines][:REPLICAS])
+
+    @property
+    def joining(self) -> list[str]:
+        return [name for name in self.replicas if not self.machines[name]["has_etcd"]]
+
+    @property
+    def source(self) -> str:
+        """The replica that gives the others the authority key."""
+        holders = sorted(self.having("has_authority_key"), key=lambda name: not self.machines[name]["cluster"])
+        return next(name for name in [*self.restored, *holders, *self.replicas] if name in self.replicas)
+
+    def slots(self, name: str) -> range:
+        """All machines but one must be able to hold every seat. No node is dropped when machines are added."""
+        needed = ceil(self.wanted["validators"] / max(len(self.machines) - 1, 1))
+        return range(1, max([needed, *(node["slot"] for node in self.machines[name]["nodes"])]) + 1)
+
+    def units(self, name: str) -> dict[str, list[int]]:
+        """Returns each unit with its ports."""
+        units = {"axolotl-etcd": [2379, 2380], "axolotl-registry": [9090, 9443]} if name in self.replicas else {}
+        units |= {f"axolotl-node@{slot}": list(node_ports(slot).values()) for slot in self.slots(name)}
+        return units | {"axolotl-gateway": [8545]}
+
+    def stopped(self, name: str) -> list[str]:
+        return [unit for unit in self.units(name) if unit not in self.machines[name]["running"]]
+
+
+def faults_of_inventory(site: Site) -> Iterator[str]:
+    wanted = site.wanted
+    if wanted["is_limited"]:
+        yield "This playbook must see every machine, so it takes no --limit."
+    elif len(site.machines) < REPLICAS:
+        yield f"A site needs at least three machines, and would have {len(site.machines)}. Add more to the inventory."
+    if wanted["validators"] < MIN_VALIDATORS:
+        yield "axolotl_validators: fewer than four cannot keep a quorum through a reboot."
+    if site.is_new_chain and not wanted["genesis"]["checksum"]:
+        yield (
+            f"axolotl_genesis: the genesis template is missing or empty: {wanted['genesis']['path']}. "
+            "`axolotl genesis template` writes one."
+        )
+    for setting in sorted(RESERVED_SETTINGS & set(wanted["settings"])):
+        yield f"The inventory cannot set {setting}, because the playbooks decide it."
+    if wanted["renews_at_once"]:
+        yield "axolotl_renew_days must be less than axolotl_certificate_days."
+    for path in wanted["missing_files"]:
+        yield f"The inventory names a file that does not exist: {path}."
+    if len({machine["address"] for machine in site.machines.values()}) < len(site.machines):
+        yield "Two machines have the same address. Check ansible_host and axolotl_address."
+
+
+def faults_of_machine(site: Site, name: str) -> Iterator[str]:
+    machine, backup = site.machines[name], site.wanted["backup_url"]
+    if not ZONE.fullmatch(name):
+        yield "its name is also its zone, so it needs at most 63 letters, digits, dots, dashes or underscores."
+    system, version = machine["system"]
+    if system not in SYSTEMS or (version and int(version.split(".")[0]) < SYSTEMS[system]):
+        yield "it needs Debian 12, Ubuntu 24.04 or a later release."
+    if machine["address"] not in machine["addresses"] or machine["address"].startswith("127."):
+        yield f"set axolotl_address to the IPv4 address at which the others reach it; it has {', '.join(machine['addresses'])}."
+    skew = max(machine["asked_at"] - machine["time"], machine["time"] - machine["answered_at"])
+    if skew > MAX_SKEW_SECONDS:
+        yield f"its clock differs from this computer's by {skew:.0f} s or more. Enable NTP on both."
+    for unit in site.stopped(name):
+        for port in sorted(set(site.units(name)[unit]) & set(machine["ports"])):
+            yield f"port {port}, which {unit} needs, is taken. `ss -ltnp` names the program."
+    if backup and not backup.startswith("s3://"):
+        mounts = (mount for mount in machine["mounts"] if not PurePosixPath("/var/lib/axolotl").is_relative_to(mount))
+        if not any(PurePosixPath(backup).is_relative_to(mount) for mount in mounts):
+            yield f"the backup directory {backup} is not on a mount. All machines must share it, and it must outlive them."
+
+
+def faults_of_identity(site: Site, name: str) -> Iterator[str]:
+    """Keeps the data of other sites, and of this site before a restore, from being started or overwritten."""
+    machine, directory = site.machines[name], site.wanted["directory"]
+    theirs = machine["record"].get("cluster_id")
+    if machine["has_data"] and not machine["site_ca"]:
+        # A data disk that outlived its system may have the last blocks. The program checks their chain.
+        if site.wanted["action"] != "restore" or machine["running"]:
+            yield f"it holds a chain that these playbooks did not deploy. {WIPE}"
+    elif machine["has_data"] and machine["site_ca"] != (site.wanted["site_ca"] or site.first("site_ca")):
+        yield f"it belongs to another site than {directory}. Check the inventory and axolotl_site_dir."
+    elif theirs and theirs != site.record.get("cluster_id"):
+        yield (
+            f"it belongs to the etcd cluster {theirs}, unlike {directory}/site.json. If the site was restored from another "
+            f"computer, delete that file. Otherwise the machine missed a restore, and could fork the chain. {WIPE}"
+        )
+    elif machine["has_data"]:
+        for file, digest in site.wanted["fingerprints"].items():
+            if not digest.startswith(machine["fingerprints"].get(file, "")):
+                yield f"it uses another {file}, which cannot be changed. Delete {directory}/{file} to get the machine's copy."
+
+
+def faults_of_cluster(site: Site) -> Iterator[str]:
+    """Keeps a run from forming a second chain or etcd cluster."""
+    cluster = site.first("cluster")
+    if site.is_founding:
+        # A password without the rest of the site directory was put there for a restore.
+        is_restoring = site.having("has_begun_restore") or (
+            site.wanted["has_backup_password"] and not site.wanted["site_ca"] and not site.having("site_ca")
+        )
+        if ("genesis_hash" in site.record or site.having("disks") or is_restoring) and not site.restored:
+            yield "This site has had a chain, but no etcd cluster is on record. Run restore.yml."
+        return
+    if not cluster:
+        yield (
+            "etcd has no quorum. If two replicas still have their disks, start axolotl-etcd on them. "
+            "Otherwise rebuild the site with restore.yml."
+        )
+        if "genesis_hash" not in site.record:
+            yield f"If the first run never formed a chain, wipe the machines and delete {site.wanted['directory']} instead."
+        return
+    for name in site.having("cluster"):
+        if site.machines[name]["cluster"]["id"] != site.record["cluster_id"]:
+            yield f"{name}: its etcd is not the cluster {site.record['cluster_id']} of this site. See restore.yml."
+    urls = {site.machine_of(member): member["url"] for member in site.members}
+    for name in sorted(urls.keys() - {*site.machines, site.wanted["retiring"], ""}):
+        yield f"{name} is an etcd member, but not in the inventory. Put it back, and retire it with remove.yml."
+    for name in site.having("has_etcd"):
+        if urls.get(name) != site.peer_url(name):
+            yield f"{name}: etcd has no member with this name and address, so it was retired, renamed or moved. {WIPE}"
+    if len(site.joining) > 1:
+        yield f"{' and '.join(site.joining)} would both join etcd, which could cost its quorum. Repair the site with site.yml first."
+
+
+def faults_of_restore(site: Site) -> Iterator[str]:
+    is_staged = site.restored or site.having("has_staged_restore")
+    if site.first("cluster") and not site.restored:
+        yield (
+            "etcd has its quorum, so the site is not lost. site.yml rebuilds machines, and finishes an interrupted restore. "
+            "To restore anyway, stop axolotl-etcd on every replica."
+        )
+    if site.wanted["backup_url"] and not site.wanted["has_backup_password"] and not site.having("site_ca"):
+        yield f"The backup's password is missing. Put it into {site.wanted['directory']}/backup.pass."
+    if not site.wanted["backup_url"] and not (site.having("disks") and site.having("has_authority_key")) and not is_staged:
+        yield "No machine has data, or none has the authority key. Name the backup as axolotl_backup_url."
+
+
+def refusals(site: Site) -> Iterator[str]:
+    action, package = site.wanted["action"], site.wanted["package"]
+    is_bare = len(site.having("package")) < len(site.machines)
+    if not package["checksum"] and (action == "upgrade" or is_bare):
+        yield f"axolotl_package: the Debian package is missing or empty: {package['path']}."
+    for name in site.machines:
+        yield from (f"{name}: {fault}" for fault in faults_of_identity(site, name))
+    if not site.restored and (action != "restore" or site.having("running")):
+        for name in site.having("has_staged_restore"):
+            yield (
+                f"{name} holds an unfinished restore. If the chain has run since, delete /var/lib/axolotl/restored there. "
+                "Otherwise run restore.yml."
+            )
+    if action in ("upgrade", "reboot"):
+        yield from (f"{name} is not set up. Run site.yml." for name in site.machines if name not in site.having("applied"))
+        return
+    yield from faults_of_inventory(site)
+    if site.wanted["is_limited"]:
+        return
+    for name in site.machines:
+        yield from (f"{name}: {fault}" for fault in faults_of_machine(site, name))
+    yield from faults_of_restore(site) if action == "restore" else faults_of_cluster(site)
+
+
+def layout(site: Site, name: str) -> Json:
+    machine = site.machines[name]
+    return {
+        "address": machine["address"],
+        "host": machine["host"],
+        "nodes": [{"slot": slot, "ports": node_ports(slot)} for slot in site.slots(name)],
+        "stopped": site.stopped(name),
+        "needs_setup": bool(site.stopped(name)) or name in site.joining or not machine["applied"] or site.is_new_chain,
+        "was_off": not machine["running"],
+    }
+
+
+def plan(machines: Sequence[Json], wanted: Json) -> Json:
+    """Returns what a run has to do. It may do nothing if there are `refusals`."""
+    site = Site({machine["name"]: machine for machine in machines}, wanted)
+    package = wanted["package"]["checksum"]
+    return {
+        "refusals": list(refusals(site)),
+        "machines": {name: layout(site, name) for name in site.machines},
+        "replicas": site.replicas,
+        "source": site.source,
+        "keeper": [*site.having("record"), *site.having("site_ca"), site.source][0],
+        "spares": ceil(wanted["validators"] / len(machines)),
+        "record": site.record,
+        "new_chain": site.is_new_chain,
+        "survivors": site.having("disks"),
+        "key_holders": site.having("has_authority_key"),
+        "founding": site.is_founding,
+        "restored": bool(site.restored),
+        "staged": site.having("has_staged_restore"),
+        "joining": site.joining,
+        "initial_cluster": ",".join(f"{name}={site.peer_url(name)}" for name in site.replicas),
+        # etcd never takes back a member that has lost its data.
+        "obsolete_members": [member["id"] for member in site.members if site.machine_of(member) not in site.having("has_etcd")],
+        "has_quorum": bool(site.members),
+        "outdated": [name for name in site.having("package") if package and site.machines[name]["package"] != package],
+        "in_maintenance": site.having("in_maintenance"),
+        # A machine that a failed run left in maintenance blocks all others.
+        "order": sorted(site.machines, key=lambda name: not site.machines[name]["in_maintenance"]),
+    }
+
+
+def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str) -> Json:
+    """Compares the registry's nodes with the keys on each machine."""
+    listed = {node["peer_id"]: node for node in status["nodes"].values()}
+    # By slot, so that the genesis validators are spread over the machines.
+    own = sorted((node for found in nodes.values() for node in found), key=lambda node: node["slot"])
+    keys = {(name, node_ports(node["slot"])["PORT"]): node["peer_id"] for name in nodes for node in nodes[name]}
+    new = [listed.get(node["peer_id"]) for node in own if node["is_new"]]
+    return {
+        "registered": all(new),
+        "approve": [node["id"] for node in new if node],
+        "remove": [
+            node["id"]
+            for peer_id, node in listed.items()
+            if node.get("zone") == retiring or keys.get((node.get("zone"), node["port"]), peer_id) != peer_id
+        ],
+    }
+
+
+class FilterModule:
+    """The entry point that Ansible looks for."""
+
+    def filters(self) -> dict[str, Callable[..., Json]]:
+        return {"axolotl_plan": plan, "axolotl_admissions": admissions}

@@ -1,0 +1,142 @@
+#!/usr/bin/python
+"""Reports what a machine has of a site, as `ansible_facts.axolotl`. It changes nothing, and returns no secret."""
+
+import hashlib
+import json
+import platform
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule  # type: ignore[import-not-found]
+
+ETC = Path("/etc/axolotl")
+DATA = Path("/var/lib/axolotl")
+REGISTRY = DATA / "chain/registry"
+# Services read these only when they start. Certificates and JSON-RPC tokens are reloaded.
+READ_AT_START = (
+    "axolotl.toml",
+    "*.env",
+    "package",
+    "files/*",
+    "../systemd/system/axolotl-etcd.service",
+    "site/admin_token",
+    "site/read_token",
+    "site/backup.*",
+    "site/ca.pem",
+)
+TCP_LISTEN = "0A"
+
+
+def text(path: Path) -> str:
+    return path.read_text().strip() if path.is_file() else ""
+
+
+def output(*command: str) -> str:
+    """Returns what a command prints, or nothing if it is missing or fails."""
+    try:
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    except (FileNotFoundError, subprocess.CalledProcessError):
+        return ""
+
+
+def running_units() -> list[str]:
+    units = output("systemctl", "list-units", "--state=running", "--output=json", "axolotl-*")
+    return [unit["unit"].removesuffix(".service") for unit in json.loads(units or "[]")]
+
+
+def listening_ports() -> list[int]:
+    rows = [line.split() for table in ("tcp", "tcp6") for line in text(Path("/proc/net", table)).splitlines()]
+    return sorted({int(row[1].split(":")[1], 16) for row in rows if row[3] == TCP_LISTEN})
+
+
+def local_addresses() -> list[str]:
+    lines = text(Path("/proc/net/fib_trie")).splitlines()
+    return sorted({lines[index - 1].split()[-1] for index, line in enumerate(lines) if "/32 host LOCAL" in line})
+
+
+def settings_digest() -> str:
+    digest = hashlib.sha256()
+    for path in sorted(path for pattern in READ_AT_START for path in ETC.glob(pattern)):
+        digest.update(bytes(path) + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
+
+
+def cluster() -> dict[str, Any] | None:
+    """Returns etcd's id and members, if this machine's member is part of a quorum."""
+    settings = dict(line.split("=", 1) for line in text(ETC / "etcd.env").splitlines() if "=" in line)
+    etcdctl = (
+        "etcdctl",
+        f"--endpoints={settings['ETCD_ADVERTISE_CLIENT_URLS']}",
+        f"--cacert={ETC}/site/site-ca.pem",
+        f"--cert={ETC}/machine.pem",
+        f"--key={ETC}/machine.key",
+        "--command-timeout=10s",
+        "--write-out=json",
+    )
+    # A read needs a quorum, unlike the list of members.
+    listed = output(*etcdctl, "get", "health") and output(*etcdctl, "member", "list")
+    if not listed:
+        return None
+    found = json.loads(listed)
+    members = [
+        {"id": f"{member['ID']:x}", "name": member.get("name", ""), "url": member["peerURLs"][0]}
+        for member in found["members"]
+    ]
+    return {"id": f"{found['header']['cluster_id']:x}", "members": members}
+
+
+def nodes() -> list[dict[str, Any]]:
+    found = []
+    for directory in sorted(DATA.glob("node-*")):
+        slot = directory.name.removeprefix("node-")
+        key = output("axolotl", "keys", "show", "--json", f"--data-dir={directory}")
+        if slot.isdigit() and key:
+            peer_id = json.loads(key)["peer_id"]
+            found.append({"slot": int(slot), "peer_id": peer_id, "is_new": text(ETC / f"node-{slot}.approved") != peer_id})
+    return found
+
+
+def mounts() -> list[str]:
+    points = (line.split()[1].replace("\\040", " ") for line in text(Path("/proc/mounts")).splitlines())
+    return [point for point in points if not point.startswith(("/proc", "/sys", "/dev", "/run"))]
+
+
+def survey() -> dict[str, Any]:
+    release = platform.freedesktop_os_release() if hasattr(platform, "freedesktop_os_release") else {}
+    running, applied = running_units(), text(ETC / "applied")
+    certificate = ETC / "machine.pem"
+    return {
+        "system": [release.get("ID", ""), release.get("VERSION_ID", "")],
+        "addresses": local_addresses(),
+        "ports": listening_ports(),
+        "mounts": mounts(),
+        "running": running,
+        "enabled": [link.stem for link in Path("/etc/systemd/system/multi-user.target.wants").glob("axolotl-*")],
+        "package": text(ETC / "package"),
+        "site_ca": text(ETC / "site/site-ca.pem"),
+        # Enough to notice a difference, and too little to test guesses.
+        "fingerprints": {path.name: hashlib.sha256(text(path).encode()).hexdigest()[:4] for path in ETC.glob("site/*")},
+        "record": json.loads(text(ETC / "site/site.json") or "{}"),
+        "settings": settings_digest(),
+        "applied": applied,
+        "in_maintenance": (ETC / "maintenance").exists(),
+        "has_expired": certificate.exists() and not output("openssl", "x509", "-checkend", "0", "-in", str(certificate)),
+        "has_data": any(path.is_file() for name in ("chain", "node*", "etcd") for path in DATA.glob(f"{name}/**/*")),
+        "has_etcd": (DATA / "etcd/member/wal").is_dir(),
+        "has_authority_key": (REGISTRY / "authority_key").exists(),
+        "has_local_store": (REGISTRY / "store").is_dir(),
+        "has_begun_restore": (DATA / "restored").is_dir(),
+        "has_staged_restore": (DATA / "restored/registry/store").is_dir(),
+        "cluster": cluster() if "axolotl-etcd" in running else None,
+        "nodes": nodes(),
+        # Also those whose key is unreadable: a restore must not pass over their blocks in silence.
+        "disks": sorted({str(path.parent) for path in DATA.glob("node-*/genesis*")}),
+    }
+
+
+if __name__ == "__main__":
+    AnsibleModule(argument_spec={}, supports_check_mode=True).exit_json(
+        ansible_facts={"axolotl": {"time": time.time(), **survey()}}
+    )

@@ -1,0 +1,53 @@
+- name: Check
+  ansible.builtin.import_tasks: check.yml
+
+- name: Install
+  ansible.builtin.import_tasks: install.yml
+
+- name: Configure
+  ansible.builtin.include_tasks: configure.yml
+  when: axolotl_me.needs_setup
+
+- name: Start etcd and the registry
+  ansible.builtin.include_tasks: "{{ axolotl_part }}"
+  loop: [etcd.yml, registry.yml]
+  loop_control: {loop_var: axolotl_part}
+  when: axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0
+
+- name: Distribute the registry's credentials
+  ansible.builtin.import_tasks: credentials.yml
+
+- name: Start nodes and gateway
+  ansible.builtin.include_tasks: nodes.yml
+  when: axolotl_me.needs_setup
+
+- name: Admit the nodes
+  ansible.builtin.import_tasks: admit.yml
+
+- name: Record the chain
+  ansible.builtin.import_tasks: record.yml
+  vars:
+    axolotl_news:
+      genesis_hash: "{{ (axolotl_status.stdout | from_json).genesis_hash }}"
+      template: "{{ axolotl_record.template | default(axolotl_wanted.genesis.checksum) }}"
+
+- name: Retire a machine
+  ansible.builtin.include_tasks: retire.yml
+  when: axolotl_retiring is defined and inventory_hostname == axolotl_plan.source
+
+# One that a failed run left on a machine is ended by the rolling restart.
+- name: Deal with an open maintenance
+  when: axolotl_reserved | length > 0 and axolotl_reserved not in axolotl_plan.in_maintenance
+  run_once: true
+  vars:
+    axolotl_reserved: "{{ (axolotl_status.stdout | from_json).maintenance.zone | default('') }}"
+  block:
+    - name: Respect an operator's maintenance
+      ansible.builtin.assert:
+        that: axolotl_reserved == axolotl_wanted.retiring or axolotl_plan.machines[axolotl_reserved].was_off | default(false)
+        fail_msg: No running machine was changed. Run `axolotl maintenance end {{ axolotl_reserved }}`, and then this playbook again.
+        quiet: true
+
+    - name: End the maintenance of a rebuilt or retired machine
+      ansible.builtin.command: "{{ axolotl_as_operator }} maintenance end {{ axolotl_reserved }} --json --timeout {{ axolotl_timeout }}s"
+      changed_when: true

@@ -1,0 +1,30 @@
+# Deploys a chain, or makes a running one match the inventory. See docs/production.md.
+- name: Check the invocation
+  ansible.builtin.import_playbook: plays/guard.yml
+
+# These come first, because a rolling restart needs every other machine.
+- name: Set up new, wiped and stopped machines
+  hosts: "axolotl{{ ':!' ~ axolotl_retiring if axolotl_retiring is defined else '' }}"
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  roles: [axolotl]
+
+- name: Apply changes, one machine at a time
+  hosts: axolotl_rolling
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  serial: 1
+  tasks:
+    - name: Apply changes
+      ansible.builtin.import_role: {name: axolotl, tasks_from: apply}
+
+- name: Verify the site
+  hosts: axolotl_rolling
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  tasks:
+    - name: Report
+      ansible.builtin.import_role: {name: axolotl, tasks_from: report}

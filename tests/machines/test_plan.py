@@ -1,0 +1,319 @@
+"""The playbooks' decisions, from facts written here. It needs neither Ansible nor a machine."""
+
+import runpy
+import unittest
+from itertools import permutations, product
+from pathlib import Path
+
+PLUGIN = Path(__file__).resolve().parents[2] / "deploy/ansible/roles/axolotl/filter_plugins/axolotl.py"
+FILTERS = runpy.run_path(str(PLUGIN))["FilterModule"]().filters()
+RECORD = {"genesis_hash": "0xaa", "cluster_id": "c1"}
+RESTORING = {"genesis_hash": "0xaa", "restored_at": "20260101T000000Z"}
+MISSING = {"path": "missing", "checksum": ""}
+NO_DIRECTORY = {"record": {}, "site_ca": "", "has_backup_password": False}
+
+
+def node(number, slot, **facts):
+    return {"slot": slot, "peer_id": f"key{number}.{slot}", "is_new": False} | facts
+
+
+def cluster(*numbers):
+    return {"id": "c1", "members": [{"id": f"e{n}", "name": f"m{n}", "url": f"https://10.0.0.{n}:2380"} for n in numbers]}
+
+
+def bare(number, **facts):
+    address = f"10.0.0.{number}"
+    return {
+        "name": f"m{number}",
+        "host": address,
+        "address": address,
+        "addresses": [address, "127.0.0.1"],
+        "system": ["debian", "12"],
+        "asked_at": 100,
+        "time": 101,
+        "answered_at": 102,
+        "ports": [22],
+        "mounts": ["/", "/var", "/mnt/shared"],
+        "running": [],
+        "enabled": [],
+        "package": "",
+        "site_ca": "",
+        "record": {},
+        "applied": "",
+        "in_maintenance": False,
+        "has_data": False,
+        "has_etcd": False,
+        "has_authority_key": False,
+        "has_local_store": False,
+        "has_staged_restore": False,
+        "cluster": None,
+        "nodes": [],
+        "disks": [],
+        "has_begun_restore": False,
+        "fingerprints": {},
+    } | facts
+
+
+def worker(number, **facts):
+    """A deployed machine without a replica."""
+    return bare(
+        number,
+        running=["axolotl-gateway", "axolotl-node@1", "axolotl-node@2"],
+        ports=[22, 8545, 50051, 50052],
+        package="v1",
+        site_ca="ca",
+        record=RECORD,
+        applied="digest",
+        has_data=True,
+        disks=["node-1", "node-2"],
+        fingerprints={"backup.pass": "ab"},
+        nodes=[node(number, 1), node(number, 2)],
+    ) | facts
+
+
+def replica(number, **facts):
+    running = [*worker(number)["running"], "axolotl-etcd", "axolotl-registry"]
+    return worker(number, running=running, has_etcd=True, has_authority_key=True, cluster=cluster(1, 2, 3)) | facts
+
+
+def three(kind, **facts):
+    return [kind(number, **facts) for number in (1, 2, 3)]
+
+
+def plan(machines, **wanted):
+    usual = {
+        "action": "deploy",
+        "retiring": "",
+        "is_limited": False,
+        "validators": 4,
+        "backup_url": "",
+        "package": {"path": "axolotl.deb", "checksum": "v1"},
+        "genesis": {"path": "genesis.json", "checksum": "g"},
+        "missing_files": [],
+        "settings": ["RUST_LOG"],
+        "renews_at_once": False,
+        "fingerprints": {"backup.pass": "abcd"},
+        "directory": "hosts.site",
+        "record": RECORD,
+        "site_ca": "ca",
+        "has_backup_password": True,
+    }
+    return FILTERS["axolotl_plan"](machines, usual | wanted)
+
+
+def first_run(machines, **wanted):
+    return plan(machines, **NO_DIRECTORY | wanted)
+
+
+class PlanCase(unittest.TestCase):
+    def accepts(self, found, **expected):
+        self.assertEqual(found["refusals"], [])
+        self.assertEqual({key: found[key] for key in expected}, expected)
+
+    def refuses(self, found, *patterns):
+        """Expects exactly one refusal for each pattern."""
+        with self.subTest(patterns):
+            self.assertEqual(len(found["refusals"]), len(patterns), found["refusals"])
+            for refusal, pattern in zip(found["refusals"], patterns):
+                self.assertRegex(refusal, pattern)
+
+
+class Layouts(PlanCase):
+    def test_three_bare_machines_found_a_site(self):
+        found = first_run(three(bare))
+        self.accepts(found, new_chain=True, founding=True, spares=2, source="m1", joining=["m1", "m2", "m3"])
+        self.assertEqual(found["initial_cluster"], "m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380,m3=https://10.0.0.3:2380")
+        self.assertEqual(
+            [one["ports"] for one in found["machines"]["m3"]["nodes"]],
+            [{"PORT": 50051, "HTTP_PORT": 8080, "RPC_PORT": 8546}, {"PORT": 50052, "HTTP_PORT": 8081, "RPC_PORT": 8547}],
+        )
+
+    def test_every_layout_has_its_spares_and_outlives_a_machine(self):
+        for count, validators in product(range(3, 13), range(4, 22)):
+            with self.subTest(machines=count, validators=validators):
+                found = first_run([bare(n + 1) for n in range(count)], validators=validators)
+                self.accepts(found)
+                nodes = [len(machine["nodes"]) for machine in found["machines"].values()]
+                self.assertGreaterEqual(sum(nodes) - max(nodes), validators)
+                self.assertGreaterEqual(sum(nodes), validators + found["spares"])
+                self.assertEqual(len(found["replicas"]), 3)
+
+    def test_a_second_run_sets_nothing_up_even_without_its_files(self):
+        for wanted in ({}, NO_DIRECTORY, {"genesis": MISSING, "package": MISSING}):
+            found = plan(three(replica), **wanted)
+            self.accepts(found, new_chain=False, founding=False, record=RECORD, joining=[], obsolete_members=[], outdated=[])
+            self.assertFalse(any(machine["needs_setup"] for machine in found["machines"].values()))
+
+    def test_added_machines_displace_no_node(self):
+        machines = plan([*three(replica), bare(4), bare(5)])["machines"].values()
+        self.assertEqual([(len(one["nodes"]), one["needs_setup"]) for one in machines], [(2, False)] * 3 + [(1, True)] * 2)
+
+    def test_a_roll_resumes_with_the_machine_in_maintenance(self):
+        found = plan([replica(1), replica(2, package="v0"), replica(3, in_maintenance=True)], action="upgrade")
+        self.accepts(found, order=["m3", "m1", "m2"], outdated=["m2"])
+
+    def test_a_reboot_takes_a_limit(self):
+        self.accepts(plan([replica(2)], action="reboot", is_limited=True), order=["m2"])
+
+
+class Replicas(PlanCase):
+    def test_they_stay_in_any_order(self):
+        for machines in permutations([*three(replica), bare(0)]):
+            self.accepts(plan(machines), replicas=["m1", "m2", "m3"], joining=[], obsolete_members=[])
+
+    def test_a_wiped_one_joins_again_and_supplies_no_secret(self):
+        for machines in permutations([bare(1), replica(2), replica(3), worker(4)]):
+            found = plan(machines, **NO_DIRECTORY)
+            self.accepts(found, founding=False, joining=["m1"], obsolete_members=["e1"])
+            self.assertNotIn("m1", [found["source"], found["keeper"]])
+
+    def test_a_stopped_one_keeps_its_membership(self):
+        found = plan([replica(1, running=[], ports=[], cluster=None), replica(2), replica(3)])
+        self.accepts(found, source="m2", joining=[], obsolete_members=[])
+
+    def test_an_interrupted_join_is_repeated(self):
+        added = cluster(1, 2, 3)
+        added["members"][2]["name"] = ""
+        for left, obsolete in ((cluster(1, 2), []), (added, ["e3"])):
+            found = plan([replica(1, cluster=left), replica(2, cluster=left), bare(3)])
+            self.accepts(found, joining=["m3"], obsolete_members=obsolete)
+
+    def test_a_retiring_one_gets_a_successor(self):
+        self.accepts(plan([replica(1), replica(2), bare(4)], retiring="m3"), joining=["m4"], obsolete_members=["e3"])
+
+    def test_the_restored_store_founds_the_cluster(self):
+        for fact, action in product(("has_staged_restore", "has_local_store"), ("deploy", "restore")):
+            found = plan([*three(bare), bare(4, **{fact: True})], record=RESTORING, action=action)
+            self.accepts(found, restored=True, founding=True, new_chain=False, source="m4")
+
+    def test_the_store_of_a_finished_restore_is_not_used_again(self):
+        found = plan([replica(1, has_local_store=True, cluster=None), bare(2), bare(3)], action="restore")
+        self.accepts(found, restored=False, staged=[], survivors=["m1"])
+
+
+class Refusals(PlanCase):
+    def test_inventory(self):
+        self.refuses(first_run([bare(1), bare(2)]), "at least three machines")
+        self.refuses(first_run([bare(1), bare(2), bare(2, name="m3")]), "same address")
+        for wanted, pattern in (
+            ({"is_limited": True}, "--limit"),
+            ({"settings": ["ZONE"]}, "cannot set ZONE"),
+            ({"renews_at_once": True}, "axolotl_renew_days"),
+            ({"validators": 3}, "axolotl_validators"),
+            ({"genesis": MISSING}, "genesis template"),
+            ({"package": MISSING}, "axolotl_package"),
+            ({"missing_files": ["tls.pem"]}, "tls.pem"),
+        ):
+            self.refuses(first_run(three(bare), **wanted), pattern)
+
+    def test_machine(self):
+        for facts, pattern in (
+            ({"name": "m:3"}, "zone"),
+            ({"name": "m" * 64}, "zone"),
+            ({"system": ["fedora", "42"]}, "Debian 12"),
+            ({"system": ["ubuntu", "22.04"]}, "Ubuntu 24"),
+            ({"address": "10.9.9.9"}, "axolotl_address"),
+            ({"address": "127.0.0.1"}, "axolotl_address"),
+            ({"time": 94}, "clock"),
+            ({"time": 108}, "clock"),
+            *(({"ports": [port]}, f"m3: port {port}") for port in (2379, 8545, 9443, 50052)),
+        ):
+            self.refuses(first_run([bare(1), bare(2), bare(3, **facts)]), pattern)
+        for facts in ({"system": ["debian", ""]}, {"system": ["ubuntu", "24.04"]}, {"time": 95}, {"time": 150, "answered_at": 200}):
+            self.accepts(first_run(three(bare, **facts)))
+
+    def test_all_are_named_at_once(self):
+        self.refuses(first_run([bare(1, time=0), bare(2, ports=[8545])]), "three machines", "m1: .*clock", "m2: port")
+
+    def test_backup_directory(self):
+        for url in ("/backup", "/var/backups", "/mnt/shared2", "backup"):
+            self.refuses(first_run(three(bare), backup_url=url), *["not on a mount"] * 3)
+        for url in ("/mnt/shared/chain", "s3://bucket/chain"):
+            self.accepts(first_run(three(bare), backup_url=url))
+
+    def test_foreign_data(self):
+        for facts, pattern in (
+            ({"site_ca": ""}, "m4: .*did not deploy"),
+            ({"site_ca": "other"}, "m4: .*another site"),
+            ({"record": RECORD | {"cluster_id": "c0"}}, "m4: .*missed a restore"),
+        ):
+            for action in ("deploy", "upgrade", "reboot"):
+                self.refuses(plan([*three(replica), worker(4, **facts)], action=action), pattern)
+
+    def test_no_second_chain_or_cluster(self):
+        self.refuses(plan(three(bare)), "no quorum.*restore.yml")
+        self.refuses(first_run([bare(1), bare(2), replica(3, cluster=None)]), "no quorum.*restore.yml")
+        self.refuses(plan(three(bare), record=RESTORING), "has had a chain")
+        self.refuses(first_run([bare(1), bare(2), worker(3, record={})]), "has had a chain")
+
+    def test_a_site_that_awaits_its_restore_gets_no_new_chain(self):
+        self.refuses(first_run(three(bare), has_backup_password=True), "has had a chain")
+        self.refuses(first_run(three(bare, has_begun_restore=True)), "has had a chain")
+
+    def test_an_abandoned_restore_is_not_left_to_roll_the_chain_back(self):
+        self.refuses(plan([replica(1, has_staged_restore=True), replica(2), replica(3)]), "m1 holds an unfinished restore")
+
+    def test_the_newest_record_counts_in_any_order(self):
+        old = worker(4, record=RECORD | {"cluster_id": "c0"})
+        for machines in permutations([old, *three(replica, record=RECORD | RESTORING)]):
+            self.refuses(first_run(machines), "m4: .*missed a restore")
+
+    def test_a_wrong_password_overwrites_no_good_one(self):
+        machines = [replica(1, cluster=None), bare(2), bare(3)]
+        self.refuses(plan(machines, action="restore", fingerprints={"backup.pass": "ffff"}), "another backup.pass")
+
+    def test_a_restore_takes_a_disk_without_its_system(self):
+        machines = [bare(1, has_data=True, disks=["node-1"]), bare(2), bare(3)]
+        self.accepts(plan(machines, action="restore", backup_url="s3://b"), survivors=["m1"])
+
+    def test_etcd_members(self):
+        pair = [replica(1), replica(2)]
+        self.refuses(plan([*pair, replica(3, cluster=cluster(3) | {"id": "c2"})]), "m3: .*not the cluster c1")
+        self.refuses(plan([*pair, bare(4)]), "m3 .*remove.yml")
+        self.refuses(plan([*pair, replica(4, name="m3")]), "m3: .*moved")
+        self.refuses(plan([*three(replica), replica(4, cluster=None)]), "m4: .*retired")
+        self.refuses(plan([replica(1), bare(2), bare(4)], retiring="m3"), "m2 and m4 would both join")
+
+    def test_restore(self):
+        self.refuses(plan(three(replica), action="restore"), "has its quorum")
+        self.refuses(plan(three(bare), action="restore"), "axolotl_backup_url")
+        self.refuses(first_run(three(bare), action="restore", backup_url="s3://b"), "backup.pass")
+        self.accepts(first_run(three(bare), action="restore", backup_url="s3://b", has_backup_password=True), new_chain=False)
+
+    def test_rolls(self):
+        self.refuses(plan(three(replica), action="upgrade", package=MISSING), "axolotl_package")
+        for action in ("upgrade", "reboot"):
+            self.refuses(plan([replica(1), replica(2), bare(3)], action=action), "m3 is not set up")
+
+
+def listed(number, slot, **fields):
+    return {"id": f"n{number}.{slot}", "peer_id": f"key{number}.{slot}", "zone": f"m{number}", "port": 50050 + slot} | fields
+
+
+def admissions(registered, nodes, retiring=""):
+    found = FILTERS["axolotl_admissions"]({"nodes": {one["id"]: one for one in registered}}, nodes, retiring)
+    return found["registered"], found["approve"], found["remove"]
+
+
+class Admissions(unittest.TestCase):
+    def test_new_keys_are_awaited_and_approved_across_machines(self):
+        nodes = {f"m{n}": [node(n, slot, is_new=True) for slot in (1, 2)] for n in (1, 2)}
+        registered = [listed(n, slot) for n in (1, 2) for slot in (1, 2)]
+        self.assertFalse(admissions(registered[1:], nodes)[0])
+        self.assertEqual(admissions(registered, nodes), (True, ["n1.1", "n2.1", "n1.2", "n2.2"], []))
+
+    def test_earlier_keys_and_other_nodes_are_left_alone(self):
+        registered = [listed(1, 1), listed(1, 9), listed(7, 1), listed(8, 1, zone=None)]
+        self.assertEqual(admissions(registered, {"m1": [node(1, 1), node(1, 2)]}), (True, [], []))
+
+    def test_the_key_of_a_wiped_disk_is_removed(self):
+        registered = [listed(1, 1, id="old", peer_id="lost"), listed(1, 1)]
+        self.assertEqual(admissions(registered, {"m1": [node(1, 1, is_new=True)]}), (True, ["n1.1"], ["old"]))
+
+    def test_a_retiring_machine_loses_all_its_nodes(self):
+        registered = [listed(1, 1), listed(3, 1), listed(3, 2)]
+        self.assertEqual(admissions(registered, {"m1": [node(1, 1)]}, "m3"), (True, [], ["n3.1", "n3.2"]))
+
+
+if __name__ == "__main__":
+    unittest.main()
