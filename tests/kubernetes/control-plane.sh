@@ -79,7 +79,7 @@ start_control_plane() {
     # Only the controllers that the manifests and the faults depend on.
     local controllers=deployment,replicaset,disruption,garbagecollector,podgc,namespace,resourcequota,endpointslice
     controllers+=,serviceaccount,root-ca-cert-publisher,nodelifecycle,taint-eviction-controller
-    controllers+=,persistentvolume-binder,pvc-protection,pv-protection
+    controllers+=,persistentvolume-binder,pvc-protection,pv-protection,job
     # Streaming lists (WatchListClient) need a newer etcd than conda-forge has.
     start_service controllers kube-controller-manager --kubeconfig "$keys/controllers.conf" \
         --service-account-private-key-file "$keys/accounts.key" --root-ca-file "$keys/ca.crt" \

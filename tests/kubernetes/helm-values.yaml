@@ -20,6 +20,7 @@ nodes:
       tolerations: [{key: dedicated, operator: Exists}]
       priorityClassName: chain
 registry:
+  readZones: true
   storage: {className: moving}
   service: {clusterIP: 10.214.0.9}
 gateway:

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import shutil
 import subprocess
 
@@ -35,7 +36,10 @@ TEMPLATE = {
 }
 EVERYTHING = {
     "imagePullSecrets": [{"name": "pull"}],
+    "ipv6": True,
+    "assignedUserIds": True,
     "filesSecret": "mine",
+    "filesClaim": "large",
     "genesis": "{}",
     "nodes": {"podTemplate": TEMPLATE, "storage": {"className": "fast", "limit": "500Gi"}},
     "registry": {"podTemplate": TEMPLATE, "readZones": True, "storage": {"className": "fast"}},
@@ -55,8 +59,8 @@ def render(values=None, *arguments):
     return [one for one in yaml.safe_load_all(done.stdout) if one]
 
 
-def refusal(values):
-    done = helm("template", values=values)
+def refusal(values, *arguments):
+    done = helm("template", *arguments, values=values)
     assert done.returncode != 0, values
     return done.stderr
 
@@ -176,7 +180,15 @@ def test_no_variable_overrides_a_setting_silently():
         ({"settings": {"nodes": {"state_history": "all"}}}, "nodes"),
         ({"settings": {"node_disk": 9007199254740993}}, "put the value in quotes"),
         ({"settings": {"rpc_token_file": "/etc/axolotl/files/token"}}, "filesSecret"),
+        ({"settings": {"bind_addr": "::"}}, "remove it and use ipv6"),
+        ({"assignedUserIds": "false"}, "assignedUserIds"),
         ({"genesis": ""}, "genesis is empty"),
+        ({"genesis": "x" * 750_001}, "filesClaim"),
+        ({"settings": {"genesis_template_file": "/mnt/files/genesis.json"}}, "filesClaim"),
+        ({"settings": {"backup_url": "/mnt/files/backup"}}, "filesClaim"),
+        ({"filesClaim": "large", "settings": {"backup_url": "/data/backup"}}, "/mnt/files"),
+        ({"settings": {"backup_url": "s3://bucket"}}, "backup_password_file"),
+        ({"restore": {"acceptDataLoss": True}}, "restore.source is empty"),
     ],
 )
 def test_a_mistake_is_named(values, named):
@@ -240,14 +252,47 @@ def test_a_change_restarts_the_pods_that_read_it():
     assert {role for role, _ in checksums({"nodes": {"podTemplate": TEMPLATE}}) - before} == {"registry"}
 
 
-@pytest.mark.parametrize("enabled", [True, False])
-def test_another_chart_switches_it_on_and_off_as_a_dependency(tmp_path, enabled):
+def test_ipv6_reaches_every_listener():
+    templates = pod_templates(render({"ipv6": True, "registry": {"service": {"clusterIP": "fd00::a"}}}))
+    registry, gateway = environment(templates["registry"]), environment(templates["gateway"])
+    assert (registry["BIND_ADDR"], registry["TLS_BIND_ADDR"], gateway["BIND_ADDR"]) == ("::", "::", "::")
+    assert (registry["NODE_REGISTRY_URL"], gateway["REGISTRY_URL"]) == ("https://[fd00::a]:9443", "http://[fd00::a]:9090")
+
+
+def test_values_of_an_earlier_release_keep_listeners_and_ids():
+    # Null removes a default, as `helm upgrade --reuse-values` does with new ones.
+    objects = render({"ipv6": None, "assignedUserIds": None, "settings": {"tls_bind_addr": "::"}})
+    assert settings(objects)["tls_bind_addr"] == "::"
+    for template in pod_templates(objects).values():
+        assert not environment(template).keys() & {"BIND_ADDR", "TLS_BIND_ADDR", "KUBERNETES_ASSIGNED_USER_IDS"}
+        assert [template["spec"]["securityContext"][name] for name in ("runAsUser", "runAsGroup", "fsGroup")] == [65532] * 3
+
+
+def test_no_pod_names_the_ids_that_the_cluster_assigns():
+    registry = {"keysSecret": "shared", "etcd": {"endpoints": ["etcd:2379"]}}
+    templates = pod_templates(render({"assignedUserIds": True, "registry": registry}))
+    expected = {"runAsNonRoot": True, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"}}
+    for name in ("gateway", "registry", "store-setup"):
+        assert templates[name]["spec"]["securityContext"] == expected, name
+    assert environment(templates["registry"])["KUBERNETES_ASSIGNED_USER_IDS"] == "true"
+
+
+@pytest.mark.parametrize(("name", "enabled"), [("axolotl", True), ("axolotl", False), ("chain", True), ("chain", False)])
+def test_as_a_dependency_it_renders_the_same_objects_or_none(tmp_path, name, enabled):
     shutil.copytree(CHART, tmp_path / "charts" / "axolotl")
-    dependency = {"name": "axolotl", "version": "*", "condition": "axolotl.enabled"}
-    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+    alias = {} if name == "axolotl" else {"alias": name}
+    dependency = {"name": "axolotl", "version": "*", "condition": f"{name}.enabled", **alias}
+    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "appVersion": "9.9.9", "dependencies": [dependency]}
     (tmp_path / "Chart.yaml").write_text(json.dumps(parent))
-    (tmp_path / "values.yaml").write_text(json.dumps({"axolotl": {"enabled": enabled}}))
+    own = EVERYTHING if alias else {}
+    values = {name: {**own, "enabled": enabled}, "global": {"imagePullSecrets": ["theirs"]}}
+    (tmp_path / "values.yaml").write_text(json.dumps(values))
     command = [TESTS / "helm.sh", "template", tmp_path, "--namespace=axolotl", "--kube-version=1.34.0"]
     rendered = subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=100, check=True).stdout
-    kinds = sorted(one["kind"] for one in yaml.safe_load_all(rendered) if one)
-    assert kinds == (sorted(one["kind"] for one in render()) if enabled else [])
+    assert by_name(one for one in yaml.safe_load_all(rendered) if one) == (by_name(render(own)) if enabled else {})
+
+
+def test_named_templates_have_the_prefix_of_the_chart():
+    # A parent chart and all its dependencies share these names.
+    names = [name for path in (CHART / "templates").iterdir() for name in re.findall(r'define "(.*?)"', path.read_text())]
+    assert {name.partition(".")[0] for name in names} == {"axolotl"}

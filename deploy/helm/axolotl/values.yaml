@@ -9,6 +9,13 @@ images:
 # For registry, gateway and nodes, such as [{name: pull}].
 imagePullSecrets: []
 
+# Listen on IPv6 too. Needed if a pod's first or only address is an IPv6 address.
+ipv6: false
+
+# Leave the user and group ids of all pods to a cluster that assigns them, such as OpenShift. Otherwise they are 65532.
+# Choose before installing: the files on the volumes keep their owner.
+assignedUserIds: false
+
 # Any setting of docs/configuration.md, in lower case. A top-level key applies to every role that has the setting; the
 # tables `registry`, `gateway` and `node` apply to one role.
 #
@@ -21,8 +28,28 @@ settings:
 # An existing Secret with the files that settings name. Registry and gateway mount all of it at /etc/axolotl/files.
 filesSecret: ""
 
+# An existing claim that the registry mounts at /mnt/files, for settings.backup_url and settings.genesis_template_file.
+# Replicas need ReadWriteMany.
+filesClaim: ""
+
 # The genesis template: --set-file genesis=genesis.json. Without one, the chain is the development chain, whose keys are public.
+# Above 750 kB, use filesClaim.
 genesis: null
+
+# Restores a lost chain at `helm install`, and never at an upgrade. Pass these with --set, so that no later install has them.
+restore:
+  # An s3:// URL, or a directory in /mnt/files. It is read with settings.backup_password_file and backup_credentials_file.
+  source: ""
+  # An earlier block, and a timeline of `axolotl backup list`. Default: the latest.
+  height: null
+  timeline: null
+  # Claims of surviving nodes, which may hold later blocks.
+  disks: []
+  # Without both, the Job `restore` logs its plan and fails.
+  oldSiteIsOff: false
+  acceptDataLoss: false
+  # With offline keys: the approved record, --set-file restore.approvals=restart.json.
+  approvals: ""
 
 # Each `podTemplate` takes metadata.labels, metadata.annotations, spec.imagePullSecrets, spec.nodeSelector, spec.tolerations,
 # spec.affinity, spec.priorityClassName and spec.runtimeClassName. Nodes and gateway also take spec.serviceAccountName.
@@ -68,6 +95,7 @@ registry:
     clusterIP: ""
   # Creates a ClusterRole with which the registry reads the zone of each host, and spreads the gateways over zones.
   readZones: false
+  # Includes up to 100 MB for the continuous backup.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 256Mi}

@@ -47,14 +47,16 @@ labels:
 {{- define "axolotl.pod" -}}
 {{- $root := first . -}}
 {{- $component := index . 1 -}}
-{{- $template := include "axolotl.podTemplate" (list $root (get $root.Values $component).podTemplate) | fromJson -}}
+{{- /* A restore binds a validator's volume, so it runs where nodes do. */ -}}
+{{- $role := ternary "nodes" $component (eq $component "restore") -}}
+{{- $template := include "axolotl.podTemplate" (list $root (get $root.Values $role).podTemplate) | fromJson -}}
 {{- $own := dict
   "labels" (dict "app.kubernetes.io/name" "axolotl" "app.kubernetes.io/component" $component)
   "annotations" (dict "checksum/settings" (last .)) -}}
 {{- range $field, $given := $template.metadata -}}
 {{- range $key, $value := $given -}}
 {{- if hasKey (get $own $field) $key -}}
-{{- fail (printf "%s.podTemplate.metadata.%s: %s is set by the chart; use another key" $component $field $key) -}}
+{{- fail (printf "%s.podTemplate.metadata.%s: %s is set by the chart; use another key" $role $field $key) -}}
 {{- end -}}
 {{- $_ := set (get $own $field) $key $value -}}
 {{- end -}}
@@ -77,9 +79,11 @@ spec:
   terminationGracePeriodSeconds: 15
   securityContext:
     runAsNonRoot: true
+    {{- if not $root.Values.assignedUserIds }}
     runAsUser: 65532
     runAsGroup: 65532
     fsGroup: 65532
+    {{- end }}
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile:
       type: RuntimeDefault

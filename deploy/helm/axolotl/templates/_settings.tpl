@@ -4,13 +4,14 @@ settings file, so these keys would have no effect there. The unconditional ones 
 */}}
 {{- define "axolotl.ownSettings" -}}
 axolotl_config: ""
-bind_addr: ""
+bind_addr: ipv6
 data_dir: ""
 gateway_data_dir: ""
 gateway_port: ""
 insecure_http: ""
 join_token_file: ""
 kubernetes_access_mode: nodes.storage.accessMode
+kubernetes_assigned_user_ids: assignedUserIds
 kubernetes_image: images.node
 kubernetes_namespace: --namespace
 kubernetes_node_memory: nodes.memory
@@ -32,6 +33,9 @@ tls_port: ""
 {{- if .Values.registry.keysSecret }}
 admin_token_file: registry.keysSecret
 authority_key_file: registry.keysSecret
+{{- end }}
+{{- if .Values.ipv6 }}
+tls_bind_addr: ""
 {{- end }}
 {{- if .Values.genesis }}
 genesis_template_file: genesis
@@ -69,6 +73,10 @@ genesis_template_file: genesis
 {{- fail (printf "%s is set by the chart; remove it" $path) -}}
 {{- else if and (hasPrefix "/etc/axolotl/files/" (toString $value)) (not $root.Values.filesSecret) -}}
 {{- fail (printf "%s names a file in /etc/axolotl/files; set filesSecret to the Secret that holds it" $path) -}}
+{{- else if eq $key "backup_url" -}}
+{{- include "axolotl.checkBackup" (list $root $path $value) -}}
+{{- else if and (hasPrefix "/mnt/files/" (toString $value)) (not $root.Values.filesClaim) -}}
+{{- fail (printf "%s names a file in /mnt/files; set filesClaim to the claim that holds it" $path) -}}
 {{- end -}}
 {{- printf "%s = %s\n" $key (include "axolotl.tomlValue" (list $path $value)) -}}
 {{- end -}}
@@ -92,6 +100,32 @@ pod.json: {{ include "axolotl.podTemplate" (list $ .Values.nodes.podTemplate) | 
 {{- if not (trim .Values.genesis) }}
 {{- fail "genesis is empty; pass a genesis template, or omit the value for the development chain" }}
 {{- end }}
+{{- /* A Secret holds 1 MiB, and Helm's own has two compressed copies. A release that was installed can still be upgraded. */}}
+{{- $limit := ternary 750000 1048576 .Release.IsInstall }}
+{{- if gt (len .Values.genesis) $limit }}
+{{- fail (printf "genesis has %d bytes, and at most %d fit into a Secret; copy it to a claim, and set filesClaim and settings.genesis_template_file=/mnt/files/genesis.json instead" (len .Values.genesis) $limit) }}
+{{- end }}
 genesis.json: {{ b64enc .Values.genesis }}
 {{- end }}
+{{- end }}
+
+{{/* The settings that the registry gets, as JSON. */}}
+{{- define "axolotl.registrySettings" -}}
+{{- $settings := .Values.settings | default dict -}}
+{{- $own := omit $settings "registry" "gateway" "node" -}}
+{{- range $key, $value := $settings.registry -}}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $own $key $value }}{{ end -}}
+{{- end -}}
+{{- toJson $own -}}
+{{- end }}
+
+{{/* Checks that a pod can reach and decrypt a backup. Takes (list $ PATH URL). */}}
+{{- define "axolotl.checkBackup" -}}
+{{- $root := first . -}}
+{{- $url := toString (last .) -}}
+{{- if not (or (hasPrefix "s3://" $url) (and $root.Values.filesClaim (regexMatch "^(file://)?/mnt/files(/|$)" $url))) -}}
+{{- fail (printf "%s must be an s3:// URL, or a directory in /mnt/files with filesClaim set" (index . 1)) -}}
+{{- else if not (include "axolotl.registrySettings" $root | fromJson).backup_password_file -}}
+{{- fail (printf "%s needs settings.backup_password_file, a file of filesSecret with the backup's password" (index . 1)) -}}
+{{- end -}}
 {{- end }}

@@ -34,6 +34,9 @@ spec:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
             - {name: REGISTRY_URL, value: "{{ include "axolotl.registryUrls" (list $ "http" 9090) }}"}
             - {name: GATEWAY_DATA_DIR, value: /data}
+            {{- if .Values.ipv6 }}
+            - {name: BIND_ADDR, value: "::"}
+            {{- end }}
           ports:
             - {name: json-rpc, containerPort: 8545}
           readinessProbe:

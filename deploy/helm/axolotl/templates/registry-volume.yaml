@@ -1,4 +1,4 @@
-{{- if not (or .Values.registry.storage.existingClaim (include "axolotl.replicas" . | fromJson)) }}
+{{- if not (or .Values.registry.storage.existingClaim (include "axolotl.restores" .) (include "axolotl.replicas" . | fromJson)) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

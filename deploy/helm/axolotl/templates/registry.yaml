@@ -77,6 +77,13 @@ spec:
             {{- if .Values.genesis }}
             - {name: GENESIS_TEMPLATE_FILE, value: /etc/axolotl/templates/genesis.json}
             {{- end }}
+            {{- if .Values.assignedUserIds }}
+            - {name: KUBERNETES_ASSIGNED_USER_IDS, value: "true"}
+            {{- end }}
+            {{- if .Values.ipv6 }}
+            - {name: BIND_ADDR, value: "::"}
+            - {name: TLS_BIND_ADDR, value: "::"}
+            {{- end }}
             - {name: TLS_PORT, value: "9443"}
             - {name: NODE_REGISTRY_URL, value: "{{ include "axolotl.registryUrls" (list $ "https" 9443) }}"}
             {{- /* For probes, metrics and the gateway. */}}
@@ -107,6 +114,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: templates, mountPath: /etc/axolotl/templates, readOnly: true}
+            {{- if .Values.filesClaim }}
+            - {name: files-claim, mountPath: /mnt/files}
+            {{- end }}
             {{- include "axolotl.settingsMounts" . | nindent 12 }}
             {{- if $replicas }}
             {{- include "axolotl.storeMounts" . | nindent 12 }}
@@ -121,4 +131,7 @@ spec:
         {{- end }}
         - name: templates
           secret: {secretName: registry-templates, defaultMode: 288}
+        {{- with .Values.filesClaim }}
+        - {name: files-claim, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        {{- end }}
         {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
