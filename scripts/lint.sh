@@ -9,7 +9,7 @@ set -euo pipefail
 if (($#)) && [[ $* != --advisories ]]; then
     say "Usage: ./scripts/lint.sh [--advisories]"
     say ""
-    say "Checks Rust, shell, Python, JavaScript, alert rules, workflows and dependencies. Needs micromamba and promtool."
+    say "Checks Rust, shell, Python, JavaScript, playbooks, alert rules, workflows and dependencies. Needs micromamba and promtool."
     say ""
     say "  --advisories  check the dependencies for security advisories instead; needs the internet"
     [[ $1 == -h || $1 == --help ]] && exit 0
@@ -32,6 +32,15 @@ check_types() { # FILE...
     done
     CONDA_PREFIX=$linters tsc --noEmit --allowJs --strict --target es2022 --module es2022 --moduleResolution bundler "$@"
 }
+
+# On a copy, because ansible-lint leaves a cache in the project. Ansible refuses non-blocking streams, hence the pipe.
+lint_playbooks() (
+    ansible=$(ansible_environment)
+    copy=$(mktemp -d)
+    trap 'rm -rf -- "${copy:?}"' EXIT
+    cp -r deploy/ansible/. "$copy"
+    env --chdir="$copy" PATH="$ansible/bin:$PATH" LC_ALL=C.UTF-8 ansible-lint --offline --strict --project-dir . </dev/null 2>&1 | cat
+)
 
 # Prints each crate of a build with its features.
 features() { # EDGES
@@ -60,9 +69,11 @@ PATH=$linters/bin:$PATH
 step "cargo deny"
 cargo-deny --locked --log-level error check bans licenses sources
 step "shellcheck"
-shellcheck --external-sources scripts/*.sh scripts/lib/*.sh tests/*/*.sh .ci/run
+shellcheck --external-sources scripts/*.sh scripts/lib/*.sh tests/*/*.sh deploy/ansible/roles/*/files/*.sh .ci/run
 step "actionlint"
 actionlint .github/workflows/*.yml
+step "ansible-lint"
+lint_playbooks
 step "promtool"
 promtool test rules docker/monitoring/rules.test.yml
 

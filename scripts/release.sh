@@ -8,8 +8,9 @@ usage() {
     cat <<'TEXT'
 Usage: ./scripts/release.sh [--images] [DIRECTORY]
 
-Builds the program with the dist profile (LTO) and writes into DIRECTORY (default: dist):
-  axolotl-VERSION-ARCH-linux.tar.gz   the static program, manual pages, completions, systemd units
+Builds the program with the dist profile (LTO), checks that it runs a chain that heals (tests/packages/heals.sh),
+and writes into DIRECTORY (default: dist):
+  axolotl-VERSION-ARCH-linux.tar.gz   the static program, manual pages, completions, systemd units, playbooks
   axolotl_VERSION_ARCH.deb            the same as a package for Debian and Ubuntu
   axolotl-VERSION.cdx.json            what is linked into the program (CycloneDX)
   SHA256SUMS                          checksums of the others
@@ -25,6 +26,7 @@ Environment:
   CARGO_TARGET_DIR   where the program is built (default: ~/.cache/axolotl/target)
   COMPRESSION        1 (fast) to 9 (small) (default: 6)
   DEBIAN_MAINTAINER  name and address in the package: "Name <address>"
+  SOURCE_COMMIT      commit that `axolotl --version` prints (default: that of the checkout)
   SOURCE_DATE_EPOCH  time stamp of all files (default: that of the commit)
 TEXT
 }
@@ -51,6 +53,11 @@ esac
 need_cargo
 have dpkg-deb || die "dpkg-deb is missing; on Debian or Ubuntu: apt-get install dpkg"
 export AXOLOTL_PROFILE=dist
+# An unpacked source archive may lie inside another project's checkout.
+if [[ -z ${AXOLOTL_BIN:-} && -z ${SOURCE_COMMIT:-} && -e $repository/.git ]]; then
+    SOURCE_COMMIT=$(git -C "$repository" describe --always --dirty --abbrev=8 --exclude='*')
+    export SOURCE_COMMIT
+fi
 [[ -n ${AXOLOTL_BIN:-} ]] || build_program
 program=$(binaries)/axolotl
 [[ -x $program ]] || die "$program is missing; check AXOLOTL_BIN"
@@ -58,7 +65,7 @@ program=$(binaries)/axolotl
     die "$program is linked dynamically, and would not run on other distributions" \
         "Build it with the settings of .cargo/config.toml: RUSTFLAGS in the environment replaces them."
 
-version=$("$program" --version)
+version=$("$program" -V)
 version=${version##* }
 case $(readelf --file-header "$program" | sed -n 's/^ *Machine: *//p') in
 *X86-64*) arch=x86_64 debian_arch=amd64 ;;
@@ -70,6 +77,9 @@ export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$repository" log -1 --fo
 compression=${COMPRESSION:-6}
 [[ $compression == [1-9] ]] || die "COMPRESSION=$compression: expected 1 to 9"
 maintainer=${DEBIAN_MAINTAINER:-The authors of Axolotl <axolotl@localhost>}
+
+# The test suite runs another profile, so nothing else has run this program.
+"$repository/tests/packages/heals.sh" "$program" || die "$program failed its trial run; nothing was packed"
 
 mkdir -p -- "${1:-dist}"
 out=$(cd -- "${1:-dist}" && pwd)
@@ -85,6 +95,12 @@ completions() {
     "$program" completions fish >"$3/axolotl.fish"
 }
 
+playbooks() { # DIRECTORY
+    mkdir -p "$1"
+    tar --create --exclude=__pycache__ --exclude='.[a-z]*' --mode=u=rwX,go=rX -C "$repository/deploy" ansible |
+        tar --extract --no-same-owner -C "$1"
+}
+
 # Every file with one time stamp, as the archives keep it.
 stamp() { find "$1" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +; }
 
@@ -97,6 +113,7 @@ make_tarball() {
     "$program" manual "$root/man/man1"
     completions "$root/completions/bash" "$root/completions/zsh" "$root/completions/fish"
     install -m 644 "$repository"/deploy/systemd/*.service "$repository"/deploy/debian/*.env "$root/systemd"
+    playbooks "$root"
     install -m 644 "$repository"/{LICENSE,README.md,CHANGELOG.md} "$root"
     stamp "$root"
     tar --create --sort=name --owner=0 --group=0 --numeric-owner --format=gnu -C "$work" "$name" |
@@ -115,6 +132,7 @@ make_package() {
     "$program" manual "$share/man/man1"
     completions "$share/bash-completion/completions" "$share/zsh/vendor-completions" \
         "$share/fish/vendor_completions.d"
+    playbooks "$share/axolotl"
     install -m 644 "$source/lintian-overrides" "$share/lintian/overrides/axolotl"
     install -m 644 "$repository/CHANGELOG.md" "$doc"
     {
@@ -153,7 +171,10 @@ Description: permissioned Ethereum-compatible chain that regrows its nodes
  holds the program, and services for a registry, a node and a gateway.
 TEXT
     stamp "$root"
-    dpkg-deb --root-owner-group -Zxz "-z$compression" --build "$root" "$out/axolotl_${version}_$debian_arch.deb" >/dev/null
+    # Even the fastest xz takes several times as long as gzip.
+    local method=xz
+    ((compression > 1)) || method=gzip
+    dpkg-deb --root-owner-group "-Z$method" "-z$compression" --build "$root" "$out/axolotl_${version}_$debian_arch.deb" >/dev/null
     say "made $out/axolotl_${version}_$debian_arch.deb"
 }
 

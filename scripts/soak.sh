@@ -11,7 +11,7 @@ usage() {
 Usage: ./scripts/soak.sh [FILTER]
 
 Runs the simulator over its fixed seeds and a random batch, and every cluster scenario with its full counts, with
-output, and compares ratios of speed with their bounds. Then fuzzes every decoder (./scripts/fuzz.sh).
+output, and measures every figure once (./scripts/figures.sh). Then fuzzes every decoder (./scripts/fuzz.sh).
 With FILTER only the tests whose name contains it.
 
 Environment:
@@ -19,6 +19,7 @@ Environment:
   AXOLOTL_SIM_FIRST_SEED  replays the random batch that a run printed
   PROPTEST_RNG_SEED replays the property tests of a run
   AXOLOTL_CASES     random histories whose state roots, proofs and older states are compared (default: 10000)
+  AXOLOTL_FAULTS    with the FILTER ansible:: or docker_kubernetes::, only these stages, separated by commas
   CARGO_TARGET_DIR  where things are built (default: ~/.cache/axolotl/target)
 TEXT
 }
@@ -59,10 +60,8 @@ run_all() {
             run_tests soak --no-capture --no-tests=pass --filterset 'test(lifetime::first_seed)' ${1:+"$1"}
     done
     [[ -z ${1:-} ]] || return 0
-    step "ratios of speed, beside their bounds"
-    FIGURES_PLOT=$CARGO_TARGET_DIR/highest-rate.svg "$repository/scripts/figures.sh" speed
-    step "upgrades from the commit before, and to a newer protocol"
-    "$repository/scripts/figures.sh" releases
+    step "benchmarks"
+    AXOLOTL_BIN=$(binaries) "$repository/scripts/figures.sh" --runs 1 all
     step "fuzzers"
     "$repository/scripts/fuzz.sh"
 }

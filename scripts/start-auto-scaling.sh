@@ -15,8 +15,8 @@ Usage: ./scripts/start-auto-scaling.sh [--local|--docker] [--nodes N] [--genesis
                   `axolotl genesis template` writes it
   --config FILE   a settings file, which later starts remember
 
-Without --local or --docker: Docker when an engine answers, unless AXOLOTL_HOME is set or a chain of
-local processes is kept.
+Without --local or --docker: Docker when it can run the chain, unless AXOLOTL_HOME is set or a chain
+of local processes is kept.
 
 Environment:
   AXOLOTL_HOME      everything a local chain keeps (default: .axolotl in the repository)
@@ -65,17 +65,27 @@ while (($#)); do
     shift
 done
 
-if [[ -z $mode ]]; then
-    if [[ -e $home/home.json || -e $home/axolotl-home || -n ${AXOLOTL_HOME:-} ]]; then
-        mode=local
-    elif docker_answers; then
+if [[ $mode == docker ]]; then
+    need_docker
+    obstacle=$(docker_obstacle)
+    [[ -z $obstacle ]] || die "$obstacle"
+elif [[ -n $mode || -e $home/home.json || -e $home/axolotl-home || -n ${AXOLOTL_HOME:-} ]] || ! docker_answers; then
+    mode=local
+else
+    obstacle=$(docker_obstacle)
+    volumes=$(docker volume ls -q --filter name=axolotl_)
+    [[ -n $obstacle || -n $volumes ]] || obstacle=$(compose_defect)
+    if [[ -z $obstacle ]]; then
         mode=docker
         say "A Docker engine answers: nodes become containers (--local for processes)."
+    elif [[ -n $volumes ]]; then
+        # An empty chain on the same ports would look like lost data.
+        die "$obstacle" "Docker holds the data of a chain. --local starts a separate chain of processes."
     else
         mode=local
+        say "Nodes become processes, because $obstacle."
     fi
 fi
-[[ $mode == local ]] || need_docker
 need_program
 if [[ $mode == docker ]]; then
     "$program" up --docker --home "$home" --compose-file "$repository/docker-compose.registry.yml" "${options[@]}"

@@ -54,6 +54,7 @@ run_without_nextest() {
 }
 
 quick_tier() {
+    need_build_tools
     build_tests
     step "quick tier"
     export AXOLOTL_SIM_MAX_SEEDS=${AXOLOTL_SIM_MAX_SEEDS:-50}

@@ -52,3 +52,15 @@ need_etcd() {
     prefix=$(conda_environment etcd etcd=3.4.16) || return
     PATH=$PATH:$prefix/bin
 }
+
+# Puts weed, an S3 server, on the PATH.
+need_seaweedfs() {
+    local prefix
+    prefix=$(conda_environment seaweedfs seaweedfs=4.18) || return
+    PATH=$PATH:$prefix/bin
+}
+
+# Prints the prefix of ansible-playbook and ansible-lint. It has a Python of its own, so keep it off the PATH of other tools.
+ansible_environment() {
+    conda_environment ansible ansible-core=2.20.3 ansible-lint=26.3.0 python=3.12
+}

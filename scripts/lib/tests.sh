@@ -74,6 +74,17 @@ fail_with() { # LOG...
         /^ +Error: | panicked at / { left = 6 }
         left-- > 0 { print substr($0, 1, 1500) }
         END { print summary }' "$@"
+    # Last, one line for each failure.
+    awk 'function flush() { if (name) print name ": " substr(error ? error : "no error printed", 1, 300); name = error = more = "" }
+        FNR == 1 { flush(); summary = 0 }
+        /^ +Summary / { summary = 1 }
+        !summary { next }
+        { line = $0; sub(/^ +/, "", line) }
+        /^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[/ { flush(); match($0, /[0-9.]+s/); name = $1 " " substr($0, RSTART, RLENGTH) " " $NF; next }
+        /^ +Error: |^ +thread .* panicked at / { error = line; sub(/^thread .* panicked at /, "", error); more = 4; next }
+        /^ +([Ss]tack backtrace|note: run with)/ { more = 0 }
+        more > 0 && NF { error = error " " line; more-- }
+        END { flush() }' "$@"
     return 1
 }
 
@@ -98,13 +109,18 @@ prepare_system() {
     ((EUID == 0)) || die "the system tier needs root, for network namespaces, mounts and packet captures" \
         "./scripts/test.sh runs the quick tier, which does not."
     install_tools
-    step "Compose, nextest and Kubernetes"
+    need_build_tools
+    step "Compose, nextest, Kubernetes and Ansible"
     local prefix
     prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
     export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
     PATH=$prefix/bin:$PATH
     need_etcd
+    need_seaweedfs
     "$repository/tests/kubernetes/install.sh"
+    # Beside the tests, this takes ten times as long.
+    "$repository/tests/packages/root.sh"
+    "$repository/tests/machines/machines.sh" fetch
     need_engine
     uses_system=yes
     remove_ownerless
@@ -116,7 +132,7 @@ install_tools() {
     have curl || missing+=(curl)
     have jq || missing+=(jq)
     have git || missing+=(git)
-    { have cc && have make; } || missing+=(build-essential)
+    { have cc && have make && have perl; } || missing+=(build-essential)
     have python3 || missing+=(python3)
     have docker || missing+=(docker.io)
     have docker-compose || missing+=(docker-compose)
@@ -126,6 +142,8 @@ install_tools() {
     have chromium || missing+=(chromium)
     have debootstrap || missing+=(debootstrap)
     have systemd-nspawn || missing+=(systemd-container)
+    have ssh || missing+=(openssh-client)
+    have dpkg-scanpackages || missing+=(dpkg-dev)
     have prometheus || missing+=(prometheus)
     have prometheus-alertmanager || missing+=(prometheus-alertmanager)
     /usr/bin/python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3-venv)
@@ -178,6 +196,10 @@ remove_ownerless() {
     if [[ -s $owner && ! -d /proc/$(<"$owner") ]]; then
         "$repository/tests/kubernetes/cluster.sh" down || true
     fi
+    for name in /var/tmp/beds-of-tests/axt*; do
+        [[ $name =~ /axt([0-9]+)$ && ! -d /proc/${BASH_REMATCH[1]} ]] || continue
+        BED=${name##*/} "$repository/tests/machines/machines.sh" down || true
+    done
     while IFS= read -r name; do
         [[ $name =~ ^axt([0-9]+)- ]] || continue
         pid=${BASH_REMATCH[1]}
@@ -207,7 +229,7 @@ leave_nothing() {
             pid=${pid%/environ}
             case $(readlink "/proc/$pid/exe" 2>/dev/null) in
             */axolotl | */axolotl-registry | */etcd | */prometheus | */prometheus-alertmanager | */systemd-nspawn | \
-                */deps/* | *' (deleted)')
+                */weed | */deps/* | *' (deleted)')
                 found=yes
                 kill -KILL "$pid" 2>/dev/null || true
                 ;;

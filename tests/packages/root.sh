@@ -6,10 +6,10 @@ set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-Usage: ./tests/packages/root.sh DIRECTORY
+Usage: ./tests/packages/root.sh [DIRECTORY]
 
 Unpacks Debian bookworm with systemd into DIRECTORY. The first call fetches its packages (60 MB, about a minute) and
-keeps the result; a second call waits for the first. Only root may do that.
+keeps the result; a second call waits for the first. Without DIRECTORY it only fetches. Only root may do that.
 
 Environment:
   AXOLOTL_DEBIAN  where the result is kept (default: ~/.cache/axolotl/debian)
@@ -21,7 +21,7 @@ case ${1:-} in
     usage
     exit 0
     ;;
-'' | -*)
+-*)
     usage >&2
     exit 2
     ;;
@@ -54,5 +54,6 @@ mkdir -p "$kept"
     flock 9
     [[ -s $archive ]] || fetch
 ) 9>"$kept/lock"
+(($#)) || exit 0
 mkdir -p "$1"
 tar --extract --gzip --file "$archive" -C "$1"
