@@ -284,6 +284,12 @@ def test_owners_are_shown_with_their_seats_spares_and_warnings(open_page):
     expect(page.locator("#notices p")).to_have_text([warning["message"] for warning in seen["warnings"]])
 
 
+def test_a_proposal_is_shown_with_its_state_and_approvers(open_page):
+    proposal = {"epoch": 7, "record": "0x", "change": MARKUP, "state": "waiting_for_quorum", "approved_by": ["acme", "birch"]}
+    page = open_page(answers=answers_with(status() | {"proposals": [proposal]}))
+    expect(page.locator("#proposals td")).to_have_text(["7", "waiting for a quorum", "acme, birch", MARKUP])
+
+
 def test_no_text_of_a_node_is_read_as_markup(open_page):
     """The registry refuses most of these texts; the page must not rely on it."""
     print(f"AXOLOTL_SEED={SEED} repeats these texts")

@@ -94,6 +94,7 @@ SCHEMAS = {
             {"balance": DECIMAL, "nonce": COUNT, **named("root codeHash key", HASH)}, {"code": DATA},
         )),
     }, {"next": HASH})),
+    **named("axolotl_getEpochRecords", {"type": "array"}),
     **named("debug_getBadBlocks", {"type": "array", "maxItems": 0}),
     **named("axolotl_poolTransactions", record({"total": QUANTITY, "transactions": many(record(
         {"transaction": PENDING, "status": {"enum": ["pending", "queued"]}, "reason": TEXT}, {"expectedNonce": QUANTITY},

@@ -31,6 +31,8 @@ pub const NEXT_RELEASE: &str = "axolotl-node:test-next";
 const INSTALL: Duration = Duration::from_secs(10 * 60);
 /// Timeout for the cluster to start.
 const UP: Duration = Duration::from_secs(240);
+/// Timeout for Helm, which waits for its hooks.
+const HELM_TIMEOUT: Duration = Duration::from_secs(180);
 /// Polling interval.
 const POLL: Duration = Duration::from_millis(250);
 /// Timeout for a validator to go on in another pod.
@@ -212,9 +214,10 @@ impl KubernetesCluster {
 
     /// Runs `helm` in the chain's namespace.
     async fn helm(&self, arguments: &[&str]) -> anyhow::Result<()> {
-        let base = ["helm", "--namespace", NAMESPACE];
-        println!("{}", self.command(&[&base, arguments].concat()).await?);
-        Ok(())
+        let mut helm = Command::new(script("cluster.sh"));
+        helm.args(["helm", "--namespace", NAMESPACE])
+            .args(arguments);
+        python::run("helm", &mut helm, HELM_TIMEOUT).await
     }
 
     /// `helm install` with `tests/kubernetes/helm-values.yaml`.
@@ -222,10 +225,24 @@ impl KubernetesCluster {
     /// # Errors
     /// When Helm or the cluster refuses the chart.
     pub async fn install_chart(&self) -> anyhow::Result<()> {
+        self.deploy_chart("install", "helm-values.yaml", &[]).await
+    }
+
+    /// `helm install` or `helm upgrade` with a values file of `tests/kubernetes`.
+    ///
+    /// # Errors
+    /// When Helm or the cluster refuses the chart, or a hook fails.
+    pub async fn deploy_chart(
+        &self,
+        verb: &str,
+        values: &str,
+        flags: &[&str],
+    ) -> anyhow::Result<()> {
         let chart = binaries::repository().join("deploy/helm/axolotl");
         let chart = chart.to_str().context("a path is text")?;
-        let values = format!("--values={}", script("helm-values.yaml").display());
-        self.helm(&["install", CHART_RELEASE, chart, &values]).await
+        let values = format!("--values={}", script(values).display());
+        let base = [verb, CHART_RELEASE, chart, &values];
+        self.helm(&[&base, flags].concat()).await
     }
 
     /// `helm uninstall`.
@@ -589,6 +606,7 @@ impl Drop for KubernetesCluster {
         ask(&["get", "nodes,pods,persistentvolumeclaims", "-o", "wide"]);
         ask(&["get", "events", "--sort-by=.lastTimestamp"]);
         ask(&["logs", "--tail=60", "deployment/registry"]);
+        ask(&["logs", "--tail=60", "--selector=job-name"]);
         Self::show(&["down"]);
     }
 }

@@ -39,6 +39,7 @@ pub mod posts;
 pub mod processes;
 pub mod python;
 pub mod rogue;
+pub mod s3;
 pub mod settings;
 pub mod setup;
 pub mod strangers;

@@ -17,7 +17,18 @@ pub async fn receive<F>(take: F) -> anyhow::Result<String>
 where
     F: Fn(&Value) -> anyhow::Result<()> + Clone + Send + 'static,
 {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
+    receive_at("127.0.0.1", take).await
+}
+
+/// As [`receive`], at another address of this machine.
+///
+/// # Errors
+/// When no port can be used.
+pub async fn receive_at<F>(address: &str, take: F) -> anyhow::Result<String>
+where
+    F: Fn(&Value) -> anyhow::Result<()> + Clone + Send + 'static,
+{
+    let listener = TcpListener::bind((address, 0)).await?;
     let url = format!("http://{}", listener.local_addr()?);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {

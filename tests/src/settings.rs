@@ -106,6 +106,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         | "APPROVED_KEYS"
         | "AUTHORITY_COMMAND"
         | "AUTHORITY_PUBLIC_KEY"
+        | "BACKUP_URL"
         | "BOOTSTRAP_PEERS"
         | "DOCKER_JOIN_VOLUME"
         | "GATEWAY_URL"

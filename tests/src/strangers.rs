@@ -33,7 +33,7 @@ const REGISTRY_PORT: u16 = 9_090;
 /// The node that strangers attack.
 pub const ATTACKED: &str = "node2";
 /// Ninety-nine of a hundred honest calls at the attacked node are answered within this: over four times what two cores took
-/// under all loads at once (docs/benchmarks.md).
+/// under all loads at once (222 ms).
 const HONEST_P99: Duration = Duration::from_secs(1);
 /// A connection that was ended is opened again after this.
 const OPENED_AGAIN: Duration = Duration::from_secs(5);

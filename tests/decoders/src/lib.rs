@@ -12,7 +12,7 @@ use std::{fs, time::Duration};
 
 pub use mutate::mutated;
 
-use axolotl_chain::{SnapshotAnswer, SnapshotRequest};
+use axolotl_chain::{Frame, SnapshotAnswer, SnapshotRequest};
 use axolotl_client::wallet::Keystore;
 use axolotl_common::{
     BlockProof, ChainId, EpochRecord, PublicKey, SignedRecord, ValidatorSet,
@@ -239,6 +239,13 @@ pub const DECODERS: &[Decoder] = &[
         is_canonical: false,
     },
     Decoder {
+        name: "block-feed",
+        covers: &["node/chain/src/feed.rs"],
+        samples: samples::feed_frames,
+        recode: |mut bytes| Some(Frame::read(&mut bytes).ok()??.encode()),
+        is_canonical: false,
+    },
+    Decoder {
         name: "transactions-request",
         covers: &["node/network/src/codec.rs"],
         samples: || vec![b"\xa1\x6ctransactions\x82\x42\x01\x02\x40".to_vec()],
@@ -300,7 +307,15 @@ pub const DECODERS: &[Decoder] = &[
         name: "receipt",
         covers: &["node/ledger/src/receipts.rs"],
         samples: || vec![samples::receipt().encode()],
-        recode: |bytes| Some(Receipt::decode(bytes).ok()?.encode()),
+        recode: |bytes| {
+            let outline = axolotl_ledger::receipts::ReceiptOutline::read(bytes);
+            let receipt = Receipt::decode(bytes).ok()?;
+            assert_eq!(
+                outline.map(|outline| (outline.success, outline.logs)),
+                Ok((receipt.success, receipt.logs.len() as u64))
+            );
+            Some(receipt.encode())
+        },
         is_canonical: false,
     },
     Decoder {
@@ -351,7 +366,10 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "genesis-file",
-        covers: &["node/storage/src/genesis_file/parse.rs"],
+        covers: &[
+            "node/storage/src/genesis_file/parse.rs",
+            "node/storage/src/genesis_file/legacy.rs",
+        ],
         samples: || vec![samples::genesis().to_string().into_bytes()],
         recode: genesis_file,
         is_canonical: true,
@@ -465,7 +483,10 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "promises",
-        covers: &["node/engine/src/engine/promises.rs"],
+        covers: &[
+            "node/engine/src/engine/promises.rs",
+            "common/src/mandate.rs",
+        ],
         samples: samples::promises,
         recode: borsh::<Promises>,
         is_canonical: true,
@@ -639,7 +660,7 @@ pub const DECODERS: &[Decoder] = &[
     },
     Decoder {
         name: "snapshot-ticket",
-        covers: &["node/rpc/src/snapshot.rs"],
+        covers: &["node/rpc/src/export.rs"],
         samples: || samples::named("snapshot_ticket"),
         recode: json::<api::SnapshotTicket>,
         is_canonical: false,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
-use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest};
+use axolotl_chain::{Frame, ServedBlock, SnapshotAnswer, SnapshotRequest};
 use axolotl_client::accounts::Account;
 use axolotl_common::{
     BlockProof, ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, Fork, ForkActivation,
@@ -408,12 +408,23 @@ pub(crate) fn snapshot_requests() -> Vec<Vec<u8>> {
     ]
 }
 
-pub(crate) fn snapshot_answers() -> Vec<Vec<u8>> {
-    let block = ServedBlock {
+fn served_block() -> ServedBlock {
+    ServedBlock {
         records: vec![record()],
         block: blocks().swap_remove(1),
         proof: BlockProof::Certificate(certificate()),
-    };
+    }
+}
+
+pub(crate) fn feed_frames() -> Vec<Vec<u8>> {
+    let frames = [(true, Vec::new()), (false, vec![served_block()])];
+    frames
+        .map(|(is_at_head, blocks)| Frame { is_at_head, blocks }.encode())
+        .into()
+}
+
+pub(crate) fn snapshot_answers() -> Vec<Vec<u8>> {
+    let block = served_block();
     let accounts = (1..=20).map(|number| AccountPart {
         key: [number; 32],
         account: account().encode(),
@@ -559,11 +570,15 @@ pub(crate) fn staged() -> Vec<Vec<u8>> {
 }
 
 pub(crate) fn promises() -> Vec<Vec<u8>> {
-    vec![borsh(&Promises {
+    let lasting = borsh(&Promises {
+        provisional: None,
         met: Some(ballot().start),
         promised: Some(ballot()),
         generation: 1,
-    })]
+    });
+    let appointment = (1_u64, key(1).public(), Epoch(2));
+    let tail = borsh(&(appointment, Some(ballot().start), 0_u64));
+    vec![[&lasting[..], &tail].concat(), lasting]
 }
 
 pub(crate) fn peer_book() -> Vec<Vec<u8>> {

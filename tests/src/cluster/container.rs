@@ -13,8 +13,8 @@ const USER: &str = "65532:65532";
 /// The limits of `docker-compose.registry.yml`. The network is the machine's, so that the node meets the cluster on loopback.
 const RUN: &str = "run --rm --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
                    --pids-limit 256 --memory 512m --memory-swap 512m --env BIND_ADDR=127.0.0.1";
-/// Short, since tests choose moments from the node's start on.
-const POLL: Duration = Duration::from_millis(2);
+/// Shorter than a node's start. Each poll reads all of `/proc`, which takes CPU time from the engine.
+const POLL: Duration = Duration::from_millis(20);
 
 impl Cluster {
     /// As [`Self::start_hand`], in a container of the node's image. Its directory and its genesis are mounted at their paths.

@@ -89,3 +89,24 @@ async fn a_chain_in_an_earlier_format_goes_on() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Its owners adopted a charter, named and replaced an administrator, appointed a registry, and removed one of themselves.
+#[tokio::test]
+async fn a_chain_with_a_charter_replays_and_its_appointment_holds() -> anyhow::Result<()> {
+    let home = tempfile::tempdir()?;
+    let kept = binaries::repository().join("tests/formats/owners/charter1-params3.tar.gz");
+    run(Command::new("tar").arg("-xzf").arg(kept).current_dir(&home)).await?;
+    for command in [
+        "snapshot dump --data-dir n1 state.jsonl",
+        "registry adopt --genesis genesis.json --authority-key new.key --appointment appointment.json",
+    ] {
+        run(Command::new(binaries::axolotl()?)
+            .args(command.split(' '))
+            .env_clear()
+            .current_dir(&home))
+        .await?;
+    }
+    let root = r#"{"root":"0x6da9d572054dfb19331070023165b16647f251d4a45b41bfbba965dd1322fbe2"}"#;
+    ensure!(fs::read_to_string(home.path().join("state.jsonl"))?.starts_with(root));
+    Ok(())
+}

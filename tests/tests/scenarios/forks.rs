@@ -49,7 +49,9 @@ async fn a_running_chain_activates_a_fork() -> anyhow::Result<()> {
     let mut config = chain_config(DEV_CHAIN_ID);
     let schedule = config.as_object_mut().context("no object")?;
     schedule.remove("osakaTime");
-    let template = json!({ "config": config, "alloc": dev_alloc() });
+    // A burst without pauses could pass the height of the fork before it is requested.
+    let axolotl = json!({ "timing": { "minBlockIntervalMs": 250 } });
+    let template = json!({ "config": config, "alloc": dev_alloc(), "axolotl": axolotl });
     let file = cluster.home().join("chain.json");
     fs::write(&file, template.to_string())?;
     let file = file.display().to_string();

@@ -5,6 +5,7 @@ mod cluster_basics;
 mod cluster_failures;
 mod earlier_formats;
 mod edges_docs;
+mod first_command;
 mod forks;
 mod healing;
 mod outages;

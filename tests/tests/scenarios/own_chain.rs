@@ -1,6 +1,7 @@
 //! A chain of one's own, in one command: `axolotl up`, `axolotl down`.
 
 mod applications;
+mod dump;
 mod fees;
 mod foreign_genesis;
 mod import;
@@ -11,6 +12,7 @@ mod settings;
 mod spares;
 mod supervision;
 mod through_the_gateway;
+mod tokens;
 
 use std::{
     fs,

@@ -23,7 +23,15 @@ const CALLS: [&str; 10] = [
 /// Files that need no entry in the list, each with the reason.
 const EXCEPT: &[(&str, &str)] = &[
     (
-        "tools/src/backup/archive.rs",
+        "tools/archive/src/archive.rs",
+        "read only after age authenticated it",
+    ),
+    (
+        "tools/src/up/restore/backup.rs",
+        "read only after its password authenticated it",
+    ),
+    (
+        "tools/src/backup/single.rs",
         "read only after its password authenticated it",
     ),
     (
@@ -53,6 +61,10 @@ const EXCEPT: &[(&str, &str)] = &[
     (
         "registry/src/replica/witness.rs",
         "the replica's own file of a few numbers",
+    ),
+    (
+        "common/settings/src/saved/origin.rs",
+        "a private file from the registry's own launcher",
     ),
     (
         "registry/src/traces.rs",
@@ -174,6 +186,10 @@ const EXCEPT: &[(&str, &str)] = &[
     (
         "tools/genesis/src/lib.rs",
         "a file or an answer that the user of a command names",
+    ),
+    (
+        "tools/src/up/docker/volume_access.rs",
+        "the output of the same program",
     ),
     (
         "tools/src/up/docker/start.rs",

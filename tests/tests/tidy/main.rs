@@ -13,6 +13,7 @@ mod links;
 mod locks;
 mod reasons;
 mod source;
+mod units;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +29,7 @@ use crate::source::{
 };
 
 /// A crate (or module of std), and the only places that may use it.
-const ONLY_IN: [(&str, &[&str]); 13] = [
+const ONLY_IN: [(&str, &[&str]); 14] = [
     ("bollard", &["registry/docker/src"]),
     ("k8s_openapi", &["registry/kubernetes/src"]),
     ("kube", &["registry/kubernetes/src"]),
@@ -37,6 +38,7 @@ const ONLY_IN: [(&str, &[&str]); 13] = [
     ("bft_types", &["node/consensus/src/context"]),
     ("hyper_util", &["common/service/src/http_server"]),
     ("libp2p", &["node/network/src", "tests/src/rogue"]),
+    ("object_store", &["tools/archive/src"]),
     (
         "redb",
         &[
@@ -87,7 +89,7 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 18] = [
+const NODE_MODULES: [(&str, &[&str]); 19] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
@@ -109,13 +111,16 @@ const NODE_MODULES: [(&str, &[&str]); 18] = [
     ("prune", &["config", "history", "node"]),
     ("release", &[]),
     ("resources", &["metrics"]),
-    ("scrub", &[]),
+    ("scrub", &["ticks"]),
     ("tasks", &[]),
+    ("ticks", &[]),
     ("traces", &["admin", "node"]),
-    ("vote_paths", &["node"]),
+    ("vote_paths", &["node", "ticks"]),
     (
         "registry_link",
-        &["admin", "config", "history", "node", "release", "tasks"],
+        &[
+            "admin", "config", "history", "node", "release", "tasks", "ticks",
+        ],
     ),
     ("app", &[ALL]),
     ("process", &["app", "config", "registry_link"]),
@@ -123,7 +128,7 @@ const NODE_MODULES: [(&str, &[&str]); 18] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 36] = [
+const PACKAGES: [(&str, &[&str]); 37] = [
     ("common", &[]),
     ("common/jsonrpc", &["common", "service"]),
     ("common/metrics", &[]),
@@ -200,6 +205,7 @@ const PACKAGES: [(&str, &[&str]); 36] = [
             "registry-core",
             "registry-runtime",
             "service",
+            "settings",
             "storage",
         ],
     ),
@@ -219,6 +225,10 @@ const PACKAGES: [(&str, &[&str]); 36] = [
         ],
     ),
     (
+        "tools/archive",
+        &["chain", "common", "ledger", "service", "storage"],
+    ),
+    (
         "tools/client",
         &["common", "ledger", "service", "settings", "storage"],
     ),
@@ -233,6 +243,7 @@ const PACKAGES: [(&str, &[&str]); 36] = [
     (
         "tools",
         &[
+            "archive",
             "chain",
             "client",
             "common",
@@ -255,12 +266,11 @@ const PACKAGES: [(&str, &[&str]); 36] = [
 
 /// What the tests of a package may use beyond that: the simulator drives the registry's core with the
 /// validators, the pool is tried with the transactions of the chain's tests, and the registry as it is assembled.
-const TESTED_WITH: [(&str, &str); 8] = [
+const TESTED_WITH: [(&str, &str); 7] = [
     ("node/consensus", "registry-core"),
     ("node/consensus/mutants", "registry-core"),
     ("node/txpool", "chain"),
     ("registry", "registry-server"),
-    ("registry", "settings"),
     ("registry", "tools"),
     ("registry", "registry-docker"),
     ("registry", "registry-kubernetes"),
@@ -434,7 +444,7 @@ fn layers_of_the_registry_core_import_downwards() {
 
 #[test]
 fn layers_of_the_gateway_import_downwards() {
-    let layers = "config call reply outbox nodes sent metrics pin warnings roster client relay submit batch signable \
+    let layers = "config call reply outbox merging nodes sent metrics pin warnings roster client relay submit batch signable \
                   typed_data dev pending blocks nonce_cache receipts source gateway websocket watch http process fuzzing";
     check_layers("gateway/src/", &layers.split(' ').collect::<Vec<_>>());
 }

@@ -23,6 +23,18 @@ fn save(machine: &Machine, name: &str, document: &Value) -> anyhow::Result<()> {
     )?)
 }
 
+/// Runs an import; returns the codes of what differs, and the template.
+async fn import(machine: &Machine, arguments: &str) -> anyhow::Result<(Vec<Value>, Value)> {
+    let line = format!("genesis import {arguments} --out imported.json --json");
+    let report: Value = serde_json::from_str(&machine.type_in(&line).await?)?;
+    let differs = report["differs"].as_array().context("no `differs`")?;
+    let codes = differs.iter().map(|entry| entry["code"].clone()).collect();
+    let path = machine.cluster.home().join("imported.json");
+    let template = serde_json::from_slice(&fs::read(&path)?)?;
+    fs::remove_file(path)?;
+    Ok((codes, template))
+}
+
 async fn number(chain: &JsonRpc, method: &'static str, params: Value) -> anyhow::Result<U256> {
     Ok(serde_json::from_value(chain.call(method, params).await?)?)
 }
@@ -186,4 +198,87 @@ async fn allow_lists_are_enforced_and_up_adds_the_standard_contracts() -> anyhow
     machine.type_in("down").await?;
     machine.up(&["--genesis", "chain.json"]).await?;
     machine.type_in("down").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chainspec_is_refused_by_name() -> anyhow::Result<()> {
+    let machine = Machine::prepare()?;
+    let chainspec = json!({
+        "engine": { "clique": { "params": { "period": 7 } } },
+        "params": { "chainID": "0x1092", "maxCodeSize": "0x6000", "eip1559Transition": "0x0" },
+        "genesis": { "gasLimit": "0x1000000" },
+        "accounts": { RECIPIENT.to_string(): { "balance": "0x1000" } },
+    });
+    save(&machine, "spec.json", &chainspec)?;
+    machine
+        .refuses("genesis import spec.json --out chain.json", "Nethermind")
+        .await?;
+    ensure!(!machine.cluster.home().join("chain.json").exists());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reward_that_ended_by_time_does_not_return() -> anyhow::Result<()> {
+    let machine = Machine::prepare()?;
+    let config = json!({
+        "chainId": 4242, "londonBlock": 0, "shanghaiTime": 0, "zeroBaseFee": true,
+        "qbft": { "blockperiodseconds": 2, "blockreward": "5000000000000000000", "miningbeneficiary": CONTRACT },
+        "transitions": { "qbft": [{ "block": 1_750_000_000, "blockreward": "0", "miningbeneficiary": RECIPIENT }] },
+    });
+    save(
+        &machine,
+        "timed.json",
+        &json!({ "config": config, "alloc": {} }),
+    )?;
+    for arguments in ["timed.json", "timed.json --at-block 3000000"] {
+        let (codes, template) = import(&machine, arguments).await?;
+        ensure!(codes.contains(&json!("past_transition")), "{codes:?}");
+        ensure!(template["axolotl"]["blockReward"].is_null(), "{template}");
+        ensure!(
+            template["axolotl"]["feeRecipient"] == json!(RECIPIENT),
+            "{template}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_permissioned_besu_chain_opens_only_on_request() -> anyhow::Result<()> {
+    let machine = Machine::prepare()?;
+    let short = "7".repeat(39);
+    let genesis = json!({
+        "config": { "chainId": 4242, "qbft": { "blockperiodseconds": 2 } },
+        "alloc": {
+            "0x0000000000000000000000000000000000008888": { "code": CODE },
+            "0x0000000000000000000000000000000000009999": { "code": CODE },
+            short.as_str(): { "balance": "5" },
+        },
+    });
+    save(&machine, "besu.json", &genesis)?;
+    machine
+        .refuses(
+            "genesis import besu.json --out chain.json",
+            "account permissioning",
+        )
+        .await?;
+
+    let roles = format!("besu.json --administrator {RECIPIENT} --sender {RECIPIENT}");
+    let (codes, closed) = import(&machine, &roles).await?;
+    for code in [
+        "permissioning_replaced",
+        "node_permissioning",
+        "short_address",
+    ] {
+        ensure!(codes.contains(&json!(code)), "no {code} in {codes:?}");
+    }
+    ensure!(closed["axolotl"]["permissions"] == true, "{closed}");
+    ensure!(
+        closed["alloc"][format!("0x0{short}")]["balance"] == "0x5",
+        "{closed}"
+    );
+
+    let (codes, open) = import(&machine, "besu.json --ignore-permissioning").await?;
+    ensure!(codes.contains(&json!("permissioning_ignored")), "{codes:?}");
+    ensure!(open["axolotl"]["permissions"].is_null(), "{open}");
+    Ok(())
 }

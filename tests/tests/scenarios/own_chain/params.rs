@@ -7,7 +7,10 @@ mod system {
     use alloy_consensus::TxEip1559;
     use alloy_primitives::{Address, Bytes, TxKind, U256};
     use anyhow::{Context, ensure};
-    use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+    use axolotl_client::{
+        accounts::Account,
+        json_rpc::{JsonRpc, RpcError},
+    };
     use axolotl_common::{
         ChainParams, Height,
         genesis::{chain_config, dev_alloc},
@@ -174,7 +177,12 @@ mod system {
                         input: vec![0; 450_000].into(),
                         ..TxEip1559::default()
                     });
-                    self.gateway.send_raw(&signed.raw).await?;
+                    if let Err(error) = self.gateway.send_raw(&signed.raw).await {
+                        // An attempt that broke off has left its transactions behind the gap.
+                        let is_known = matches!(&error, RpcError::Refused { reason, .. }
+                            if reason.as_deref() == Some("already_known"));
+                        ensure!(is_known, "{error}");
+                    }
                     hashes.push(signed.hash);
                 }
                 receipt(&self.gateway, hashes[0]).await?;

@@ -1,95 +1,34 @@
-//! `axolotl backup` on a chain under load, and its restore after the loss of the site.
+//! `axolotl backup` on a chain under load, on a schedule, and continuously to storage that fails.
+
+pub(super) mod shell;
 
 use std::{
     fs,
     path::{Path, PathBuf},
     process::Stdio,
-    time::Duration,
 };
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{Role, StatusResponse};
 use axolotl_tests::{
-    Cluster, Load, Options, Timers, binaries, checks,
+    Cluster, Load, Options, Timers, checks,
     cluster::{CALL, START},
     load,
     monitoring::Monitoring,
     processes::{self, Signal},
+    s3::S3Server,
     settings::Secrets,
     wait,
 };
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
-    process::Command,
     time::timeout,
 };
 
+use self::shell::{COMMAND, Shell};
 use super::tmpfs::Tmpfs;
-
-/// Any command must end within this.
-const COMMAND: Duration = Duration::from_secs(90);
-
-/// A directory in which a user types commands, with ports of its own.
-struct Shell(Cluster);
-
-impl Shell {
-    fn command(&self, line: &str) -> anyhow::Result<Command> {
-        let (home, port) = (fs::canonicalize(self.0.home())?, self.0.ports().registry);
-        let mut ports = self.0.registry_env();
-        ports.retain(|(name, _)| name.ends_with("_PORT_BASE"));
-        let mut command = Command::new(binaries::axolotl()?);
-        command
-            .args(line.split_whitespace())
-            .env_clear()
-            .envs(ports.into_iter().chain([Timers::Short.variable()]))
-            .env("AXOLOTL_HOME", home.join("chain"))
-            .env("REGISTRY_PORT", port.to_string())
-            .env("GATEWAY_PORT", (port + 1).to_string())
-            .current_dir(home)
-            .stdin(Stdio::null())
-            .kill_on_drop(true);
-        Ok(command)
-    }
-
-    /// Returns whether a command succeeded, and its standard output and error.
-    async fn output(&self, line: &str) -> anyhow::Result<(bool, String, String)> {
-        let output = timeout(COMMAND, self.command(line)?.output()).await;
-        let output = output.with_context(|| format!("`{line}` hangs"))??;
-        let (out, err) = (
-            String::from_utf8(output.stdout)?,
-            String::from_utf8(output.stderr)?,
-        );
-        println!("axolotl {line}: {}\n{out}{err}", output.status);
-        Ok((output.status.success(), out, err))
-    }
-
-    async fn run(&self, line: &str) -> anyhow::Result<String> {
-        let (succeeded, out, _) = self.output(line).await?;
-        ensure!(succeeded, "`{line}` failed");
-        Ok(out)
-    }
-
-    async fn json(&self, line: &str) -> anyhow::Result<Value> {
-        Ok(serde_json::from_str(
-            &self.run(&format!("{line} --json")).await?,
-        )?)
-    }
-
-    async fn refuses(&self, line: &str, reason: &str) -> anyhow::Result<()> {
-        let (succeeded, _, err) = self.output(line).await?;
-        ensure!(
-            !succeeded && err.contains(reason),
-            "`{line}` was not refused with {reason:?}"
-        );
-        Ok(())
-    }
-
-    async fn status(&self) -> anyhow::Result<StatusResponse> {
-        self.0.get("/status").await
-    }
-}
 
 /// Returns the names in a directory of backups beside its lock, sorted.
 fn listed(directory: &Path) -> anyhow::Result<Vec<String>> {
@@ -150,9 +89,8 @@ fn check_no_keys(backup: &Path, home: &Path) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()> {
-    let shell = Shell(Cluster::prepare(Options::default())?);
+    let shell = Shell::new()?;
     let here = shell.0.home();
-    fs::write(here.join("pass"), "a password\n")?;
     fs::write(here.join("typo"), "a passwodr\n")?;
     let up = shell.json("up --detach --min-nodes 2").await?;
     let gateway = JsonRpc::new(up["rpc_url"].as_str().context("no rpc_url")?, CALL)?;
@@ -359,6 +297,121 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
         .await?;
     fs::remove_file(disk.0.join(".ballast"))?;
     ensure!(listed(&disk.0)? == kept);
+
+    fs::rename(here.join("token"), here.join("moved"))?;
+    monitoring.fired(&["AxolotlTokenFileInvalid"]).await?;
+    fs::rename(here.join("moved"), here.join("token"))?;
+    monitoring
+        .fired_and_resolved(&["AxolotlTokenFileInvalid"])
+        .await?;
     shell.0.wait_healthy(2, START).await?;
+    shell.0.finish().await
+}
+
+/// A chain of one validator whose archive's storage is about to fail.
+struct Outage<'a> {
+    shell: &'a Shell,
+    gateway: JsonRpc,
+    monitoring: Monitoring,
+    /// A block that was archived before.
+    before: u64,
+}
+
+impl<'a> Outage<'a> {
+    async fn prepare(shell: &'a Shell, variables: &str) -> anyhow::Result<Self> {
+        let gateway = shell.up(variables, "--nodes 1").await?;
+        let monitoring = Monitoring::of_registry(&shell.0.registry_url(), 1).await?;
+        let before = shell.archived(1).await?;
+        Ok(Self {
+            shell,
+            gateway,
+            monitoring,
+            before,
+        })
+    }
+
+    /// Checks that status, metric and alert show the failure, and that blocks go on.
+    async fn check_lags(&self, cause: &str) -> anyhow::Result<()> {
+        let unsaved = load::transact(&self.gateway, 0, START).await?;
+        let archive = wait::until("the warning and the lag", COMMAND, async || {
+            let status = self.shell.status().await?;
+            let warning = status
+                .warnings
+                .iter()
+                .find(|warning| warning.code == "backup_lagging");
+            ensure!(
+                warning.is_some_and(|warning| warning.message.contains(cause)),
+                "{:?}",
+                status.warnings
+            );
+            let lagging = self
+                .monitoring
+                .query("axolotl_registry_backup_lag_seconds >= 10")
+                .await?;
+            ensure!(lagging.len() == 1, "the metric shows no lag");
+            status.archive.context("no archive")
+        })
+        .await?;
+        let end = archive.height.context("no height")?.0;
+        ensure!(
+            (self.before..unsaved.block_number).contains(&end),
+            "{archive:?}, {unsaved:?}"
+        );
+        self.monitoring.fired(&["AxolotlBackupLagging"]).await?;
+        load::transact(&self.gateway, 0, START).await.map(drop)
+    }
+
+    /// Checks that the alert ends, and that the archive has no gap. Stops the chain.
+    async fn check_catches_up(self, archive: &str) -> anyhow::Result<()> {
+        let after = self.shell.archive_transfer(&self.gateway).await?;
+        self.monitoring
+            .fired_and_resolved(&["AxolotlBackupLagging"])
+            .await?;
+        self.shell.run("down").await?;
+        let verified = self
+            .shell
+            .json(&format!("backup verify {archive} --password-file pass"))
+            .await?;
+        let [(first, last)]: [(u64, u64); 1] =
+            serde_json::from_value(verified["timelines"][0]["restorable"].clone())?;
+        ensure!(
+            first <= self.before && last >= after.block_number,
+            "{verified}"
+        );
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_go_on_while_the_bucket_is_down_and_the_archive_catches_up() -> anyhow::Result<()> {
+    let (mut s3, shell) = (S3Server::start().await?, Shell::new()?);
+    // The key is given as AWS's variables here, and as a file elsewhere.
+    let variables = format!("BACKUP_URL={} {}", s3.url(), s3.credentials());
+    let outage = Outage::prepare(&shell, &variables).await?;
+    s3.kill();
+    outage.check_lags("the storage failed").await?;
+    s3.restart().await?;
+    fs::write(shell.path("s3.env"), s3.credentials())?;
+    outage
+        .check_catches_up(&format!("{} --credentials-file s3.env", s3.url()))
+        .await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_go_on_while_the_directory_is_full_and_the_archive_catches_up() -> anyhow::Result<()>
+{
+    let shell = Shell::new()?;
+    let disk = Tmpfs::mount(shell.path("disk"), "8m")?;
+    let outage = Outage::prepare(&shell, "BACKUP_URL=disk/archive").await?;
+    let ballast = disk.0.join("ballast");
+    ensure!(
+        fs::write(&ballast, vec![1; 9 << 20]).is_err(),
+        "the disk is not full"
+    );
+    outage.check_lags("nearly full").await?;
+    fs::remove_file(ballast)?;
+    outage.check_catches_up("disk/archive").await?;
+    drop(disk);
     shell.0.finish().await
 }

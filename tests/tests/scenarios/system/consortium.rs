@@ -1,10 +1,10 @@
 //! docs/consortium.md as it stands, each node on a machine of its own. The owners change a parameter, their spares join by state
-//! sync, and then the validators of that chain fail.
+//! sync, and then validators and the registry fail.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{Role, StatusResponse};
+use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{Timers, document::Step, filled::COPIED, machines::Machines, wait};
 
 use super::own_machines::{at, follow, section};
@@ -14,6 +14,8 @@ const PAGE: &str = "docs/consortium.md";
 const CHANGED: Duration = Duration::from_secs(120);
 /// The registry's machine.
 const REGISTRY: u8 = 9;
+/// The machine of the registry that the owners appoint.
+const SUCCESSOR: u8 = 8;
 /// The gas limit that the owners approve.
 const GAS_LIMIT: u64 = 30_000_000;
 
@@ -21,6 +23,8 @@ struct Consortium {
     machines: Machines,
     /// The steps that start the chain, which later nodes repeat.
     start: Vec<Step>,
+    /// The machine of the present registry.
+    registry: u8,
 }
 
 fn numbers(text: &str) -> impl Iterator<Item = u8> {
@@ -42,7 +46,10 @@ fn voters(status: &StatusResponse) -> String {
 
 impl Consortium {
     async fn status(&self) -> anyhow::Result<StatusResponse> {
-        let text = self.machines.run(REGISTRY, "axolotl status --json").await?;
+        let text = self
+            .machines
+            .run(self.registry, "cd ~/axolotl && axolotl status --json")
+            .await?;
         Ok(serde_json::from_str(&text)?)
     }
 
@@ -103,8 +110,9 @@ impl Consortium {
 
     /// Has owners approve in turn. The record must still be waiting for each of them.
     async fn approve(&self, owners: &str, script: &str) -> anyhow::Result<()> {
-        let script =
-            format!("RECORD=$(axolotl owner changes --json | jq -er last.record)\n{script}");
+        let script = format!(
+            "cd ~/axolotl && . ./env.sh\nRECORD=$(axolotl owner changes --json | jq -er last.record)\n{script}"
+        );
         for owner in numbers(owners) {
             let said = self.machines.until(owner, &script, CHANGED).await?;
             ensure!(said.contains(&format!("Approved by org{owner}")), "{said}");
@@ -124,7 +132,8 @@ impl Consortium {
         let call =
             r#"{"jsonrpc":"2.0","id":1,"method":"eth_getBlockByNumber","params":["latest",false]}"#;
         let script = format!(
-            "curl -sf -H 'content-type: application/json' -d '{call}' http://localhost:8545 | jq -r .result.gasLimit | grep -x {GAS_LIMIT:#x}"
+            "curl -sf --oauth2-bearer $(<~/axolotl/rpc.token) -H 'content-type: application/json' -d '{call}' http://localhost:8545 \
+             | jq -r .result.gasLimit | grep -x {GAS_LIMIT:#x}"
         );
         self.machines.until(machine, &script, CHANGED).await?;
         Ok(())
@@ -140,7 +149,7 @@ impl Consortium {
             .await?;
         let proposed = self.status().await?.params.context("no parameters")?;
         let record = proposed.pending.context("no proposal")?.record;
-        let approve = format!("cd ~/axolotl && axolotl owner approve {record} --key owner.key");
+        let approve = format!("axolotl owner approve {record} --key owner.key");
         self.approve("1 2", &approve).await?;
         let approved = self.status().await?.height;
         let later = self
@@ -163,7 +172,7 @@ impl Consortium {
 
     /// Waits until these nodes have a state of the epoch in force to serve, and a new node is far enough behind to ask for it.
     async fn serve_state(&self, machines: &[u8]) -> anyhow::Result<()> {
-        let count = "curl -sf http://localhost:8080/metrics | sed -n 's/^axolotl_chain_checkpoint_seconds_count //p'";
+        let count = "curl -sf --oauth2-bearer $(<~/axolotl/read.token) http://localhost:8080/metrics | sed -n 's/^axolotl_chain_checkpoint_seconds_count //p'";
         let mut scripts = Vec::new();
         for machine in machines {
             let before: u64 = self.machines.run(*machine, count).await?.trim().parse()?;
@@ -197,10 +206,18 @@ impl Consortium {
             } else if mark == "node5 votes" {
                 let five = "node1:org1 node2:org2 node3:org3 node4:org4 node5:org5";
                 self.seated(five).await.map(drop)
-            } else if mark == "machine 9 in the background" {
+            } else if mark.starts_with("restart ") {
+                for machine in numbers(mark) {
+                    let script = self.machines.end(machine).await?;
+                    self.machines.start(machine, &script)?;
+                }
+                Ok(())
+            } else if mark == format!("machine {} in the background", self.registry) {
                 let (name, value) = Timers::Short.variable();
-                self.machines
-                    .start(REGISTRY, &format!("export {name}={value}\n{}", step.text))
+                self.machines.start(
+                    self.registry,
+                    &format!("export {name}={value}\n{}", step.text),
+                )
             } else {
                 follow(&mut self.machines, step).await
             };
@@ -213,17 +230,26 @@ impl Consortium {
 #[tokio::test(flavor = "multi_thread")]
 async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
     let mut chain = Consortium {
-        machines: Machines::connect(&[1, 2, 3, 4, 5, 11, 12, 13, REGISTRY]).await?,
+        machines: Machines::connect(&[1, 2, 3, 4, 5, 11, 12, 13, SUCCESSOR, REGISTRY]).await?,
+        registry: REGISTRY,
         start: section(PAGE, "Start the chain")?,
     };
     chain.follow("Start the chain").await?;
+    let strangers = r#"for url in https://10.0.0.9:9443/{genesis,status,membership,discover} http://10.0.0.1:8080/{status,metrics}; do
+            test $(curl -ksS -o /dev/null -w '%{http_code}' $url) = 401 || exit
+        done
+        curl -sS --json '{"jsonrpc":"2.0","id":1,"method":"eth_blockNumber"}' http://10.0.0.1:8545 | grep token_missing"#;
+    chain.machines.until(SUCCESSOR, strangers, CHANGED).await?;
     // Before there are spares, no slow heartbeat can cause a replacement that would void a proposal.
     chain.follow("Change the owners").await?;
     let changed = chain
         .seated("node1:org1 node2:org2 node3:org3 node5:org5")
         .await?;
     ensure!(changed.owners.len() == 4, "{:?}", changed.owners);
-    chain.machines.end(4).await?;
+    chain
+        .until("node4 to leave", |status| status.nodes.len() == 4)
+        .await?;
+    chain.machines.kill(4).await?;
     chain.change_gas_limit().await?;
     chain.serve_state(&[1, 2, 3, 5]).await?;
     let before = chain.status().await?;
@@ -269,14 +295,14 @@ async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
     ensure!(!waits(&healed), "{:?}", healed.warnings);
 
     let first = chain.machines.kill(1).await?;
-    chain.machines.kill(3).await?;
+    let third = chain.machines.kill(3).await?;
     let recovered = chain
         .seated("node11:org1 node12:org2 node13:org3 node5:org5")
         .await?;
     chain
         .until("a new block", |status| status.height > recovered.height)
         .await?;
-    let kind = "curl -sf http://localhost:9090/membership | jq -r '.records | max_by(.record.number).record.kind'";
+    let kind = "curl -sf --oauth2-bearer $(<~/axolotl/read.token) http://localhost:9090/membership | jq -r '.records | max_by(.record.number).record.kind'";
     let kind = chain.machines.run(REGISTRY, kind).await?;
     ensure!(kind.trim() == "recovery", "{kind}");
 
@@ -285,14 +311,28 @@ async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
     let revoke = "cd ~/axolotl && . ./env.sh
         axolotl owner revoke $(cut -d, -f2 spare.txt) --key owner.key --genesis data/genesis.json";
     chain.machines.run(1, revoke).await?;
-    let last = chain
+    chain
         .seated("node1:org1 node12:org2 node13:org3 node5:org5")
         .await?;
-    let revoked = last
-        .nodes
-        .values()
-        .find(|node| node.id.as_str() == "node11");
-    let is_out = revoked.is_some_and(|node| node.role != Role::Validator && node.owner.is_none());
-    ensure!(is_out, "{revoked:?}");
+    chain
+        .until("the revoked node to leave", |status| {
+            status.nodes.keys().all(|node| node.as_str() != "node11")
+        })
+        .await?;
+    chain.machines.kill(11).await?;
+
+    // The registry's machine is destroyed, and a validator fails whose owner has a spare.
+    chain.machines.kill(REGISTRY).await?;
+    chain.machines.run(REGISTRY, "rm -r ~/axolotl").await?;
+    chain.machines.kill(13).await?;
+    chain.machines.start(3, &third)?;
+    chain.registry = SUCCESSOR;
+    chain.follow("Replace the registry").await?;
+    let healed = chain
+        .seated("node1:org1 node12:org2 node3:org3 node5:org5")
+        .await?;
+    chain
+        .until("a new block", |status| status.height > healed.height)
+        .await?;
     chain.machines.finish().await
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use axolotl_common::{membership::RecordKind, registry_api::NodeState};
-use axolotl_tests::{DockerCluster, Timers, docker::docker, membership};
+use axolotl_tests::{DockerCluster, Timers, docker::docker, membership, wait};
 
 /// Timeout of each wait.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -63,21 +63,28 @@ async fn stopped_containers_come_back_and_a_lost_store_founds_no_second_chain() 
 
     // The lease in the engine lets a restarted registry recover a quorum that it has not met.
     let lost = cluster.validators().await?.split_off(2);
+    let earlier = cluster.membership().await?.epoch;
     cluster.stop(&["registry"]).await?;
     cluster.lose(&lost).await?;
     cluster.start_again(&["registry"]).await?;
+    wait::until("the record of a recovery", TIMEOUT, async || {
+        let records = cluster.membership().await?.records;
+        let recovery = cluster.status().await?.recovery;
+        ensure!(
+            records
+                .iter()
+                .filter(|signed| Some(signed.record.number) > earlier)
+                .any(|signed| signed.record.kind == RecordKind::Recovery),
+            "{recovery:?}"
+        );
+        Ok(())
+    })
+    .await?;
     cluster
-        .settled("a recovery", |now| {
+        .settled("the new validators to vote", |now| {
             now.len() == 4 && !lost.iter().any(|label| now.contains(label))
         })
         .await?;
-    let records = cluster.membership().await?.records;
-    ensure!(
-        records
-            .iter()
-            .any(|signed| signed.record.kind == RecordKind::Recovery),
-        "{records:?}"
-    );
     cluster.scale(5).await?;
     cluster.follow(&traffic).await?;
     traffic.wait_for_more(2, TIMEOUT).await?;

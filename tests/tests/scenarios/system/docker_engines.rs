@@ -1,5 +1,5 @@
 //! One registry, and four machines with a Docker engine and a zone each: a machine is lost, and the chain goes on; then the one
-//! that holds two validators, and the chain recovers.
+//! that holds two validators, and the chain recovers. Before and after, a zone is under maintenance.
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,8 @@ const REGISTRY: u8 = 9;
 const AGAIN: Duration = Duration::from_secs(120);
 /// From the loss of a machine until a replacement votes: the silence alone takes `UNHEALTHY_AFTER`, 15 s.
 const REPLACED: Duration = Duration::from_secs(25);
+/// Twice the time after which a stopped validator is replaced.
+const STOPPED: Duration = Duration::from_secs(3);
 const SERVE: &str = "mkdir -p ~/axolotl && cd ~/axolotl
 TLS_PORT=9443 RUNTIME=docker DOCKER_IMAGE=axolotl-node:test NODE_REGISTRY_URL=https://10.0.0.9:9443 \
 DOCKER_HOSTS=a=tcp://10.0.0.1:2375,b=tcp://10.0.0.2:2375,c=tcp://10.0.0.3:2375,d=tcp://10.0.0.4:2375 \
@@ -52,6 +54,47 @@ fn losses(zones: &ZonesStatus) -> Vec<(usize, ZoneLoss)> {
     losses
 }
 
+/// Runs `axolotl maintenance`, and returns the status right after it.
+async fn maintenance(machines: &Machines, words: &str) -> anyhow::Result<StatusResponse> {
+    let chain = "--data-dir ~/axolotl/registry-data";
+    let line = format!(
+        "axolotl maintenance {words} --timeout 80s {chain} >&2 && axolotl status --json {chain}"
+    );
+    Ok(serde_json::from_str(&machines.run(REGISTRY, &line).await?)?)
+}
+
+/// A shutdown stops a machine's containers. In a reserved zone they keep their seats, and `end` starts them.
+async fn stop_a_reserved_zone(machines: &Machines) -> anyhow::Result<()> {
+    let before = maintenance(machines, "begin a").await?;
+    let container = machines.docker(1, &["ps", "-q"]).await?;
+    machines.docker(1, &["stop", container.trim()]).await?;
+    wait::span(STOPPED).await;
+    let after = maintenance(machines, "end a").await?;
+    ensure!(
+        after.epoch == before.epoch && after.nodes.keys().eq(before.nodes.keys()),
+        "a replacement: {after:?}"
+    );
+    ensure!(after.nodes.values().all(|node| node.voting), "{after:?}");
+    Ok(())
+}
+
+/// Without spares, a zone with two seats hands one to a new node on another engine.
+async fn reserve_a_full_zone(machines: &Machines, status: StatusResponse) -> anyhow::Result<()> {
+    let zone = status
+        .zones
+        .and_then(|mut all| all.zones.pop()?.zone)
+        .context("no zone")?;
+    let ready = maintenance(machines, &format!("begin {zone}")).await?;
+    let outside = ready
+        .nodes
+        .values()
+        .filter(|node| node.voting && node.zone.as_ref() != Some(&zone));
+    ensure!(outside.count() >= ready.quorum, "{:?}", ready.zones);
+    maintenance(machines, &format!("end {zone}"))
+        .await
+        .map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyhow::Result<()> {
     let mut machines = Machines::connect(&[1, 2, 3, 4, REGISTRY]).await?;
@@ -64,6 +107,7 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     })
     .await?;
     ensure!(before.warnings.is_empty(), "{:?}", before.warnings);
+    stop_a_reserved_zone(&machines).await?;
 
     let begun = Instant::now();
     machines.unplug(2).await?;
@@ -96,7 +140,7 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
     };
     machines.unplug(fullest).await?;
     let what = "a block after the recovery";
-    until(&machines, what, AGAIN, after.height.next(), |zones| {
+    let recovered = until(&machines, what, AGAIN, after.height.next(), |zones| {
         losses(zones) == [larger; 2]
     })
     .await?;
@@ -122,5 +166,6 @@ async fn the_validators_of_a_lost_machine_are_replaced_in_another_zone() -> anyh
         Ok(())
     })
     .await?;
+    reserve_a_full_zone(&machines, recovered).await?;
     machines.finish().await
 }

@@ -1,6 +1,7 @@
 //! The chain on a real Kubernetes cluster of four machines: pods, machines and the registry are lost, and it goes on.
 
 mod helm;
+mod restore;
 
 use std::{
     collections::BTreeMap,
@@ -525,9 +526,12 @@ async fn lose_the_volume_of_the_registry(
 
 /// The part that installs the Helm chart. It needs an empty cluster, so it runs before all others.
 const HELM: &str = "helm";
+/// The part that restores a lost site with the chart. It needs an empty cluster too, and runs in the first round only.
+const RESTORE: &str = "restore";
 /// What happens to the cluster in each round of a long run, in this order.
-const FAULTS: [&str; 18] = [
+const FAULTS: [&str; 19] = [
     HELM,
+    RESTORE,
     "pod",
     "crash",
     "role",
@@ -617,7 +621,12 @@ async fn play(round: usize, faults: &[&str]) -> anyhow::Result<()> {
     if faults.contains(&HELM) {
         Box::pin(helm::try_chart(&cluster)).await?;
     }
-    if faults.iter().all(|fault| *fault == HELM) {
+    if round == 0 && faults.contains(&RESTORE) {
+        Box::pin(restore::lose_the_site(&cluster)).await?;
+    }
+    let mut faults = faults.to_vec();
+    faults.retain(|fault| *fault != HELM && *fault != RESTORE);
+    if faults.is_empty() {
         return cluster.finish().await;
     }
     let begun = Instant::now();
@@ -631,7 +640,7 @@ async fn play(round: usize, faults: &[&str]) -> anyhow::Result<()> {
     let voters: Vec<_> = cluster.voters().await?.into_values().collect();
     let load = Load::start(&voters, 2).await?;
     load.wait_for_more(SOME, AGAIN).await?;
-    for fault in faults.iter().filter(|fault| **fault != HELM) {
+    for fault in faults {
         strike(fault, round, &cluster, &load).await?;
     }
     cluster.nothing_lost(load).await?;

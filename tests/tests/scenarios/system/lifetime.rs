@@ -4,31 +4,102 @@
 //! step is printed as a shell command. See docs/testing.md.
 
 mod actions;
+mod archive;
 mod checks;
 mod client;
 mod deployment;
+mod governance;
+mod maintenance;
 mod outages;
 mod regressions;
 mod shell;
 mod site;
 mod view;
 
-use anyhow::Context;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
 use axolotl_tests::{dice::Dice, soak};
 
-use self::{deployment::Deployment, site::Site};
+use self::{actions::Action, deployment::Deployment, site::Site};
+
+/// Latest moment in a step at which the archiver is killed: the interval of its segments.
+const MAX_KILL_DELAY: Duration = Duration::from_secs(2);
+
+/// Draws the steps of one life.
+struct Steps {
+    dice: Dice,
+    /// For kills of the archiver, so that a release without one gets the same actions.
+    kills: Dice,
+    taken: usize,
+}
+
+impl Steps {
+    fn new(fixed_seed: u64) -> Self {
+        Self {
+            dice: Dice::with_default("lifetime", fixed_seed),
+            kills: Dice::with_default("archiver", fixed_seed),
+            taken: 0,
+        }
+    }
+
+    async fn take(&mut self, site: &mut Site, count: usize) -> anyhow::Result<()> {
+        for _ in 0..count {
+            self.taken += 1;
+            let action = self.dice.pick(&actions::possible(&site.deployment));
+            let name = format!("step {}: {action:?}", self.taken);
+            site.shell.note(&name);
+            Box::pin(self.perform(site, action)).await.context(name)?;
+        }
+        Ok(())
+    }
+
+    async fn perform(&mut self, site: &mut Site, action: Action) -> anyhow::Result<()> {
+        let (delay, kills) = (self.kills.moment(MAX_KILL_DELAY), self.kills.one_in(4));
+        let (is_archived, directory) = (site.deployment.archived, site.shell.path().to_owned());
+        let kill = async {
+            if is_archived && kills {
+                archive::kill_archiver(&directory, delay).await?;
+            }
+            anyhow::Ok(())
+        };
+        tokio::try_join!(
+            Box::pin(actions::perform(site, action, &mut self.dice)),
+            kill
+        )?;
+        if is_archived && (kills || action.is_outage()) {
+            archive::caught_up(site).await.map(drop)
+        } else {
+            checks::settled(site).await.map(drop)
+        }
+    }
+}
 
 async fn live(fixed_seed: u64) -> anyhow::Result<()> {
-    let mut dice = Dice::with_default("lifetime", fixed_seed);
-    let mut site = Site::start(Deployment::draw(&mut dice)).await?;
-    let steps = if soak() { 20 } else { 7 };
-    for step in 1..=steps {
-        let action = dice.pick(&actions::possible(&site.deployment));
-        let name = format!("step {step}: {action:?}");
-        site.shell.note(&name);
-        let performed = Box::pin(actions::perform(&mut site, action, &mut dice)).await;
-        performed.context(name.clone())?;
-        checks::settled(&site).await.context(name)?;
+    let mut steps = Steps::new(fixed_seed);
+    let mut site = Site::start(Deployment::draw(&mut steps.dice)).await?;
+    steps.take(&mut site, if soak() { 20 } else { 7 }).await?;
+    checks::finish(site).await
+}
+
+/// The second restore returns to the first timeline, and abandons the second, which has higher blocks and epochs.
+#[tokio::test]
+async fn a_site_is_restored_twice_from_one_archive() -> anyhow::Result<()> {
+    let (mut steps, count) = (Steps::new(8), if soak() { 7 } else { 1 });
+    let mut site = Site::start(Deployment {
+        managed: true,
+        etcd: false,
+        owners: false,
+        ..Deployment::draw(&mut steps.dice)
+    })
+    .await?;
+    ensure!(site.deployment.archived, "this release cannot restore");
+    let early = archive::caught_up(&site).await?;
+    for height in [None, Some(early)] {
+        steps.take(&mut site, count).await?;
+        site.shell.note("the site is lost");
+        let restored = Box::pin(archive::lose_site(&mut site, height)).await;
+        restored.with_context(|| format!("the restore to height {height:?}"))?;
     }
     checks::finish(site).await
 }

@@ -279,7 +279,7 @@ async fn one_key_in_two_processes_without_a_registry_forks_nothing() -> anyhow::
     traffic.wait_for_more(10, AGAIN).await?;
     hands.cluster.refresh().await?;
     hands.cluster.kill_registry().await?;
-    // Who leads proposes: two of it propose two blocks.
+    // Two of a leader may propose two blocks. It may also lose the lead as it stops: then the two only vote.
     let leader = hands.cluster.leader().await?;
     let labels = hands.cluster.labels()?;
     for label in &labels {

@@ -1,5 +1,7 @@
 //! The system tier: scenarios that need root, Docker or third-party programs, and the slower process clusters.
 
+mod ansible;
+mod ansible_plan;
 mod backups;
 mod browser;
 mod cannot_heal;
@@ -18,8 +20,10 @@ mod docker_network;
 mod docker_own_chain;
 mod docker_quorum_loss;
 mod docker_releases;
+mod docker_restore;
 mod docker_settings;
 mod docker_upgrade;
+mod figures;
 mod gateway;
 mod gateway_subscriptions;
 mod idle_chain;
@@ -42,6 +46,7 @@ mod recovery_operator;
 mod registry_failures;
 mod releases;
 mod replicas;
+mod restoring;
 mod rolling_upgrade;
 mod rust_client;
 mod scripts_homes;

@@ -1,4 +1,4 @@
-//! docs/run-your-own.md, as it stands: each node on a machine of its own, that is, in a network
+//! The recipes of released manuals: each node on a machine of its own, that is, in a network
 //! namespace with an address of its own, once without a registry and once with one for discovery. The last chain then goes
 //! through docs/disasters.md.
 
@@ -22,8 +22,8 @@ const REPLACED: Duration = Duration::from_secs(60);
 /// Longest time between two blocks while validators are replaced, seconds: an idle chain makes one every 5 s.
 const GAP_MAX: u64 = 10;
 
-/// The page about chains on several machines.
-const OWN: &str = "docs/run-your-own.md";
+/// The steps that set up each chain.
+const OWN: &str = "tests/recipes/one-node-per-machine.md";
 /// The page about what is lost or moves.
 const LOST: &str = "docs/disasters.md";
 

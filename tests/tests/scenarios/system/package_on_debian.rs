@@ -10,12 +10,12 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::StatusResponse;
-use axolotl_tests::{binaries, docker, document, processes, python, wait};
+use axolotl_tests::{binaries, docker, document, ports, processes, python, wait};
 use tokio::process::{Child, Command};
 
 /// Most time to fetch Debian, where no run has done so: two minutes on a machine that also builds.
 const FETCHED: Duration = Duration::from_secs(600);
-/// Most time to make the package: the compression takes most of it.
+/// Most time to make the package: the trial run and the compression take most of it.
 const PACKAGED: Duration = Duration::from_secs(180);
 /// Timeout of what the machine and its chain do.
 const READY: Duration = Duration::from_secs(60);
@@ -123,16 +123,32 @@ impl Machine {
 
 /// Makes the package as a release does, and puts it into the home of the machine's root.
 async fn package(root: &Path) -> anyhow::Result<()> {
-    let repository = binaries::repository();
-    let mut unpack = Command::new(repository.join("tests/packages/root.sh"));
+    let mut unpack = Command::new(binaries::repository().join("tests/packages/root.sh"));
     python::run("Debian", unpack.arg(root), FETCHED).await?;
+    release(&root.join("root")).await
+}
+
+/// Writes the files of a release of the program under test into a directory.
+pub(super) async fn release(directory: &Path) -> anyhow::Result<()> {
     binaries::axolotl()?;
-    let mut release = Command::new(repository.join("scripts/release.sh"));
+    let mut release = Command::new(binaries::repository().join("scripts/release.sh"));
     release
-        .arg(root.join("root"))
+        .arg(directory)
         .env("AXOLOTL_BIN", binaries::directory()?)
         .env("COMPRESSION", "1");
-    python::run("release.sh", &mut release, PACKAGED).await
+    for name in [
+        "REGISTRY_PORT",
+        "GATEWAY_PORT",
+        "P2P_PORT_BASE",
+        "HTTP_PORT_BASE",
+        "RPC_PORT_BASE",
+    ] {
+        release.env(name, ports::reserve_span()?.to_string());
+    }
+    python::run("release.sh", &mut release, PACKAGED).await?;
+    let bill = concat!("axolotl-", env!("CARGO_PKG_VERSION"), ".cdx.json");
+    ensure!(directory.join(bill).is_file(), "{bill} is missing");
+    Ok(())
 }
 
 /// Types the commands of the page, as they stand.

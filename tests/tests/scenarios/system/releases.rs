@@ -258,22 +258,57 @@ async fn a_backup_of_d929e6dd_restores_and_names_what_it_lacks() -> anyhow::Resu
     .await
 }
 
+/// That release saved no settings, so the operator must name them.
+#[tokio::test]
+async fn restore_takes_a_backup_of_d929e6dd_once_its_settings_are_named() -> anyhow::Result<()> {
+    isolated("d929e6dd", async |home| {
+        let restore = "axolotl restore backups --home new --password-file backup.pass --old-site-is-off --accept-data-loss";
+        let refusal = home.shell(restore).await.err().context("it was restored without its settings")?;
+        ensure!(format!("{refusal:#}").contains("--config /dev/null"), "{refusal:#}");
+        home.shell(&format!("{restore} --config /dev/null")).await?;
+        check_validators(home, [1, 2, 3, 4]).await?;
+        load::transact(&JsonRpc::new(GATEWAY, CALL)?, 2, START).await.map(drop)
+    })
+    .await
+}
+
+/// One account got 1 ether, then 2 on the original timeline, and instead 4 after a restart.
+#[tokio::test]
+async fn an_archive_of_format_1_restores_with_its_token() -> anyhow::Result<()> {
+    isolation::run(async || {
+let home = Released(tempfile::tempdir()?);
+std::os::unix::fs::symlink(binaries::repository().join("tests/formats/archive"), home.path().join("fixture"))?;
+fs::write(home.path().join("pass"), "archive format 1")?;
+home.shell("cp -rL fixture archive").await?;
+home.shell("axolotl restore archive --home new --password-file pass --old-site-is-off --accept-data-loss").await?;
+let balance = "axolotl balance --home new 0x000000000000000000000000000000000000dEaD";
+home.shell(&format!("{balance} | grep ' 5$'")).await?;
+let refusal = JsonRpc::new(GATEWAY, CALL)?.block_number().await.err().context("it is open")?;
+ensure!(refusal.to_string().contains("token"), "{refusal}");
+ensure!(status().await?.epoch.0 == 1_024);
+Ok(())
+}).await
+}
+
 /// Its store is in etcd, node5 is org4's spare, and a new key for org1 waits for the owners.
 #[tokio::test]
-async fn the_owned_chain_of_d929e6dd_finishes_its_proposal_and_heals() -> anyhow::Result<()> {
+async fn the_owned_chain_of_d929e6dd_finishes_its_proposal_opts_in_and_heals() -> anyhow::Result<()>
+{
     isolated("d929e6dd-owned", async |home| {
         let start = "etcd --data-dir etcd &>etcd.log & axolotl registry serve --config registry.toml &>registry.log &
                      for k in 1 2 3 4 5; do axolotl node --config node$k.env &>node$k.log & done";
         home.shell(start).await?;
         let before = check_validators(home, [1, 2, 3, 4]).await?;
-        // Nodes keep approvals in memory, and all were stopped.
- let approve = "for k in 1 2 3; do axolotl owner approve $(<proposal.txt) --key org$k.key --rpc http://127.0.0.1:8551; done";
+        // That release kept approvals only in the memory of nodes.
+        let approve = "for k in 1 2 3; do axolotl owner approve $(<proposal.txt) --key org$k.key --rpc http://127.0.0.1:8551; done";
         wait::until("the proposal", START, || home.shell(approve)).await?;
         wait::until("the new key", START, async || {
             ensure!(status().await?.owners[0].key != before.owners[0].key);
             Ok(())
         })
         .await?;
+        adopts_a_charter(home).await?;
+
         home.shell("kill -9 $(<node4/lock)").await?;
         check_validators(home, VALIDATORS).await.map(drop)
     })
@@ -362,4 +397,40 @@ async fn migrated_validators_remember_their_votes() -> anyhow::Result<()> {
         home.stop().await
     })
     .await
+}
+
+/// Checks that the owners can appoint a registry once they have opted in, and not before.
+async fn adopts_a_charter(home: &Released) -> anyhow::Result<()> {
+    let has_charter = |status: &StatusResponse| {
+        status
+            .warnings
+            .iter()
+            .all(|warning| warning.code != "no_charter")
+    };
+    ensure!(!has_charter(&status().await?));
+    let appoint = "for k in 2 3 4; do axolotl owner appoint $(<new.pub) --key org$k.key --genesis node1/genesis.json \
+            --file appointment.json --rpc http://127.0.0.1:8551; done";
+    home.shell("axolotl authority new-key new.key --json | jq -r .public_key >new.pub")
+        .await?;
+    ensure!(
+        home.shell(appoint)
+            .await
+            .is_err_and(|error| format!("{error:#}").contains("charter"))
+    );
+    home.shell("axolotl registry owners set-fault-model crash --config registry.toml")
+        .await?;
+    let record = status().await?.proposals[0].record;
+    let approve = format!(
+        "for k in 2 3 4; do axolotl owner approve {record} --key org$k.key --rpc http://127.0.0.1:8551; done"
+    );
+    wait::until("the second proposal", START, || home.shell(&approve)).await?;
+    wait::until("the charter", START, async || {
+        ensure!(has_charter(&status().await?));
+        Ok(())
+    })
+    .await?;
+    home.shell(appoint).await?;
+    let adopt = "axolotl registry adopt --genesis node1/genesis.json --authority-key new.key \
+        --appointment appointment.json --data-dir new";
+    home.shell(adopt).await.map(drop)
 }

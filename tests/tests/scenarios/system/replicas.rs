@@ -1,4 +1,4 @@
-//! Registry replicas on three machines, set up as docs/replicas.md says, fail under load. A long run prints the times.
+//! Registry replicas on three machines, set up by tests/recipes/replicas.md, fail under load. A long run prints the times.
 
 mod site;
 

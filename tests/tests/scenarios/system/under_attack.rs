@@ -23,7 +23,7 @@ use axolotl_tests::{
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Ninety-nine of a hundred honest transfers are final within this.
 const FINAL: Duration = Duration::from_secs(10);
-/// Half of them are final within this during a flood; docs/benchmarks.md has what was measured.
+/// Half of them are final within this during a flood; decision 29 has what was measured.
 const FLOODED_P50: Duration = Duration::from_millis(500);
 /// Most memory of a node, bytes.
 const MEMORY: u64 = 300_000_000;

@@ -41,16 +41,64 @@ pub(super) async fn try_chart(cluster: &KubernetesCluster) -> anyhow::Result<()>
     check_validators(cluster).await?;
     check_gateway(cluster, &files.path().join("cert.pem")).await?;
 
-    let drained = cluster.voters().await?.into_keys().next();
-    let drained = drained.context("no validator")?;
-    cluster.operate(&["nodes", "drain", &drained]).await?;
-    replaced(cluster, &[drained], AGAIN).await?;
+    drain_beside_a_reserved_zone(cluster).await?;
     check_validators(cluster).await?;
 
     cluster.uninstall_chart().await?;
     let claim = get(cluster, "pvc/registry-data").await?;
     ensure!(claim["metadata"]["deletionTimestamp"].is_null(), "{claim}");
     cluster.delete_namespace(AGAIN).await
+}
+
+async fn maintenance(cluster: &KubernetesCluster, verb: &str, zone: &str) -> anyhow::Result<()> {
+    let pod = cluster.registry_pod().await?.name;
+    let exec = [
+        "exec",
+        &pod,
+        "--",
+        "axolotl",
+        "maintenance",
+        verb,
+        zone,
+        "--timeout=50s",
+    ];
+    cluster.kubectl(&exec).await.map(drop)
+}
+
+/// Drains a validator while another zone is under maintenance: its successor's pod must stay out of that zone.
+async fn drain_beside_a_reserved_zone(cluster: &KubernetesCluster) -> anyhow::Result<()> {
+    // The registry learns the zone of a new pod from its next listing.
+    let zones = wait::until_polling("the zone of each validator", AGAIN, POLL, async || {
+        let zones = cluster.status().await?.zones.context("no zones")?.zones;
+        ensure!(zones.iter().all(|one| one.zone.is_some()), "{zones:?}");
+        Ok(zones)
+    })
+    .await?;
+    let emptiest = zones.iter().min_by_key(|one| one.validators.len());
+    let zone = emptiest
+        .and_then(|one| one.zone.as_ref())
+        .context("the zone is unknown")?;
+    maintenance(cluster, "begin", zone.as_str()).await?;
+    let before = cluster.validator_pods().await?;
+    let other = zones.iter().find(|one| one.zone.as_ref() != Some(zone));
+    let drained = other.context("only one zone")?.validators[0].to_string();
+    cluster.operate(&["nodes", "drain", &drained]).await?;
+    replaced(cluster, &[drained], AGAIN).await?;
+    let mut pods = cluster.validator_pods().await?.into_iter();
+    let (_, successor) = pods
+        .find(|(label, _)| !before.contains_key(label))
+        .context("no successor")?;
+    // The scheduler may pick another zone by chance, so the rule itself is checked.
+    let pod = get(cluster, &format!("pod/{}", successor.name)).await?;
+    let required =
+        &pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+    let rule =
+        json!({ "key": "topology.kubernetes.io/zone", "operator": "NotIn", "values": [zone] });
+    ensure!(
+        required["nodeSelectorTerms"][0]["matchExpressions"][0] == rule,
+        "{required}"
+    );
+    maintenance(cluster, "end", zone.as_str()).await
 }
 
 /// Creates what the values refer to.

@@ -192,9 +192,9 @@ async fn joins_once_there_is_room(cluster: &mut Cluster, joiner: &Joiner) -> any
         Ok(())
     })
     .await?;
-    if processes::is_alive(pid) {
-        processes::kill(pid).await?;
-    }
+    // The node may exit by itself at any moment, and in a container it is reaped at once.
+    let _ = processes::signal(pid, Signal::KILL);
+    processes::wait_gone(pid).await?;
     fs::remove_file(&ballast)?;
     let pid = joiner.start(cluster).await?;
     joiner.joined(cluster).await?;

@@ -3,16 +3,13 @@
 use anyhow::ensure;
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeState, NodeStatus, Role, StatusResponse};
-use axolotl_tests::{
-    dice::Dice,
-    processes::{self, Signal},
-};
+use axolotl_tests::{dice::Dice, processes::Signal};
 
 use super::{
     deployment::{Deployment, VALIDATORS, registry_dir},
-    outages,
+    governance, maintenance, outages,
     shell::Kind,
-    site::{REMOTE, Site, eventually, validators},
+    site::{Site, validators},
     view::View,
 };
 
@@ -22,6 +19,7 @@ pub(super) enum Action {
     Crash(Kind),
     PowerCut,
     Reboot,
+    Maintenance,
     LoseMachine,
     LoseNodes,
     RebuildNode,
@@ -35,6 +33,17 @@ pub(super) enum Action {
     Backup,
     MoveGenesis,
     CommandTimesOut,
+    Govern,
+}
+
+impl Action {
+    /// Whether it may interrupt the archiver, its registry or the node that it reads.
+    pub(super) fn is_outage(self) -> bool {
+        !matches!(
+            self,
+            Self::Restart(Kind::Gateway) | Self::SetParameter | Self::Backup | Self::MoveGenesis
+        )
+    }
 }
 
 /// Returns the actions that a deployment allows; the more telling ones twice.
@@ -46,6 +55,7 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
         Restart(Kind::Gateway),
         Crash(Kind::Registry),
         PowerCut,
+        Maintenance,
         LoseNodes,
         LoseNodes,
         ReplaceAll,
@@ -69,6 +79,9 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
     if !deployment.owners || deployment.spares() > 0 {
         all.extend([Drain, Remove]);
     }
+    if deployment.owners {
+        all.extend([Govern, Govern]);
+    }
     if deployment.etcd {
         all.extend([Restart(Kind::Etcd), Reboot, RebuildEtcdMember]);
     }
@@ -89,16 +102,15 @@ pub(super) async fn perform(
             let unit = dice.pick(&site.all(kind));
             site.units[unit].kill().await?;
         }
-        Action::PowerCut => {
-            site.shell.note("kill -9 every process");
-            processes::kill_all_naming(site.shell.path());
-            for unit in &mut site.units {
-                unit.exited().await?;
-            }
-        }
+        Action::PowerCut => site.cut_power().await?,
+        Action::Govern => governance::interleave(site, dice).await?,
         Action::Reboot | Action::LoseMachine => {
             let machine = dice.pick(&site.deployment.machines);
             outages::lose_machine(site, machine, matches!(action, Action::Reboot)).await?;
+        }
+        Action::Maintenance => {
+            let machine = dice.pick(&site.deployment.machines);
+            Box::pin(maintenance::attempt(site, machine)).await?;
         }
         Action::LoseNodes => {
             let losses = outages::node_losses(&site.status().await?);
@@ -255,16 +267,7 @@ async fn set_gas_limit(site: &Site, limit: u64) -> anyhow::Result<()> {
     site.operate(&format!("params set gas-limit={limit}"))
         .await?;
     if site.deployment.owners {
-        let line = format!("{REMOTE} owner changes --json | jq -er '.[0].record'");
-        let record = eventually("the proposal", || site.shell.run(&line)).await?;
-        for owner in 1..VALIDATORS {
-            site.shell
-                .run(&format!(
-                    "{REMOTE} owner approve {} --key org{owner}.key",
-                    record.trim()
-                ))
-                .await?;
-        }
+        governance::carry(site).await?;
     }
     let is_in_force = |status: &StatusResponse| {
         status

@@ -5,6 +5,7 @@ use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse, ZONE_AT_RISK};
 
 use super::{
+    archive,
     shell::Kind,
     site::{Site, eventually, validators, warns},
 };
@@ -82,7 +83,7 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
 }
 
 /// Fails while a spare could relieve a zone that holds more validators than may fail.
-fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
+pub(super) fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
     let seated = validators(status);
     let beside = |node: &NodeStatus| {
         seated
@@ -108,7 +109,7 @@ fn check_balance(status: &StatusResponse) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that there is one chain with every acknowledged transaction, and that every alert is resolved.
+/// Checks that there is one chain with every acknowledged transaction, that its archive is intact, and that every alert is resolved.
 pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
     let status = settled(&site).await?;
     let gateway = &site.units[site.all(Kind::Gateway)[0]].url;
@@ -121,6 +122,9 @@ pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
         site.client
             .check(&JsonRpc::over(site.http.clone(), url)?)
             .await?;
+    }
+    if site.deployment.archived {
+        archive::verify(&site).await?;
     }
     // A layout without enough spares stays at risk, and must say so.
     let is_at_risk = warns(&status, ZONE_AT_RISK);

@@ -1,6 +1,6 @@
 //! An application that sends one transfer after the other through the gateway, and remembers its receipts.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{U256, utils::Unit};
 use anyhow::{Context, ensure};
@@ -18,47 +18,86 @@ const CHAIN_ID: u64 = 4242;
 const PACE: Duration = Duration::from_millis(400);
 
 pub(super) struct Client {
-    receipts: watch::Receiver<Vec<Acknowledged>>,
-    _task: AbortOnDropHandle<()>,
+    own: Arc<Account>,
+    receipts: watch::Sender<Vec<Acknowledged>>,
+    task: Option<AbortOnDropHandle<()>>,
+}
+
+/// Sends the funding and then transfers, from the first that has no receipt.
+async fn send(gateway: JsonRpc, own: Arc<Account>, receipts: watch::Sender<Vec<Acknowledged>>) {
+    let funder = Account::dev(0);
+    let funding = funder.transfer(
+        CHAIN_ID,
+        0,
+        own.address(),
+        Unit::ETHER.wei() * U256::from(100),
+        FEES,
+    );
+    let transfers =
+        (0..).map(|nonce| own.transfer(CHAIN_ID, nonce, funder.address(), U256::from(1), FEES));
+    let done = receipts.borrow().len();
+    for signed in std::iter::once(funding).chain(transfers).skip(done) {
+        let receipt = loop {
+            // Refused while the chain is down, and when it has the transaction already.
+            let _ = gateway.send_raw(&signed.raw).await;
+            wait::span(PACE).await;
+            if let Ok(Some(receipt)) = gateway.receipt(signed.hash).await {
+                break receipt;
+            }
+        };
+        let (block_number, block_hash) = (receipt.block_number, receipt.block_hash);
+        receipts.send_modify(|all| {
+            all.push(Acknowledged {
+                hash: signed.hash,
+                block_number,
+                block_hash,
+            });
+        });
+    }
 }
 
 impl Client {
     pub(super) fn start(gateway: JsonRpc) -> Self {
-        let (noted, receipts) = watch::channel(Vec::new());
-        let task = tokio::spawn(async move {
-            let (funder, own) = (Account::dev(0), Account::random());
-            let funding = funder.transfer(
-                CHAIN_ID,
-                0,
-                own.address(),
-                Unit::ETHER.wei() * U256::from(100),
-                FEES,
+        let mut client = Self {
+            own: Arc::new(Account::random()),
+            receipts: watch::Sender::new(Vec::new()),
+            task: None,
+        };
+        client.spawn(gateway);
+        client
+    }
+
+    fn spawn(&mut self, gateway: JsonRpc) {
+        let sending = send(gateway, Arc::clone(&self.own), self.receipts.clone());
+        self.task = Some(AbortOnDropHandle::new(tokio::spawn(sending)));
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.task = None;
+    }
+
+    /// Checks that a restored chain has exactly the receipts up to a height, and sends the later transfers again.
+    pub(super) async fn resume_from(
+        &mut self,
+        height: u64,
+        gateway: JsonRpc,
+    ) -> anyhow::Result<()> {
+        let mut kept = self.receipts.borrow().clone();
+        let count = kept.partition_point(|sent| sent.block_number <= height);
+        for sent in kept.split_off(count) {
+            let found = eventually("the gateway", async || {
+                Ok(gateway.receipt(sent.hash).await?)
+            })
+            .await?;
+            ensure!(
+                found.is_none(),
+                "{sent:?} outlived a restore to block {height}"
             );
-            let transfers = (0..)
-                .map(|nonce| own.transfer(CHAIN_ID, nonce, funder.address(), U256::from(1), FEES));
-            for signed in std::iter::once(funding).chain(transfers) {
-                let receipt = loop {
-                    // Refused while the chain is down, and when it has the transaction already.
-                    let _ = gateway.send_raw(&signed.raw).await;
-                    wait::span(PACE).await;
-                    if let Ok(Some(receipt)) = gateway.receipt(signed.hash).await {
-                        break receipt;
-                    }
-                };
-                let (block_number, block_hash) = (receipt.block_number, receipt.block_hash);
-                noted.send_modify(|all| {
-                    all.push(Acknowledged {
-                        hash: signed.hash,
-                        block_number,
-                        block_hash,
-                    });
-                });
-            }
-        });
-        Self {
-            receipts,
-            _task: AbortOnDropHandle::new(task),
         }
+        self.receipts.send_replace(kept);
+        self.check(&gateway).await?;
+        self.spawn(gateway);
+        Ok(())
     }
 
     pub(super) fn count(&self) -> usize {
@@ -67,10 +106,19 @@ impl Client {
 
     /// Waits for the receipt of a transfer that is sent from now on.
     pub(super) async fn progresses(&self) -> anyhow::Result<()> {
-        let goal = self.count() + 2;
+        self.next_block().await.map(drop)
+    }
+
+    /// As [`Self::progresses`]; returns the height of that transfer's block.
+    pub(super) async fn next_block(&self) -> anyhow::Result<u64> {
+        let index = self.count() + 1;
         eventually("new receipts", async || {
-            ensure!(self.count() >= goal, "there are none");
-            Ok(())
+            let height = self
+                .receipts
+                .borrow()
+                .get(index)
+                .map(|sent| sent.block_number);
+            height.context("there are none")
         })
         .await
     }

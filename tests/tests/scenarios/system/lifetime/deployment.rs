@@ -26,10 +26,14 @@ pub(super) struct Deployment {
     pub(super) etcd: bool,
     pub(super) zones: bool,
     pub(super) owners: bool,
+    /// One offline key, in `offline.key`.
+    pub(super) offline: bool,
     /// TLS and tokens.
     pub(super) secure: bool,
     /// A genesis above 2 MiB.
     pub(super) large: bool,
+    /// A continuous backup in `archive`, which all replicas share. Its password is the token.
+    pub(super) archived: bool,
     /// The machine of each validator, then of each spare.
     pub(super) machines: Vec<usize>,
 }
@@ -55,8 +59,10 @@ impl Deployment {
             etcd: dice.one_in(2),
             zones: !dice.one_in(3),
             owners: dice.one_in(3) && !managed,
+            offline: false,
             secure: dice.one_in(2),
             large: dice.one_in(3),
+            archived: true,
             machines,
         }
     }
@@ -141,6 +147,9 @@ impl Deployment {
                  $(axolotl keys init --data-dir node{number}/node --node-id node{number} --json | jq -r .public_key)"
             );
         }
+        if self.offline {
+            line += " --offline-key $(axolotl authority new-key offline.key --json | jq -r .public_key)";
+        }
         shell.run(&line).await?;
         if self.large {
             shell.note("add 60 contracts of 20 kB to chain.json");
@@ -185,6 +194,12 @@ impl Deployment {
             if self.secure {
                 settings +=
                     &format!(" TLS_PORT={tls_port} READ_TOKEN_FILE=$PWD/token CA_FILE=cert.pem");
+            }
+            if self.archived {
+                // The backup has the gateway's settings if they are beside the registry's own file, as in the package.
+                settings += &format!(
+                    " BACKUP_URL=$PWD/archive BACKUP_PASSWORD_FILE=$PWD/token AXOLOTL_ENV_FILE=$PWD/{name}.env"
+                );
             }
             if self.etcd {
                 settings += &format!(" STORE_URL=etcd://{store}/chain REPLICA_URL={}", url(place));

@@ -58,18 +58,7 @@ pub(super) async fn lose_machine(
             .is_some_and(|unit| site.units[unit].machine == machine)
     });
     let there: Vec<NodeId> = there.map(|node| node.id.clone()).collect();
-    for unit in site
-        .units
-        .iter_mut()
-        .rev()
-        .filter(|unit| unit.machine == machine)
-    {
-        if is_orderly {
-            unit.stop(&site.shell).await?;
-        } else {
-            unit.kill().await?;
-        }
-    }
+    switch_off(site, machine, is_orderly).await?;
     let mut zones = before.zones.iter().flat_map(|all| &all.zones);
     if let Some(zone) = zones.find(|zone| there.contains(&zone.validators[0])) {
         let forecast = NodeLoss {
@@ -84,6 +73,27 @@ pub(super) async fn lose_machine(
     }
     if site.deployment.etcd && machine <= 3 {
         verify_member_is_missed(site, &format!("etcd{machine}")).await?;
+    }
+    Ok(())
+}
+
+/// Stops or kills the services of a machine.
+pub(super) async fn switch_off(
+    site: &mut Site,
+    machine: usize,
+    is_orderly: bool,
+) -> anyhow::Result<()> {
+    for unit in site
+        .units
+        .iter_mut()
+        .rev()
+        .filter(|unit| unit.machine == machine)
+    {
+        if is_orderly {
+            unit.stop(&site.shell).await?;
+        } else {
+            unit.kill().await?;
+        }
     }
     Ok(())
 }

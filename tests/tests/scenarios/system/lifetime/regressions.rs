@@ -7,7 +7,7 @@ use axolotl_common::registry_api::ZoneLoss;
 use axolotl_tests::monitoring::Monitoring;
 
 use super::{
-    actions, checks,
+    actions, archive, checks,
     deployment::Deployment,
     outages,
     shell::Kind,
@@ -19,6 +19,7 @@ async fn a_standby_takes_backups_and_stops_only_itself() -> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
         managed: true,
         etcd: true,
+        archived: true,
         machines: vec![0; 4],
         ..Deployment::default()
     })
@@ -42,6 +43,9 @@ async fn a_standby_takes_backups_and_stops_only_itself() -> anyhow::Result<()> {
         );
     }
     outages::lose_nodes(&mut site, &outages::node_losses(&before)[0]).await?;
+    if site.deployment.archived {
+        archive::caught_up(&site).await?;
+    }
     checks::finish(site).await
 }
 

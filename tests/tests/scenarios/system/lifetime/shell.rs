@@ -47,6 +47,12 @@ impl Shell {
         self.directory.path()
     }
 
+    /// Whether the program is another release, and lacks a command.
+    pub(super) async fn lacks(&self, command: &str) -> anyhow::Result<bool> {
+        let help = format!("axolotl help {command}");
+        Ok(std::env::var_os(PROGRAM).is_some() && !self.poll(&help).await?.status.success())
+    }
+
     pub(super) fn note(&self, text: &str) {
         println!("# {:.0?}: {text}", self.started.elapsed());
     }
@@ -62,6 +68,8 @@ impl Shell {
             .args(["-c", line])
             .env_clear()
             .env("PATH", path)
+            // The archiver inherits only this one, by which it is found and killed.
+            .env("TMPDIR", self.path())
             .env("HOME", self.path());
         command
             .current_dir(self.path())

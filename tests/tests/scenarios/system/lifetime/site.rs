@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::{http::client_of, json_rpc::JsonRpc};
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse};
 use axolotl_service::http_client::Trust;
-use axolotl_tests::{posts, wait};
+use axolotl_tests::{posts, processes, wait};
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -47,16 +47,18 @@ pub(super) struct Site {
     pub(super) units: Vec<Unit>,
     pub(super) client: Client,
     /// Code and node of each alert that has fired, and is not resolved.
-    pub(super) alerts: watch::Receiver<BTreeSet<(String, String)>>,
+    pub(super) alerts: watch::Sender<BTreeSet<(String, String)>>,
     pub(super) http: reqwest::Client,
     pub(super) shell: Shell,
 }
 
 impl Site {
-    pub(super) async fn start(deployment: Deployment) -> anyhow::Result<Self> {
+    pub(super) async fn start(mut deployment: Deployment) -> anyhow::Result<Self> {
         let shell = Shell::new()?;
+        deployment.archived &= !shell.lacks("restore").await?;
         shell.note(&format!("{deployment:?}"));
-        let (open, alerts) = watch::channel(BTreeSet::new());
+        let alerts = watch::Sender::new(BTreeSet::new());
+        let open = alerts.clone();
         let webhook = posts::receive(move |alert| {
             let field = |name: &str| alert[name].as_str().unwrap_or_default().to_owned();
             let subject = (field("code"), field("node"));
@@ -90,7 +92,7 @@ impl Site {
         Ok(site)
     }
 
-    async fn start_registries(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn start_registries(&mut self) -> anyhow::Result<()> {
         let registries = self.all(Kind::Registry);
         let first = registry_dir(&self.units[registries[0]].name);
         if self.deployment.etcd {
@@ -132,6 +134,15 @@ impl Site {
             .map(drop)
     }
 
+    pub(super) async fn cut_power(&mut self) -> anyhow::Result<()> {
+        self.shell.note("kill -9 every process");
+        processes::kill_all_naming(self.shell.path());
+        for unit in &mut self.units {
+            unit.exited().await?;
+        }
+        Ok(())
+    }
+
     /// Starts every unit that was stopped.
     pub(super) fn start_stopped(&mut self) -> anyhow::Result<()> {
         let mut stopped = self.units.iter_mut().filter(|unit| !unit.is_started());
@@ -152,7 +163,7 @@ impl Site {
         .await
     }
 
-    async fn key(&self, unit: usize) -> anyhow::Result<Value> {
+    pub(super) async fn key(&self, unit: usize) -> anyhow::Result<Value> {
         let line = format!(
             "axolotl keys show --json --node-id {0} --data-dir {0}/node",
             self.units[unit].name

@@ -38,12 +38,12 @@ done";
 
 pub(super) struct Site {
     pub(super) machines: Machines,
-    /// The manual's commands for `etcd` and `registry`.
+    /// The recipe's commands for `etcd` and `registry`.
     services: BTreeMap<String, String>,
 }
 
 impl Site {
-    /// Follows the manual, and starts a node on each of these machines: four validators, then standbys. The gateway and the load run
+    /// Follows the recipe, and starts a node on each of these machines: four validators, then standbys. The gateway and the load run
     /// on the last one.
     pub(super) async fn start(nodes: &[u8]) -> anyhow::Result<Self> {
         let mut site = Self {
@@ -51,7 +51,7 @@ impl Site {
             services: BTreeMap::new(),
         };
         site.machines.launch(4, "receiver", RECEIVER)?;
-        let page = fs::read_to_string(binaries::repository().join("docs/replicas.md"))?;
+        let page = fs::read_to_string(binaries::repository().join("tests/recipes/replicas.md"))?;
         let steps = steps(&page);
         for step in steps.iter().filter(|step| step.mark.is_some()) {
             let mark = step.mark.as_deref().unwrap_or_default();

@@ -1,0 +1,159 @@
+//! Named JSON-RPC tokens at a node and its gateway, while their file changes.
+
+use std::fs;
+
+use anyhow::{Context, ensure};
+use axolotl_service::http_client;
+use axolotl_tests::{
+    cluster::{CALL, START},
+    settings::http_status,
+    wait,
+};
+use futures::{SinkExt, StreamExt};
+use serde_json::{Value, json};
+use tokio::{net::TcpStream, time::timeout};
+use tokio_tungstenite::{
+    MaybeTlsStream, WebSocketStream, connect_async,
+    tungstenite::{Message, client::IntoClientRequest},
+};
+
+use super::Machine;
+
+const ADMIN: &str = "secret-of-the-admin";
+const NEXT: &str = "the-admins-next-secret";
+const SHOP: &str = "secret-of-the-shop";
+const AUDIT: &str = "secret-of-the-audit";
+
+type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+fn call(method: &str, params: &[&str]) -> Value {
+    json!({ "jsonrpc": "2.0", "id": method, "method": method, "params": params })
+}
+
+async fn connect(url: &str, token: &str) -> anyhow::Result<Socket> {
+    let mut request = url.replace("http:", "ws:").into_client_request()?;
+    request
+        .headers_mut()
+        .insert("authorization", format!("Bearer {token}").parse()?);
+    Ok(Box::pin(connect_async(request)).await?.0)
+}
+
+async fn receive(socket: &mut Socket) -> anyhow::Result<Message> {
+    Ok(socket.next().await.context("no close frame")??)
+}
+
+/// Returns whether a call has a result.
+async fn succeeds(socket: &mut Socket, method: &str, params: &[&str]) -> anyhow::Result<bool> {
+    socket
+        .send(Message::text(call(method, params).to_string()))
+        .await?;
+    loop {
+        if let Message::Text(text) = timeout(CALL, receive(socket)).await?? {
+            return Ok(serde_json::from_str::<Value>(text.as_str())?
+                .get("result")
+                .is_some());
+        }
+    }
+}
+
+async fn close_code(socket: &mut Socket) -> anyhow::Result<u16> {
+    loop {
+        if let Message::Close(frame) = receive(socket).await? {
+            return Ok(frame.context("no close code")?.code.into());
+        }
+    }
+}
+
+async fn until_status(
+    http: &reqwest::Client,
+    urls: &[String],
+    token: &str,
+    expected: u16,
+) -> anyhow::Result<()> {
+    for url in urls {
+        wait::until("the edit to apply", START, async || {
+            let status = http_status(http, url, Some(token)).await?;
+            ensure!(status == expected, "{url}: {status}, not {expected}");
+            Ok(())
+        })
+        .await?;
+        ensure!(http_status(http, url, None).await? == 401, "{url} is open");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_tokens_are_limited_counted_and_revoked_without_a_restart() -> anyhow::Result<()> {
+    let mut machine = Machine::prepare()?;
+    machine.variables = vec![("RPC_TOKEN_FILE".to_owned(), "tokens".to_owned())];
+    let file = machine.cluster.home().join("tokens");
+    fs::write(&file, format!("admin {ADMIN} *\nshop {SHOP}\n"))?;
+    let said = machine.refuses("config check", "line 2").await?;
+    ensure!(!said.contains(SHOP), "{said}");
+
+    let limited = format!("shop\t{SHOP}\teth_chainId,eth_subscribe\r\naudit {AUDIT} eth_");
+    fs::write(
+        &file,
+        format!("\u{feff}# Partners\r\n{limited}\r\n\r\nadmin {ADMIN} *\r\n"),
+    )?;
+    machine.type_in("up --detach --nodes 1").await?;
+    machine.type_in("block").await?;
+    let http = http_client::builder().no_proxy().timeout(CALL).build()?;
+    let ports = machine.cluster.ports();
+    let [gateway, node, node_http] =
+        [ports.registry + 1, ports.rpc, ports.http].map(|port| format!("http://127.0.0.1:{port}"));
+
+    let (mut ending, mut staying) = (Vec::new(), Vec::new());
+    for (url, metrics) in [(&gateway, &gateway), (&node, &node_http)] {
+        // The gateway answers `eth_accounts` itself.
+        let batch = ["eth_chainId", "net_version", "eth_accounts"].map(|method| call(method, &[]));
+        let request = http.post(url).bearer_auth(SHOP).json(&batch);
+        let answers: Vec<Value> = request.send().await?.json().await?;
+        let is_denied = |answer: &Value| answer["error"]["data"]["reason"] == "method_not_allowed";
+        let denied: Vec<bool> = answers.iter().map(is_denied).collect();
+        ensure!(denied == [false, true, true], "{url}: {answers:?}");
+        let series = r#"axolotl_rpc_token_calls_total{token="shop",outcome="denied"} 2"#;
+        wait::until("the count of denied calls", START, async || {
+            let text = http
+                .get(format!("{metrics}/metrics"))
+                .send()
+                .await?
+                .text()
+                .await?;
+            ensure!(text.contains(series), "{text}");
+            Ok(())
+        })
+        .await?;
+
+        let mut subscribed = connect(url, AUDIT).await?;
+        ensure!(succeeds(&mut subscribed, "eth_subscribe", &["newHeads"]).await?);
+        ending.push(subscribed);
+        ending.push(connect(url, SHOP).await?);
+        staying.push(connect(url, AUDIT).await?);
+    }
+    let faucet = http.post(format!("{gateway}/faucet")).bearer_auth(SHOP);
+    let status = faucet.send().await?.status().as_u16();
+    ensure!(status == 403, "the faucet answers {status}");
+
+    let draft = file.with_extension("new");
+    fs::write(&draft, format!("admin {ADMIN} *\naudit {AUDIT} net_\n"))?;
+    fs::rename(&draft, &file)?;
+    for socket in &mut ending {
+        let code = timeout(START, close_code(socket)).await??;
+        ensure!(code == 1008, "closed with {code}");
+    }
+    for socket in &mut staying {
+        ensure!(succeeds(socket, "net_version", &[]).await?);
+        ensure!(!succeeds(socket, "eth_chainId", &[]).await?);
+    }
+    drop((ending, staying));
+    let urls = [node, gateway];
+    until_status(&http, &urls, SHOP, 401).await?;
+
+    fs::remove_file(&file)?;
+    until_status(&http, &urls, ADMIN, 401).await?;
+    // The gateway must send the new secret too.
+    fs::write(&file, NEXT)?;
+    until_status(&http, &urls, NEXT, 200).await?;
+    machine.type_in("down --wipe").await.map(drop)
+}

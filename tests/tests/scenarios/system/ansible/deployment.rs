@@ -1,0 +1,85 @@
+//! `site.yml` on bare machines.
+
+use anyhow::ensure;
+use reqwest::StatusCode;
+use serde_json::json;
+
+use super::site::Site;
+
+const TAKE_PORT: &str =
+    "systemd-run --unit=squatter --socket-property=ListenStream=0.0.0.0:8545 sleep infinity";
+/// Containers share the kernel's clock, so only login sessions get another time.
+const SKEW_CLOCK: &str = r"apt-get install --yes libfaketime
+printf 'LD_PRELOAD=%s\nFAKETIME=+1h\n' /usr/lib/*/faketime/libfaketime.so.1 >/etc/environment";
+const CHANGED_FILES: &str =
+    "find /etc /usr /opt /var/lib -cnewer /run/unchanged ! -path '*/__pycache__*'";
+
+async fn refuses_without_change(site: &Site<'_>, reason: &str) -> anyhow::Result<()> {
+    for machine in 1..=3 {
+        site.bed.run(machine, "touch /run/unchanged").await?;
+    }
+    site.refuses("site.yml", reason).await?;
+    for machine in 1..=3 {
+        let changed = site.bed.run(machine, CHANGED_FILES).await?;
+        ensure!(
+            changed.is_empty(),
+            "{reason}: changed on m{machine}: {changed}"
+        );
+    }
+    let has_files = site.bed.directory().join("hosts.site").exists();
+    ensure!(!has_files, "{reason}: hosts.site was created");
+    Ok(())
+}
+
+/// Makes one mistake at a time. One on a single machine must stop the others too.
+pub(super) async fn refusals(site: &Site<'_>) -> anyhow::Result<()> {
+    let mut wrong = site.clone();
+    wrong.set("axolotl_genesis", "missing.json");
+    refuses_without_change(&wrong, "genesis template").await?;
+
+    let mut wrong = site.clone();
+    wrong.machines = vec![1, 2];
+    refuses_without_change(&wrong, "at least three machines").await?;
+    wrong.machines = vec![1, 2, 9];
+    refuses_without_change(&wrong, "m9 is unreachable").await?;
+
+    site.bed.run(2, TAKE_PORT).await?;
+    refuses_without_change(site, "port 8545").await?;
+    site.bed.run(2, "systemctl stop 'squatter.*'").await?;
+
+    site.bed.run(3, SKEW_CLOCK).await?;
+    refuses_without_change(site, "clock").await?;
+    site.bed.run(3, ": >/etc/environment").await.map(drop)
+}
+
+async fn calls_need_tokens(site: &Site<'_>) -> anyhow::Result<()> {
+    let stranger = site.http(None)?;
+    let registry = site.registry().await?;
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "eth_blockNumber", "params": []});
+    let mut requests = vec![stranger.get(format!("{registry}/status"))];
+    for gateway in site.gateways()? {
+        requests.push(stranger.post(gateway.url()).json(&call));
+    }
+    for node in site.status().await?.nodes.values() {
+        requests.push(stranger.post(&node.rpc_url).json(&call));
+    }
+    for request in requests {
+        let response = request.send().await?;
+        let (url, status) = (response.url(), response.status());
+        ensure!(
+            url.scheme() == "https" && status == StatusCode::UNAUTHORIZED,
+            "{url} answers {status} without a token"
+        );
+    }
+    Ok(())
+}
+
+/// Deploys the site, which must be usable as soon as the playbook ends, and runs the playbook again.
+pub(super) async fn deploy(site: &Site<'_>) -> anyhow::Result<()> {
+    site.play("site.yml").await?;
+    site.is_healthy().await?;
+    site.axolotl("send --dev 1 0x000000000000000000000000000000000000dEaD 1ether")
+        .await?;
+    calls_need_tokens(site).await?;
+    site.is_converged().await
+}

@@ -1,0 +1,246 @@
+//! A site as its operator sees it: the inventory, the playbooks, and the files that they leave beside the inventory.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, ensure};
+use axolotl_client::{http::client_of, json_rpc::JsonRpc};
+use axolotl_common::registry_api::StatusResponse;
+use axolotl_service::{bearer::BearerToken, http_client::Trust};
+use axolotl_tests::{binaries, document};
+
+use super::bed::Bed;
+use crate::system::package_on_debian::release;
+
+pub(super) const CHAIN_ID: u64 = 4242;
+const PAGE: &str = "docs/production.md";
+const MAX_INVENTORY_LINES: usize = 15;
+const PLAYBOOK_TIMEOUT: Duration = Duration::from_secs(900);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const TAIL_LINES: usize = 40;
+/// Prints what must not be in a log: private keys and the site's secrets, also in base64, as `slurp` returns them.
+const SECRETS: &str = r#"forms() { echo "$1"; printf %s "$1" | base64 --wrap=0 | head --bytes=-4; echo; }
+forms '-----BEGIN PRIVATE KEY'
+forms '-----BEGIN EC PRIVATE KEY'
+for file in hosts.site/*_token hosts.site/backup.pass; do
+    [ ! -s "$file" ] || forms "$(cat "$file")"
+done"#;
+
+#[derive(Clone)]
+pub(super) struct Site<'a> {
+    pub(super) bed: &'a Bed,
+    /// The machines of the inventory.
+    pub(super) machines: Vec<u8>,
+    /// Variables that are added to the documented ones, or replace them.
+    variables: BTreeMap<&'static str, String>,
+    documented: String,
+}
+
+fn host_lines(machines: &[u8]) -> String {
+    let line = |k: &u8| format!("    m{k}: {{ansible_host: 10.0.0.{k}}}\n");
+    machines.iter().map(line).collect()
+}
+
+fn print_tail(output: &str) {
+    let skipped = output.lines().count().saturating_sub(TAIL_LINES);
+    for line in output.lines().skip(skipped) {
+        println!("{line:.2000}");
+    }
+}
+
+/// Returns the results of the tasks that failed. Task names and the recap mention checks that passed, too.
+fn failures(output: &str) -> String {
+    let results = ["\nfatal: ", "\nfailed: "]
+        .into_iter()
+        .flat_map(|mark| output.split(mark).skip(1))
+        .filter_map(|rest| rest.split("\n\n").next());
+    results.collect::<Vec<_>>().join("\n")
+}
+
+impl<'a> Site<'a> {
+    /// Makes the package and the genesis template that the documented inventory names.
+    pub(super) async fn prepare(bed: &'a Bed) -> anyhow::Result<Self> {
+        let page = fs::read_to_string(binaries::repository().join(PAGE))?;
+        let mut blocks = document::steps(&page).into_iter();
+        let block = blocks.find(|block| block.language.as_deref() == Some("yaml"));
+        let documented = block.with_context(|| format!("{PAGE}: no inventory"))?.text;
+        let machines = vec![1, 2, 3];
+        ensure!(
+            documented.lines().count() <= MAX_INVENTORY_LINES
+                && documented.contains(&host_lines(&machines)),
+            "{PAGE}: the inventory is too long, or its hosts are not the bed's:\n{documented}"
+        );
+        let package = documented
+            .split_whitespace()
+            .find(|word| word.ends_with(".deb"));
+        let package = package.with_context(|| format!("{PAGE}: no package"))?;
+        release(&bed.directory().join("dist")).await?;
+        bed.operator(&format!(
+            "ln dist/*.deb {package}
+            axolotl genesis template --chain-id {CHAIN_ID} --dev --out genesis.json"
+        ))
+        .await?;
+        Ok(Self {
+            bed,
+            machines,
+            variables: BTreeMap::new(),
+            documented,
+        })
+    }
+
+    pub(super) fn set(&mut self, variable: &'static str, yaml: &str) {
+        self.variables.insert(variable, yaml.to_owned());
+    }
+
+    fn inventory(&self) -> String {
+        let text = self
+            .documented
+            .replace(&host_lines(&[1, 2, 3]), &host_lines(&self.machines));
+        let kept = text.lines().filter(|line| {
+            let name = line.split(':').next().unwrap_or_default();
+            !self.variables.contains_key(name.trim())
+        });
+        let added = self.variables.iter();
+        let added = added.map(|(name, value)| format!("    {name}: {value}\n"));
+        kept.map(|line| format!("{line}\n")).chain(added).collect()
+    }
+
+    /// Runs a playbook, which must end as expected and log no secret. Returns its output.
+    async fn run(&self, playbook: &str, succeeds: bool) -> anyhow::Result<String> {
+        fs::write(self.bed.directory().join("hosts.yml"), self.inventory())?;
+        let script =
+            format!(r#"ansible-playbook -v -i hosts.yml "$2"/{playbook} >ansible.log 2>&1"#);
+        let mut shell = self.bed.shell(&script)?;
+        shell
+            .arg(binaries::repository().join("deploy/ansible"))
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        let started = Instant::now();
+        let ended = tokio::time::timeout(PLAYBOOK_TIMEOUT, shell.status()).await;
+        println!("{playbook}: {:.0?}", started.elapsed());
+        let output = self.read("ansible.log")?;
+        let is_expected = matches!(&ended, Ok(Ok(status)) if status.success() == succeeds);
+        if !is_expected {
+            print_tail(&output);
+        }
+        let status = ended.with_context(|| format!("{playbook} timed out"))??;
+        ensure!(
+            is_expected,
+            "{playbook}: unexpected {status}\n{}",
+            failures(&output)
+        );
+        for secret in self.bed.operator(SECRETS).await?.lines() {
+            let leak = output.split("\n\n").find(|task| task.contains(secret));
+            ensure!(leak.is_none(), "{playbook} logs a secret: {leak:?}");
+        }
+        Ok(output)
+    }
+
+    /// Runs a playbook, given with its arguments.
+    pub(super) async fn play(&self, playbook: &str) -> anyhow::Result<String> {
+        self.run(playbook, true).await
+    }
+
+    /// Runs a playbook that must fail and name the reason.
+    pub(super) async fn refuses(&self, playbook: &str, reason: &str) -> anyhow::Result<()> {
+        let output = self.run(playbook, false).await?;
+        let is_named = failures(&output).contains(reason);
+        if !is_named {
+            print_tail(&output);
+        }
+        ensure!(is_named, "{playbook} fails without naming {reason:?}");
+        Ok(())
+    }
+
+    /// Runs `site.yml`, which must change nothing.
+    pub(super) async fn is_converged(&self) -> anyhow::Result<()> {
+        let output = self.play("site.yml").await?;
+        let (tasks, recap) = output.rsplit_once("PLAY RECAP").context("no recap")?;
+        let changed = tasks
+            .split("\n\n")
+            .filter(|task| task.contains("\nchanged: "));
+        let changed: Vec<_> = changed.filter_map(|task| task.lines().next()).collect();
+        let hosts = recap.matches(" changed=").count();
+        ensure!(
+            hosts >= self.machines.len() && hosts == recap.matches(" changed=0 ").count(),
+            "site.yml changed {changed:?}{recap}"
+        );
+        Ok(())
+    }
+
+    /// Runs a script on each machine of the inventory, and returns what each prints.
+    pub(super) async fn on_each(&self, script: &str) -> anyhow::Result<Vec<String>> {
+        let mut printed = Vec::new();
+        for machine in &self.machines {
+            printed.push(self.bed.run(*machine, script).await?);
+        }
+        Ok(printed)
+    }
+
+    pub(super) fn read(&self, file: &str) -> anyhow::Result<String> {
+        fs::read_to_string(self.bed.directory().join(file)).with_context(|| file.to_owned())
+    }
+
+    /// Runs the program with the generated settings file.
+    pub(super) async fn axolotl(&self, arguments: &str) -> anyhow::Result<String> {
+        let script = format!("axolotl {arguments} --config hosts.site/axolotl.toml");
+        self.bed.operator(&script).await
+    }
+
+    pub(super) async fn status(&self) -> anyhow::Result<StatusResponse> {
+        Ok(serde_json::from_str(&self.axolotl("status --json").await?)?)
+    }
+
+    /// Returns a client that trusts only the site's CAs, and sends the token in this file of the site.
+    pub(super) fn http(&self, token_file: Option<&str>) -> anyhow::Result<reqwest::Client> {
+        let trust = Trust::from_file(&self.bed.directory().join("hosts.site/ca.pem"), |_| None)?;
+        let token: Option<BearerToken> = match token_file {
+            Some(file) => Some(self.read(&format!("hosts.site/{file}"))?.trim().parse()?),
+            None => None,
+        };
+        Ok(client_of(trust, token.as_ref(), CALL_TIMEOUT)?)
+    }
+
+    pub(super) fn gateways(&self) -> anyhow::Result<Vec<JsonRpc>> {
+        let http = self.http(Some("rpc_token"))?;
+        let gateway = |k: &u8| JsonRpc::over(http.clone(), &format!("https://10.0.0.{k}:8545"));
+        self.machines.iter().map(gateway).collect()
+    }
+
+    /// Returns the URL of the active registry replica.
+    pub(super) async fn registry(&self) -> anyhow::Result<String> {
+        let mut replicas = self.status().await?.replicas.into_iter();
+        let active = replicas.find(|replica| replica.active);
+        let url = active.context("no active replica")?.url;
+        Ok(url.trim_end_matches('/').to_owned())
+    }
+
+    /// Checks that the recorded chain runs with three replicas, and with two healthy nodes and a gateway on each machine.
+    pub(super) async fn is_healthy(&self) -> anyhow::Result<()> {
+        self.axolotl("status --check --strict").await?;
+        let status = self.status().await?;
+        let record: serde_json::Value = serde_json::from_str(&self.read("hosts.site/site.json")?)?;
+        let genesis = serde_json::to_value(status.genesis_hash)?;
+        ensure!(
+            record["genesis_hash"] == genesis,
+            "{genesis} runs, not {record}"
+        );
+        ensure!(status.replicas.len() == 3, "{:?}", status.replicas);
+        let healthy = status.nodes.values().filter(|node| node.is_healthy);
+        let mut zones: Vec<_> = healthy
+            .filter_map(|node| Some(node.zone.as_ref()?.as_str()))
+            .collect();
+        zones.sort_unstable();
+        let expected = self.machines.iter().flat_map(|k| [k, k]);
+        let expected: Vec<_> = expected.map(|k| format!("m{k}")).collect();
+        ensure!(expected == zones, "the healthy nodes are in {zones:?}");
+        for gateway in self.gateways()? {
+            gateway.block_number().await?;
+        }
+        Ok(())
+    }
+}
