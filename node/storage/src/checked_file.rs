@@ -25,6 +25,7 @@
 //! damaged block: the store is derived data and is built again then.
 
 mod checksums;
+mod copy_on_write;
 
 use std::{
     collections::BTreeMap,
@@ -38,6 +39,7 @@ use std::{
 use redb::StorageBackend;
 
 use self::checksums::Checksums;
+pub(crate) use self::copy_on_write::CopyOnWrite;
 
 /// Block of redb: all its reads and writes but those of the header are of whole blocks.
 const BLOCK_BYTES: usize = 4_096;
@@ -50,10 +52,6 @@ const SECTOR_BYTES: usize = 512;
 const MAX_UNWRITTEN: usize = 1_024;
 /// Most blocks in one write.
 const MAX_RUN: usize = 32;
-
-/// Place and bit of the flag "recovery required". Source: redb's `src/tree_store/page_store/header.rs`.
-const FLAGS_OFFSET: usize = 9;
-const RECOVERY_REQUIRED: u8 = 2;
 
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,7 +69,6 @@ pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
 pub(crate) struct CheckedFile {
     file: File,
     found: FoundDamage,
-    is_read_only: bool,
     /// Held while blocks or checksums are changed or written out. Readers never take it, and so never wait for a write.
     writer: Mutex<()>,
     /// Blocks that are not in the file yet, by number.
@@ -90,21 +87,10 @@ impl CheckedFile {
         Self::open_with(path, &options)
     }
 
-    /// Opens a file that stays as it is, even if it is found damaged. Nothing may write to it meanwhile.
-    ///
-    /// A node exits without closing redb, which reads such a file only after a recovery that writes. Our commits have two
-    /// phases, so the header names a whole commit: the file is presented as closed.
-    pub(crate) fn open_read_only(path: &Path) -> io::Result<Self> {
-        let mut file = Self::open_with(path, OpenOptions::new().read(true))?;
-        file.is_read_only = true;
-        Ok(file)
-    }
-
     fn open_with(path: &Path, options: &OpenOptions) -> io::Result<Self> {
         Ok(Self {
             file: options.open(path)?,
             found: FoundDamage::default(),
-            is_read_only: false,
             writer: Mutex::default(),
             unwritten: RwLock::default(),
             checksums: Mutex::default(),
@@ -126,11 +112,6 @@ impl CheckedFile {
             return self.damaged(self.file.metadata()?.len());
         }
         out.copy_from_slice(&data[..out.len()]);
-        if self.is_read_only
-            && let Some(flags) = out.get_mut(FLAGS_OFFSET)
-        {
-            *flags &= !RECOVERY_REQUIRED;
-        }
         Ok(())
     }
 

@@ -34,9 +34,9 @@ pub enum DiskUsageError {
     /// There is no state store.
     #[error("{}: no state store; specify the data directory of a node that has run", .0.display())]
     NoStore(PathBuf),
-    /// The state store is in use, or needs recovery.
-    #[error("{}: its node is running or has crashed; stop the node cleanly first", .0.display())]
-    NotClosed(PathBuf),
+    /// The state store is in use.
+    #[error("{}: its node is running; stop it first", .0.display())]
+    InUse(PathBuf),
 }
 
 /// The disk space of a data directory.
@@ -80,15 +80,14 @@ impl DiskUsage {
     /// Measures a data directory. Reads the whole state store, and changes nothing.
     ///
     /// # Errors
-    /// When the node has not stopped cleanly, or a file is missing or damaged.
+    /// When the node is running, or a file is missing or damaged.
     pub fn of(dir: &Path) -> Result<Self, DiskUsageError> {
         let store = dir.join("state.redb");
         if !store.try_exists().at("read", &store)? {
             return Err(DiskUsageError::NoStore(dir.to_owned()));
         }
         let _lock = lock_shared(dir)?;
-        let tables =
-            sizes::of_tables(&store)?.ok_or_else(|| DiskUsageError::NotClosed(dir.to_owned()))?;
+        let tables = sizes::of_tables(&store)?;
         let length = fs::metadata(&store).at("read", &store)?.len();
         let bytes = allocated(&dir.canonicalize().at("read", dir)?)?;
         let blocks = allocated(&dir.join("blocks"))?;
@@ -129,7 +128,7 @@ fn lock_shared(dir: &Path) -> Result<fs::File, DiskUsageError> {
     let path = dir.join("lock");
     let file = fs::File::open(&path).at("open", &path)?;
     match flock(&file, FlockOperation::NonBlockingLockShared) {
-        Err(Errno::WOULDBLOCK) => return Err(DiskUsageError::NotClosed(dir.to_owned())),
+        Err(Errno::WOULDBLOCK) => return Err(DiskUsageError::InUse(dir.to_owned())),
         locked => locked.map_err(std::io::Error::from).at("lock", &path)?,
     }
     Ok(file)

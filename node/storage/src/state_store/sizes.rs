@@ -5,7 +5,7 @@ use std::path::Path;
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableHandle};
 
 use super::{StoreError, StoreFile};
-use crate::{checked_file::CheckedFile, schema::TRANSACTIONS};
+use crate::{checked_file::CopyOnWrite, schema::TRANSACTIONS};
 
 /// Each page is read once, so a larger cache would not help.
 const CACHE_BYTES: usize = 1 << 20;
@@ -28,9 +28,9 @@ impl TableSize {
     }
 }
 
-/// Reads every table, and changes nothing. Returns `None` for a store that needs recovery from a crash.
-pub(crate) fn of_tables(path: &Path) -> Result<Option<Vec<TableSize>>, StoreError> {
-    let opened = CheckedFile::open_read_only(path).map_err(|source| StoreError::Database {
+/// Reads every table, and changes nothing.
+pub(crate) fn of_tables(path: &Path) -> Result<Vec<TableSize>, StoreError> {
+    let opened = CopyOnWrite::open(path).map_err(|source| StoreError::Database {
         path: path.to_owned(),
         source: source.into(),
     })?;
@@ -38,16 +38,13 @@ pub(crate) fn of_tables(path: &Path) -> Result<Option<Vec<TableSize>>, StoreErro
         path: path.to_owned(),
         found: opened.found(),
     };
-    match measure(opened) {
-        Err(redb::Error::RepairAborted) => Ok(None),
-        measured => measured.map(Some).map_err(|error| file.failed(error)),
-    }
+    measure(opened).map_err(|error| file.failed(error))
 }
 
-fn measure(file: CheckedFile) -> Result<Vec<TableSize>, redb::Error> {
+fn measure(file: CopyOnWrite) -> Result<Vec<TableSize>, redb::Error> {
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
-        .open_read_only_with_backend(file)?;
+        .create_with_backend(file)?;
     let read = database.begin_read()?;
     let mut sizes = Vec::new();
     for handle in read.list_tables()? {

@@ -39,6 +39,19 @@ fn the_parts_add_up_and_the_store_is_unchanged() {
     assert_eq!((index.stored_bytes, index.bytes % 4_096), (Some(44_000), 0));
 }
 
+/// redb shortens the file after it has written the header, and a node may exit in between.
+#[test]
+fn a_file_that_is_longer_than_its_header_says_is_measured() {
+    let dir = tempfile::tempdir().unwrap();
+    let _unclosed = filled(dir.path());
+    let path = dir.path().join("state.redb");
+    let file = fs::File::options().write(true).open(path).unwrap();
+    let longer = file.metadata().unwrap().len() + (1 << 20);
+    file.set_len(longer).unwrap();
+    assert_eq!(DiskUsage::of(dir.path()).unwrap().transactions, 1_000);
+    assert_eq!(file.metadata().unwrap().len(), longer);
+}
+
 #[test]
 fn a_missing_open_or_damaged_store_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -46,7 +59,7 @@ fn a_missing_open_or_damaged_store_is_refused() {
     assert!(matches!(refusal(), DiskUsageError::NoStore(_)));
     drop(filled(dir.path()));
     let running = DataDir::open(dir.path()).unwrap();
-    assert!(matches!(refusal(), DiskUsageError::NotClosed(_)));
+    assert!(matches!(refusal(), DiskUsageError::InUse(_)));
     drop(running);
     DiskUsage::of(dir.path()).unwrap();
     let path = dir.path().join("state.redb");
