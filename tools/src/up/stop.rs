@@ -70,6 +70,10 @@ pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         }
     }
     end(home, &[Role::Gateway]).await;
+    if !running.is_empty() {
+        // `/proc` stops describing an exiting process before its locks are released.
+        within(KILL_TIMEOUT, || members::strangers(home).is_empty()).await;
+    }
     let mut left: Vec<String> = members::of(home).iter().map(Member::to_string).collect();
     left.extend(members::strangers(home));
     ensure!(
@@ -82,11 +86,14 @@ pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
 }
 
 async fn gone(home: &Home, roles: &[Role], limit: Duration) -> bool {
+    let has_role = |member: &Member| roles.contains(&member.role);
+    within(limit, || !members::of(home).iter().any(has_role)).await
+}
+
+/// Waits for a condition. Returns whether it held in time.
+async fn within(limit: Duration, holds: impl Fn() -> bool) -> bool {
     let deadline = Instant::now() + limit;
-    while members::of(home)
-        .iter()
-        .any(|member| roles.contains(&member.role))
-    {
+    while !holds() {
         if Instant::now() >= deadline {
             return false;
         }
