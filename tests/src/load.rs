@@ -189,10 +189,10 @@ impl Sender {
                 message, reason, ..
             }) = node.send_raw(&signed.raw).await
             {
-                // Handed in before: it lies in the pool, or in a block already.
-                let known = ["already_known", "nonce_too_low"].map(Some);
+                // It is in the pool or a block already, or this node's disk is full or slow and the next may take it.
+                let expected = ["already_known", "nonce_too_low", "journal"].map(Some);
                 ensure!(
-                    known.contains(&reason.as_deref()),
+                    expected.contains(&reason.as_deref()),
                     "{} refused {}: {message}",
                     node.url(),
                     signed.hash
