@@ -1,8 +1,9 @@
 //! Transfers under way while things fail, and which of them were acknowledged.
 
 use std::{
+    collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -45,10 +46,32 @@ pub struct Acknowledged {
     pub block_hash: B256,
 }
 
+/// Why transfers are not acknowledged.
+#[derive(Default)]
+struct Trouble {
+    /// The error of the first sender that failed.
+    fatal: OnceLock<String>,
+    /// The last attempt that brought no receipt, by the node's URL.
+    attempts: Mutex<BTreeMap<String, String>>,
+}
+
+impl Trouble {
+    fn note(&self, node: &JsonRpc, attempt: String) {
+        let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        attempts.insert(node.url().to_owned(), attempt);
+    }
+
+    fn describe(&self) -> String {
+        let attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        format!("last failed attempts: {attempts:?}")
+    }
+}
+
 /// Transfers that go on until they are stopped.
 pub struct Load {
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
     count: Arc<AtomicUsize>,
+    trouble: Arc<Trouble>,
     nodes: watch::Sender<Vec<JsonRpc>>,
     stop: watch::Sender<bool>,
     /// When the current burst ends; `None` if it never does.
@@ -70,6 +93,7 @@ impl Load {
         let (present, receiver) = watch::channel(nodes.to_vec());
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let count = Arc::new(AtomicUsize::new(0));
+        let trouble = Arc::new(Trouble::default());
         let mut tasks = JoinSet::new();
         for index in 0..senders.min(DEV_SECRETS.len()) {
             let sender = Sender {
@@ -80,6 +104,7 @@ impl Load {
                 place: index,
                 acknowledged: acknowledged.clone(),
                 count: count.clone(),
+                trouble: trouble.clone(),
             };
             let nonce = first.nonce(sender.account.address()).await?;
             tasks.spawn(sender.run(nonce, stopped.clone()));
@@ -87,6 +112,7 @@ impl Load {
         Ok(Self {
             acknowledged,
             count,
+            trouble,
             nodes: present,
             stop,
             burst,
@@ -112,17 +138,22 @@ impl Load {
     /// Waits until `more` transfers more are acknowledged: the chain goes on.
     ///
     /// # Errors
-    /// After the deadline.
+    /// After the deadline, or as soon as a sender has failed.
     pub async fn wait_for_more(&self, more: usize, deadline: Duration) -> anyhow::Result<()> {
         let goal = self.count() + more;
         wait::until("acknowledged transfers", deadline, async || {
             self.burst
                 .send_modify(|end| *end = end.map(|_| Instant::now() + BURST));
             let count = self.count();
-            ensure!(count >= goal, "{count} of {goal}");
+            let is_over = count >= goal || self.trouble.fatal.get().is_some();
+            ensure!(is_over, "{count} of {goal}; {}", self.trouble.describe());
             Ok(())
         })
-        .await
+        .await?;
+        if let Some(error) = self.trouble.fatal.get() {
+            bail!("a sender failed: {error}; {}", self.trouble.describe());
+        }
+        Ok(())
     }
 
     /// Lets each sender end its transfer, and gives everything that was acknowledged.
@@ -150,6 +181,7 @@ struct Sender {
     place: usize,
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
     count: Arc<AtomicUsize>,
+    trouble: Arc<Trouble>,
 }
 
 impl Sender {
@@ -160,7 +192,10 @@ impl Sender {
             let signed = self
                 .account
                 .transfer(self.chain_id, nonce, to, U256::from(1), FEES);
-            let acknowledged = self.send(&signed).await?;
+            let outcome = self.send(&signed).await;
+            let acknowledged = outcome.inspect_err(|error| {
+                self.trouble.fatal.get_or_init(|| format!("{error:#}"));
+            })?;
             let mut all = self
                 .acknowledged
                 .lock()
@@ -185,9 +220,10 @@ impl Sender {
                 let nodes = self.nodes.borrow();
                 nodes[self.place % nodes.len()].clone()
             };
-            if let Err(RpcError::Refused {
+            let mut last_error = node.send_raw(&signed.raw).await.err();
+            if let Some(RpcError::Refused {
                 message, reason, ..
-            }) = node.send_raw(&signed.raw).await
+            }) = &last_error
             {
                 // It is in the pool or a block already, or this node's disk is full or slow and the next may take it.
                 let expected = ["already_known", "nonce_too_low", "journal"].map(Some);
@@ -211,12 +247,16 @@ impl Sender {
                     }
                     Ok(None) => wait::span(wait::backoff(begun.elapsed())).await,
                     // This node is down: ask another, but not in a hot loop.
-                    Err(_) => {
+                    Err(error) => {
+                        last_error = Some(error);
                         wait::span(wait::backoff(begun.elapsed())).await;
                         break;
                     }
                 }
             }
+            let answer =
+                last_error.map_or_else(|| "accepted".to_owned(), |error| error.to_string());
+            self.trouble.note(&node, answer);
             if begun.elapsed() > deadline() {
                 bail!(
                     "transfer {} has no receipt after {:?}",
