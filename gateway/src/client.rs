@@ -121,6 +121,23 @@ fn batch_of(calls: &[Bytes]) -> Bytes {
     Bytes::from([b"[", &members[..], b"]"].concat())
 }
 
+/// Returns the outcome of each call of a batch, and the error code if the batch was refused as a whole.
+async fn unbatch(
+    outcome: Result<Reply, Silence>,
+    calls: &[Bytes],
+) -> (Vec<Result<Reply, Silence>>, Option<i64>) {
+    let reply = match outcome {
+        Ok(reply) => reply.prefetch().await,
+        Err(silence) => return (calls.iter().map(|_| Err(silence.clone())).collect(), None),
+    };
+    if let Some(replies) = reply.split().filter(|all| all.len() == calls.len()) {
+        return (replies.into_iter().map(Ok).collect(), None);
+    }
+    let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
+    let code = reply.refusal().map(|refusal| refusal.code);
+    (calls.iter().map(failed).collect(), code)
+}
+
 /// Reads the status of the registry or a node.
 async fn read_status<T: DeserializeOwned>(response: Response) -> Result<T, StatusError> {
     if response.status() == StatusCode::UNAUTHORIZED {
@@ -255,19 +272,10 @@ impl Client {
         id: Option<&RequestId>,
     ) -> Vec<Result<Reply, Silence>> {
         if calls.len() > 1 {
-            let batch = batch_of(calls);
-            let reply = match self.call(node, &batch, seen, id).await {
-                Ok(reply) => reply.prefetch().await,
-                Err(silence) => return calls.iter().map(|_| Err(silence.clone())).collect(),
-            };
-            if let Some(replies) = reply.split().filter(|all| all.len() == calls.len()) {
-                return replies.into_iter().map(Ok).collect();
-            }
-            // A node with a lower limit on batches has executed nothing, and gets the calls one by one.
-            let code = reply.refusal().map(|refusal| refusal.code);
-            if code != Some(ErrorKind::InvalidRequest as i64) {
-                let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
-                return calls.iter().map(failed).collect();
+            match unbatch(self.call(node, &batch_of(calls), seen, id).await, calls).await {
+                // A node with a lower limit on batches has executed nothing, and gets the calls one by one.
+                (_, Some(code)) if code == ErrorKind::InvalidRequest as i64 => {}
+                (outcomes, _) => return outcomes,
             }
         }
         let mut outcomes = Vec::with_capacity(calls.len());
@@ -285,15 +293,9 @@ impl Client {
         seen: &HeadMark,
         id: Option<&RequestId>,
     ) -> Vec<Result<Reply, Silence>> {
-        let reply = match self.exchange(node, &batch_of(calls), seen, id, true).await {
-            Ok(reply) => reply.prefetch().await,
-            Err(silence) => return calls.iter().map(|_| Err(silence.clone())).collect(),
-        };
-        if let Some(replies) = reply.split().filter(|all| all.len() == calls.len()) {
-            return replies.into_iter().map(Ok).collect();
-        }
-        let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
-        calls.iter().map(failed).collect()
+        let outcome = self.exchange(node, &batch_of(calls), seen, id, true).await;
+        let (outcomes, _) = unbatch(outcome, calls).await;
+        outcomes
     }
 
     /// Asks a node for its status.
