@@ -16,7 +16,7 @@ pub(crate) struct SpareReport {
     /// Whether the node could replace a validator now, or is restarted for an upgrade.
     pub(crate) is_sound: bool,
     /// Whether a lack of progress proves nothing now: the node copies a state, whose contract storage is not reported, or the runtime
-    /// cannot start it, and could not start a successor either.
+    /// has yet to start it, and would start a successor no sooner.
     pub(crate) is_excused: bool,
     /// Whether the node was a validator once.
     pub(crate) has_voted: bool,

@@ -6,7 +6,7 @@ use super::{candidates, rollout};
 use crate::{
     Now,
     fleet::spares::SpareReport,
-    nodes::liveness::Verdicts,
+    nodes::liveness::{RuntimeFact, Verdicts},
     planner::observed::{Candidate, Seat, SpareLimits, Stage},
     state::State,
     types::reason::Reason,
@@ -52,12 +52,16 @@ pub(crate) fn reports(state: &State, candidates: &[Candidate], now: Now) -> Vec<
         let copies =
             beat.is_some_and(|(_, beat)| matches!(beat.catching_up, Some(CatchUp::State { .. })));
         let managed = state.fleet.managed_of(&node.record);
+        let awaits_runtime = managed.is_some_and(|managed| {
+            managed.refusal().is_some()
+                || managed.fact() == RuntimeFact::Down(Reason::NotStartedYet)
+        });
         Some(SpareReport {
             label: candidate.label.clone(),
             is_sound: candidate.stage == Stage::Ready
                 || rollout::is_excused(state, &node.record, now),
             has_voted: state.membership.has_named(&node.record.public_key),
-            is_excused: copies || managed.is_some_and(|managed| managed.refusal().is_some()),
+            is_excused: copies || awaits_runtime,
             position: beat.map(|(_, beat)| beat.height),
         })
     };

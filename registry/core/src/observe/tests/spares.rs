@@ -93,6 +93,23 @@ fn a_stalled_spare_is_replaced() {
 }
 
 #[test]
+fn a_spare_that_waits_for_its_start_has_not_stalled() {
+    let mut state = state(4);
+    state.rules.spare_nodes = 1;
+    state.fleet.enable();
+    for number in 1..=4 {
+        manage(&mut state, number);
+    }
+    let inherited = ManagedRecord::new(5, Origin::Registry);
+    state.fleet.put(vec![inherited], &mut output());
+    for second in [0, 10, 20, 30, 40] {
+        let plan = pass(&mut state, AT + second * SECOND, 100, None);
+        let start = Action::Start(NodeId::numbered(5));
+        assert_eq!(plan.actions, [start], "after {second} s");
+    }
+}
+
+#[test]
 fn a_spare_that_copies_contract_storage_has_not_stalled() {
     let mut state = with_spare(true);
     for second in [1, 20, 40, 60] {
