@@ -6,15 +6,26 @@ use crate::{
     observe::{handover, history, snapshot, spares},
     planner::{self, desired::Desired, observed::Observed},
     state::State,
-    types::{plan::Plan, reason::Fence},
+    types::{
+        plan::Plan,
+        reason::{Fence, Removal},
+    },
 };
 
 /// Returns the plan for now. Remembers since when a candidate is not needed.
 pub(crate) fn plan(state: &mut State, now: Now, fence: Option<Fence>) -> Plan {
     upgrading::follow_turn(state, now);
     let desired = snapshot::desired(state);
-    let mut observed = snapshot::observe(state, now, fence);
+    let mut observed = snapshot::observe(state, now, fence.clone());
     review_spares(state, &desired, &observed, now);
+    // The previous review found that stall, and this one may have ended it.
+    if observed
+        .places
+        .iter()
+        .any(|place| place.useless == Some(Removal::Stalled))
+    {
+        observed = snapshot::observe(state, now, fence);
+    }
     let mut surplus = planner::surplus(&desired, &observed);
     let verdicts = state.verdicts(now);
     surplus.retain(|label| {

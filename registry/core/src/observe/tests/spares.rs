@@ -110,6 +110,17 @@ fn a_spare_that_waits_for_its_start_has_not_stalled() {
 }
 
 #[test]
+fn a_stalled_spare_that_advances_before_its_removal_is_kept() {
+    let mut state = with_spare(true);
+    for second in [1, 10, 20, 30, 31] {
+        pass(&mut state, AT + second * SECOND, 200, Some(100));
+    }
+    assert!(state.spares.is_stalled(&NodeId::numbered(5)));
+    let plan = pass(&mut state, AT + 32 * SECOND, 200, Some(200));
+    assert_eq!(plan.actions, []);
+}
+
+#[test]
 fn a_spare_that_copies_contract_storage_has_not_stalled() {
     let mut state = with_spare(true);
     for second in [1, 20, 40, 60] {
