@@ -4,7 +4,10 @@ use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Stdio};
 
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::{Endpoint, JsonRpc};
-use axolotl_common::Height;
+use axolotl_common::{
+    Height,
+    registry_api::{NodeStatus, Role},
+};
 use axolotl_tests::{
     DockerCluster, Load, Timers, binaries, checks,
     cluster::{CALL, START},
@@ -61,6 +64,23 @@ async fn transfers(gateway: &[JsonRpc]) -> anyhow::Result<Vec<Acknowledged>> {
     load.stop().await
 }
 
+/// Waits for four voters and a spare that is to stay one. A node that is being removed, or is about to get a seat, is healthy too.
+async fn wait_spare(cluster: &DockerCluster) -> anyhow::Result<NodeStatus> {
+    let status = cluster.wait("a ready spare", START, |status| {
+        ensure!(status.plan.is_empty(), "planned: {:?}", status.plan);
+        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let (ready, total) = (status.spares.ready, status.total_nodes);
+        ensure!(
+            (voting, ready, total) == (4, 1, 5),
+            "{voting} voters and {ready} ready spares among {total} nodes"
+        );
+        Ok(())
+    });
+    let mut nodes = status.await?.nodes.into_values();
+    let spare = nodes.find(|node| node.is_healthy && node.role != Role::Validator);
+    spare.context("no spare")
+}
+
 async fn wait_archived(cluster: &DockerCluster, sent: &[Acknowledged]) -> anyhow::Result<()> {
     let last = sent.iter().map(|one| Height(one.block_number)).max();
     let archived = cluster.wait("the archive", START, |status| {
@@ -94,7 +114,7 @@ async fn containers_come_back_from_their_archive() -> anyhow::Result<()> {
         token: Some(secrets.token.parse()?),
     };
     let gateway = [JsonRpc::at(&endpoint, CALL)?];
-    cluster.wait_healthy(5, START).await?;
+    wait_spare(&cluster).await?;
     let mut sent = transfers(&gateway).await?;
     wait_archived(&cluster, &sent).await?;
     ensure!(
@@ -111,13 +131,7 @@ async fn containers_come_back_from_their_archive() -> anyhow::Result<()> {
         warnings.iter().all(|one| one.code != "take_over_needed"),
         "{warnings:?}"
     );
-    let validators = cluster.validators().await?;
-    let status = cluster.wait_healthy(5, START).await?;
-    let spare = status
-        .nodes
-        .values()
-        .find(|node| node.is_healthy && !validators.contains(&node.id.to_string()));
-    let spare = spare.context("no spare")?;
+    let spare = wait_spare(&cluster).await?;
     let at_spare = Endpoint {
         url: spare.public_rpc_url.clone().context("no address")?,
         ..endpoint.clone()
