@@ -196,18 +196,19 @@ async fn an_idle_chain_makes_an_empty_block_every_five_seconds() -> anyhow::Resu
     let client = cluster.rpc("node1")?;
     checks::goes_on(&client, 1).await?;
     let first = client.latest_block().await?;
-    let begun = Instant::now();
     let blocks = 3;
     checks::reach(&client, first.number + blocks).await?;
-    let took = begun.elapsed();
-    println!("MEASURED {blocks} empty blocks: {took:.1?}");
+    let last = client.block(first.number + blocks).await?;
+    let last = last.context("no last block")?;
+    // By the proposers' clocks: this test may learn of the first block seconds late.
+    let took = Duration::from_secs(last.timestamp - first.timestamp);
+    println!("MEASURED {blocks} empty blocks: {took:?}");
     let expected = Duration::from_secs(5) * u32::try_from(blocks)?;
     let slack = Duration::from_secs(2);
     ensure!(
         took + slack > expected && took < limit(expected + slack),
         "{blocks} empty blocks took {took:?}, expected about {expected:?}"
     );
-    let last = client.latest_block().await?;
     ensure!(last.transactions.is_empty(), "{last:?}");
     cluster.finish().await
 }
