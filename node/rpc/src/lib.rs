@@ -103,8 +103,10 @@ pub struct RpcLimits {
     pub request_timeout: Duration,
     /// Time for one call, waiting for its place included.
     pub call_timeout: Duration,
-    /// Time for a batch of merged reads, of which one call may take half; the rest are deferred.
+    /// Time for a batch of merged reads; the remaining calls are deferred.
     pub merged_timeout: Duration,
+    /// Time for one call of such a batch; a slower one is deferred.
+    pub merged_call_timeout: Duration,
     /// Largest body, bytes.
     pub max_body_bytes: usize,
     /// Bodies held at one time, bytes in all; further ones are refused with status 503.
@@ -150,6 +152,7 @@ impl Default for RpcLimits {
             request_timeout: Duration::from_secs(30),
             call_timeout: Duration::from_secs(5),
             merged_timeout: Duration::from_millis(5),
+            merged_call_timeout: Duration::from_micros(2_500),
             max_body_bytes: 5 << 20,
             max_bodies_bytes: 32 << 20,
             max_batch: 1_000,

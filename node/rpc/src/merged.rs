@@ -59,7 +59,7 @@ fn attempt<'a>(batch: &RpcCall, call: Call<'a>, arrived: Instant) -> Option<(&'a
         return None;
     }
     let params = Params::parse(params).ok()?;
-    let call = batch.nested(batch.limits().merged_timeout / 2);
+    let call = batch.nested(batch.limits().merged_call_timeout);
     let result = dispatch::call(&call, &method, &params).now_or_never()?;
     let bytes = match &result {
         Ok(result) => result.len(),

@@ -38,6 +38,7 @@ async fn post(server: &Server, body: &Value) -> Value {
 async fn merged_reads_are_answered_as_alone_or_deferred_uncounted() {
     let mut fixture = Fixture::new(RpcLimits {
         merged_timeout: DEADLINE,
+        merged_call_timeout: DEADLINE,
         ..RpcLimits::default()
     });
     fixture.context.access.methods = "eth_call,eth_getBalance,eth_newBlockFilter"
@@ -80,7 +81,9 @@ async fn merged_reads_are_answered_as_alone_or_deferred_uncounted() {
 #[tokio::test]
 async fn a_slow_merged_read_leaves_time_for_the_next() {
     let server = Server::start(RpcLimits {
-        merged_timeout: Duration::from_secs(2),
+        call_timeout: DEADLINE,
+        merged_timeout: DEADLINE,
+        merged_call_timeout: Duration::from_secs(1),
         call_gas_cap: 1 << 50,
         ..RpcLimits::default()
     });
