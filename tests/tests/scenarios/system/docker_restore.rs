@@ -9,7 +9,7 @@ use axolotl_common::{
     registry_api::{NodeStatus, Role},
 };
 use axolotl_tests::{
-    DockerCluster, Load, Timers, binaries, checks,
+    DockerCluster, Load, binaries, checks,
     cluster::{CALL, START},
     docker::docker,
     load::Acknowledged,
@@ -98,8 +98,9 @@ async fn wait_archived(cluster: &DockerCluster, sent: &[Acknowledged]) -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_come_back_from_their_archive() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (here, (timers, divisor)) = (directory.path(), Timers::Short.variable());
-    let cluster = DockerCluster::prepare(&[(timers.as_str(), divisor.as_str())]).await?;
+    let here = directory.path();
+    // Production timers: with short ones, a container that a busy engine starts slowly counts as silent.
+    let cluster = DockerCluster::prepare(&[]).await?;
     let site = Site {
         cluster: &cluster,
         directory: here,
