@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, Base, Catalog, SegmentWriter, WriteError};
+use axolotl_archive::{ArchiveError, Base, SegmentWriter, WriteError};
 use axolotl_chain::{Frame, History, Timelines};
 use axolotl_client::output;
 use axolotl_common::{
@@ -36,8 +36,8 @@ pub(crate) const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
 const SILENCE: Duration = Duration::from_secs(4);
 /// Interval at which the archive is checked for its key, genesis and newest base, and for a later timeline.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The segments are listed again, which finds gaps, after so many times as long as the last listing took, and at least hourly.
-const LIST_PAUSE_FACTOR: u32 = 1_000;
+/// The segments are listed again, which finds gaps, after this long for each of them, and at least hourly.
+const LIST_PAUSE_PER_SEGMENT: Duration = Duration::from_millis(100);
 const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
 const DEFAULT_BASE_INTERVAL: Duration = Duration::from_secs(86_400);
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
@@ -316,6 +316,7 @@ impl Archiver {
     async fn keep_bases(&self) -> anyhow::Result<()> {
         let interval = self.job.args.every.unwrap_or(DEFAULT_BASE_INTERVAL);
         let (mut backoff, mut next_listing) = (SEGMENT_INTERVAL, Instant::now());
+        let mut segments = 0;
         loop {
             sleep(backoff.min(interval)).await;
             let State {
@@ -332,23 +333,17 @@ impl Archiver {
                 continue;
             };
             if Instant::now() >= next_listing {
-                let started = Instant::now();
                 let stored = self.state.borrow().stored;
-                let reaches = |catalog: Catalog| {
-                    catalog
-                        .route(&line, stored)
-                        .is_some_and(|route| route.end() == stored)
-                };
                 if stored > base.height()
-                    && session
-                        .archive
-                        .recent(&line)
-                        .is_ok_and(|catalog| !reaches(catalog))
+                    && let Ok(catalog) = session.archive.recent(&line)
                 {
-                    self.state.send_modify(|state| state.footing = None);
+                    segments = catalog.segments.len();
+                    let route = catalog.route(&line, stored);
+                    if route.is_none_or(|route| route.end() != stored) {
+                        self.state.send_modify(|state| state.footing = None);
+                    }
                 }
-                next_listing = Instant::now()
-                    + (started.elapsed() * LIST_PAUSE_FACTOR).clamp(CHECK_INTERVAL, MAX_LIST_PAUSE);
+                next_listing = Instant::now() + list_pause(segments);
             }
             // A timeline with its own base no longer depends on its parent.
             let age = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
@@ -444,6 +439,12 @@ impl Archiver {
             false => output::note(&format!("{text} {height}")),
         }
     }
+}
+
+/// Returns the pause after a listing. It goes by size and not by duration, so that one stall does not hide gaps for an hour.
+pub(super) fn list_pause(segments: usize) -> Duration {
+    let pause = LIST_PAUSE_PER_SEGMENT * u32::try_from(segments).unwrap_or(u32::MAX);
+    pause.clamp(CHECK_INTERVAL, MAX_LIST_PAUSE)
 }
 
 /// The backup of the registry that an archive has.

@@ -347,3 +347,9 @@ async fn verifying_again_finds_damage_in_each_file() {
     let text = failure(verify(Some(&password_file)).await);
     assert!(text.contains("not the authority key"), "{text}");
 }
+
+#[test]
+fn the_pause_between_listings_grows_with_the_archive() {
+    let pauses = [0, 100, 6_000, usize::MAX].map(|count| follow::list_pause(count).as_secs());
+    assert_eq!(pauses, [10, 10, 600, 3_600]);
+}
