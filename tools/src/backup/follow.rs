@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{ArchiveError, Base, SegmentWriter, WriteError};
 use axolotl_chain::{Frame, History, Timelines};
-use axolotl_client::output;
+use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Hash, Height, NodeId, error_chain,
     registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock},
@@ -375,7 +375,7 @@ impl Archiver {
 
     async fn keep_reporting(&self) -> anyhow::Result<()> {
         let (mut registry, mut saved, mut own_failure) = (None, None, None);
-        let (mut shown, mut is_announced) = (None, false);
+        let (mut shown, mut is_announced) = (None::<String>, false);
         loop {
             let mut state = State::default();
             self.state.send_modify(|shared| {
@@ -385,15 +385,29 @@ impl Archiver {
                 }
             });
             let failure = state.failure.or(own_failure.take());
-            // Blocks restore nothing without the authority key and the settings.
-            let archived = state.archived.filter(|_| saved.is_some());
             if let Some(failure) = failure.as_ref().filter(|_| failure != shown) {
                 output::note(&format!("warning: {failure}"));
                 is_announced = false;
-            } else if let Some(block) = archived
-                .as_ref()
-                .filter(|block| block.at_head && failure.is_none() && !is_announced)
-            {
+            }
+            shown.clone_from(&failure);
+            let footing = state.footing;
+            let archived = state.archived.filter(|_| footing.is_some());
+            let save = async |revision: Hash| match footing {
+                Some(footing) => Box::pin(keep_registry(footing, revision, &mut saved)).await,
+                None => Ok(()),
+            };
+            let reported = async {
+                let client = registry.take().map_or_else(|| self.job.registry(), Ok)?;
+                Box::pin(report(&client, ArchiveProgress { archived, failure }, save)).await?;
+                registry = Some(client);
+                anyhow::Ok(())
+            };
+            own_failure = reported
+                .await
+                .err()
+                .map(|error| format!("{}: {}", self.job.url, error_chain(error.as_ref())));
+            let is_news = !is_announced && shown.is_none() && own_failure.is_none();
+            if let Some(block) = archived.filter(|block| block.at_head && is_news) {
                 self.announce(
                     "following",
                     block.height,
@@ -401,25 +415,6 @@ impl Archiver {
                 );
                 is_announced = true;
             }
-            shown.clone_from(&failure);
-            let report = async {
-                let client = registry.take().map_or_else(|| self.job.registry(), Ok)?;
-                let response = client
-                    .post("/backup/progress", &ArchiveProgress { archived, failure })
-                    .await?;
-                let receipt: ArchiveReceipt = client.whole(response).await?.json()?;
-                registry = Some(client);
-                match state.footing {
-                    Some(footing) => {
-                        Box::pin(keep_registry(footing, receipt.revision, &mut saved)).await
-                    }
-                    None => Ok(()),
-                }
-            };
-            own_failure = report
-                .await
-                .err()
-                .map(|error| format!("{}: {}", self.job.url, error_chain(error.as_ref())));
             sleep(if saved.is_some() || own_failure.is_some() {
                 SEGMENT_INTERVAL
             } else {
@@ -445,6 +440,25 @@ impl Archiver {
 pub(super) fn list_pause(segments: usize) -> Duration {
     let pause = LIST_PAUSE_PER_SEGMENT * u32::try_from(segments).unwrap_or(u32::MAX);
     pause.clamp(CHECK_INTERVAL, MAX_LIST_PAUSE)
+}
+
+/// Reports progress, but its block only after `save` has stored the registry's current revision: a restore needs the settings and
+/// the validators that go with that block.
+pub(super) async fn report(
+    client: &RegistryClient,
+    mut progress: ArchiveProgress,
+    save: impl AsyncFnOnce(Hash) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    const PATH: &str = "/backup/progress";
+    let archived = progress.archived.take();
+    let response = client.post(PATH, &progress).await?;
+    let receipt: ArchiveReceipt = client.whole(response).await?.json()?;
+    save(receipt.revision).await?;
+    if archived.is_some() {
+        progress.archived = archived;
+        client.whole(client.post(PATH, &progress).await?).await?;
+    }
+    Ok(())
 }
 
 /// The backup of the registry that an archive has.

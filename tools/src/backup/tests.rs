@@ -11,7 +11,7 @@ use std::{
 
 use axolotl_common::{
     Hash, Height,
-    registry_api::{BackupSource, Problem},
+    registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, BackupSource, Problem},
     registry_backup,
 };
 use tokio::{
@@ -352,4 +352,30 @@ async fn verifying_again_finds_damage_in_each_file() {
 fn the_pause_between_listings_grows_with_the_archive() {
     let pauses = [0, 100, 6_000, usize::MAX].map(|count| follow::list_pause(count).as_secs());
     assert_eq!(pauses, [10, 10, 600, 3_600]);
+}
+
+#[tokio::test]
+async fn a_block_is_reported_only_after_the_registry_is_saved() {
+    let (site, revision) = (Site::new().await, Hash([7; 32]));
+    let receipt = serde_json::to_vec(&ArchiveReceipt { revision }).unwrap();
+    site.reply("/backup/progress", whole(receipt));
+    for (is_saved, calls) in [(false, 1), (true, 2)] {
+        site.asked.lock().unwrap().clear();
+        let progress = ArchiveProgress {
+            archived: Some(ArchivedBlock {
+                height: Height(5),
+                timestamp: 0,
+                at_head: true,
+            }),
+            failure: None,
+        };
+        let save = async |current: Hash| {
+            assert_eq!((current, site.asked.lock().unwrap().len()), (revision, 1));
+            anyhow::ensure!(is_saved, "the storage failed");
+            anyhow::Ok(())
+        };
+        let reported = Box::pin(follow::report(&site.registry, progress, save)).await;
+        assert_eq!(reported.is_ok(), is_saved);
+        assert_eq!(site.asked.lock().unwrap().len(), calls);
+    }
 }
