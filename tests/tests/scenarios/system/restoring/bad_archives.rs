@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::OsString,
     fs,
+    io::ErrorKind,
     ops::RangeInclusive,
     path::{Path, PathBuf},
 };
@@ -30,7 +31,13 @@ pub(super) fn files_in(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec
         if path.is_dir() {
             files.extend(files_in(&path)?);
         } else {
-            files.insert(path.clone(), fs::read(path)?);
+            match fs::read(&path) {
+                // A running archiver has renamed its upload.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                bytes => {
+                    files.insert(path, bytes?);
+                }
+            }
         }
     }
     Ok(files)
