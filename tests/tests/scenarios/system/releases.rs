@@ -18,7 +18,7 @@ use axolotl_common::{
 use axolotl_storage::block_log::{BLOCK_LOG_OPTIONS, BlockLog};
 use axolotl_tests::{
     application::Application,
-    binaries,
+    binaries, checks,
     cluster::{CALL, START},
     docker::run,
     isolation, load,
@@ -424,11 +424,15 @@ async fn adopts_a_charter(home: &Released) -> anyhow::Result<()> {
         "for k in 2 3 4; do axolotl owner approve {record} --key org$k.key --rpc http://127.0.0.1:8551; done"
     );
     wait::until("the second proposal", START, || home.shell(&approve)).await?;
-    wait::until("the charter", START, async || {
-        ensure!(has_charter(&status().await?));
-        Ok(())
+    let height = wait::until("the charter", START, async || {
+        let status = status().await?;
+        ensure!(has_charter(&status));
+        let heights = status.nodes.values().map(|node| node.height.0);
+        heights.max().context("no node")
     })
     .await?;
+    // The registry may have heard of it from other nodes than the one that the owners ask.
+    checks::reach(&JsonRpc::new("http://127.0.0.1:8551", CALL)?, height).await?;
     home.shell(appoint).await?;
     let adopt = "axolotl registry adopt --genesis node1/genesis.json --authority-key new.key \
         --appointment appointment.json --data-dir new";
