@@ -388,7 +388,7 @@ impl Engine {
             .zip(self.budget.charge(bytes.len()))
     }
 
-    /// Queues a peer's report of this node's highest vote and seal. Statuses arrive every second, so
+    /// Queues a peer's report of this node's highest vote and seal. Statuses are repeated, so
     /// a dropped one does no harm.
     pub fn highest_vote_seen(
         &self,
