@@ -2,7 +2,10 @@
 
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
-use axolotl_common::registry_api::{NodeSelfStatus, PastChange, ProposalState::*};
+use axolotl_common::{
+    Hash,
+    registry_api::{NodeSelfStatus, PastChange, ProposalState::*},
+};
 use serde_json::json;
 
 use super::{
@@ -37,6 +40,28 @@ async fn own_status(site: &Site, unit: usize) -> anyhow::Result<NodeSelfStatus> 
     .await
 }
 
+/// Waits until every node holds a record with at least so many approvals, or with `None` has dropped it. The registry shows what
+/// the first validator reports, but the gateway asks any node.
+async fn all_hold(site: &Site, record: Hash, approvals: Option<usize>) -> anyhow::Result<()> {
+    for unit in site.all(Kind::Node) {
+        eventually("the nodes to agree on a proposal", async || {
+            let changes = own_status(site, unit).await?.changes;
+            let held = changes
+                .iter()
+                .find(|change| change.record == record)
+                .map(|change| change.approvals);
+            ensure!(
+                held.is_some() == approvals.is_some() && held >= approvals,
+                "{} has {changes:?}",
+                site.units[unit].name
+            );
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     let mut site = Site::start(consortium(0)).await?;
@@ -44,6 +69,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
         .await?;
     approve(&site, [1, 2]).await?;
     let first = reaches(&site, Proposed, 2).await?;
+    all_hold(&site, first.record, Some(2)).await?;
     let seen = [
         "1000000000wei -> 18000000000000000000wei",
         "378000 ether",
@@ -99,6 +125,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     .await?;
     revoke_retired(&site).await?;
     let record = reaches(&site, IssuedAgain, 0).await?.record;
+    all_hold(&site, record, Some(0)).await?;
     site.alerted(&["approve_again"]).await?;
 
     // The approvals come late: one at a node, one offline, and one through a program.
@@ -154,6 +181,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     site.operate("owners remove org4").await?;
     approve(&site, [1, 2]).await?;
     let record = reaches(&site, Proposed, 2).await?.record;
+    all_hold(&site, record, Some(2)).await?;
     let third = format!(
         "{REMOTE} owner changes --json >late.json && axolotl owner approve {record} --file late.json --key org3.key"
     );
@@ -164,6 +192,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
         &["node4): withdrawing"],
     )
     .await?;
+    all_hold(&site, record, None).await?;
     site.client.progresses().await?;
     site.shell
         .refused(&format!("{REMOTE} owner submit late.json"), "withdrawn")
