@@ -1,5 +1,6 @@
 //! Situations from which a consortium must find a way out.
 
+use alloy_primitives::{Address, B256};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::{
@@ -171,6 +172,16 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     checks::finish(site).await
 }
 
+async fn role_at(site: &Site, url: &str, account: Address) -> anyhow::Result<B256> {
+    let node = JsonRpc::over(site.http.clone(), url)?;
+    let slot = json!([
+        axolotl_ledger::permissions::PERMISSIONS_ADDRESS,
+        account.into_word(),
+        "latest"
+    ]);
+    Ok(node.get("eth_getStorageAt", slot).await?)
+}
+
 #[tokio::test]
 async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
@@ -201,7 +212,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
 
     let (right, wrong) = (
         Account::dev(0).address(),
-        Account::dev(0).address() ^ alloy_primitives::Address::with_last_byte(1),
+        Account::dev(0).address() ^ Address::with_last_byte(1),
     );
     let set = |list: String| {
         format!(
@@ -219,6 +230,15 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
         .await?;
     carry(&site).await?;
     ensure!(site.status().await?.proposals[1].state == Withdrawn);
+    // `params set` reads roles at the first validator, which may get the record's block last.
+    eventually("every node to have the administrator", async || {
+        for node in site.status().await?.nodes.values() {
+            let role = role_at(&site, &node.rpc_url, wrong).await?;
+            ensure!(role != B256::ZERO, "{} lacks it", node.id);
+        }
+        Ok(())
+    })
+    .await?;
     let send = format!("{REMOTE} send --dev 0 {wrong} 1");
     let sender = right.to_string();
     eventually("the lock-out", || site.shell.refused(&send, &sender)).await?;
@@ -232,21 +252,8 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     site.shell.run(&set(format!("{right},-{wrong}"))).await?;
     carry(&site).await?;
     eventually("a transfer", || site.shell.run(&send)).await?;
-    let gateway = JsonRpc::over(
-        site.http.clone(),
-        &site.units[site.all(Kind::Gateway)[0]].url,
-    )?;
-    let role = gateway
-        .call(
-            "eth_getStorageAt",
-            json!([
-                axolotl_ledger::permissions::PERMISSIONS_ADDRESS,
-                wrong.into_word(),
-                "latest"
-            ]),
-        )
-        .await?;
-    ensure!(role == json!(alloy_primitives::B256::ZERO), "{role}");
+    let role = role_at(&site, &site.units[site.all(Kind::Gateway)[0]].url, wrong).await?;
+    ensure!(role == B256::ZERO, "{role}");
     site.shell.has_passed = true;
     Ok(())
 }
