@@ -344,6 +344,8 @@ async fn owners_and_an_offline_key_replace_the_registry_twice() -> anyhow::Resul
         registry_dir("registry0"),
     );
     for generation in 1..=2 {
+        // A new receipt holds the gateway's reads to the present epoch, whose owners must sign.
+        site.client.progresses().await?;
         site.units[registry].kill().await?;
         let files =
             format!("$(<new.pub) --genesis genesis.json --file appointment{generation}.json");
