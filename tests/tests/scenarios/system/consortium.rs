@@ -240,6 +240,10 @@ async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
         done
         curl -sS --json '{"jsonrpc":"2.0","id":1,"method":"eth_blockNumber"}' http://10.0.0.1:8545 | grep token_missing"#;
     chain.machines.until(SUCCESSOR, strangers, CHANGED).await?;
+    // With a vacant fifth seat the quorum is four, so the registry proposes that only while all vote.
+    chain
+        .seated("node1:org1 node2:org2 node3:org3 node4:org4")
+        .await?;
     // Before there are spares, no slow heartbeat can cause a replacement that would void a proposal.
     chain.follow("Change the owners").await?;
     let changed = chain
