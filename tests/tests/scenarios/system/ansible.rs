@@ -1,5 +1,5 @@
-//! The playbooks of `deploy/ansible` on bare Debian servers. CI deploys the documented inventory. A soak run adds backup and
-//! alerts, and takes the site through the stages of [`operations`].
+//! The playbooks of `deploy/ansible` on bare Debian servers. CI deploys the documented inventory. A soak run adds the refusals,
+//! the steps by hand, and the stages of [`operations`].
 
 mod bed;
 mod by_hand;
@@ -15,16 +15,22 @@ use axolotl_tests::soak;
 
 use self::{bed::Bed, operations::Operations, site::Site};
 
+/// Needs bare machines and leaves them bare, so it runs first.
+const REFUSALS: &str = "refusals";
+/// Needs bare machines too, so it runs before the deployment.
+const BY_HAND: &str = "by-hand";
+
 /// Returns the stages that `AXOLOTL_FAULTS` names, separated by commas, or else those of this run.
 fn stages() -> anyhow::Result<Vec<&'static str>> {
-    let all = operations::STAGES;
+    let mut all = vec![REFUSALS, BY_HAND];
+    all.extend(operations::STAGES);
     let find = |name: &str| {
-        let known = all.into_iter().find(|stage| *stage == name);
+        let known = all.iter().copied().find(|stage| *stage == name);
         known.with_context(|| format!("AXOLOTL_FAULTS: {name:?} is none of {all:?}"))
     };
     match env::var("AXOLOTL_FAULTS") {
         Ok(named) => named.split(',').map(find).collect(),
-        Err(_) if soak() => Ok(all.to_vec()),
+        Err(_) if soak() => Ok(all),
         Err(_) => Ok(Vec::new()),
     }
 }
@@ -40,9 +46,18 @@ async fn deploy_and_operate(bed: &Bed, stages: &[&str]) -> anyhow::Result<()> {
     let site = timed("package", Box::pin(Site::prepare(bed))).await?;
     bed.join_network()?;
     if stages.is_empty() {
-        timed("refusals", Box::pin(deployment::refusals(&site))).await?;
-        timed("deploy", Box::pin(deployment::deploy(&site))).await?;
-        return timed("by hand", Box::pin(by_hand::deploy(bed))).await;
+        return timed("deploy", Box::pin(deployment::deploy(&site))).await;
+    }
+    if stages.contains(&REFUSALS) {
+        timed(REFUSALS, Box::pin(deployment::refusals(&site))).await?;
+    }
+    if stages.contains(&BY_HAND) {
+        timed(BY_HAND, Box::pin(by_hand::deploy(bed))).await?;
+    }
+    let mut stages = stages.to_vec();
+    stages.retain(|stage| *stage != REFUSALS && *stage != BY_HAND);
+    if stages.is_empty() {
+        return Ok(());
     }
     let mut operations = timed("deploy", Box::pin(Operations::deploy(site))).await?;
     for stage in stages {

@@ -16,14 +16,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SCP: &str = r#"scp() { command scp -F ssh_config "$@"; }"#;
 const SEND: &str = "axolotl send --dev 0 0x000000000000000000000000000000000000dEaD 1wei";
 
-/// Replaces the machines by bare ones, follows the page, and sends a transfer.
+/// Follows the page, sends a transfer, and replaces the machines by bare ones.
 pub(super) async fn deploy(bed: &Bed) -> anyhow::Result<()> {
-    bed.destroy(&MACHINES).await?;
-    bed.boot(&MACHINES).await?;
     for step in &section(PAGE, "Set it up")? {
         follow(bed, step).await.with_context(|| at(PAGE, step))?;
     }
-    bed.run(3, SEND).await.map(drop)
+    bed.run(3, SEND).await?;
+    bed.destroy(&MACHINES).await?;
+    bed.boot(&MACHINES).await
 }
 
 /// Runs a step that is marked "operator", "machines 1 2" or "machines 1 2 until it succeeds".
