@@ -100,7 +100,7 @@ operator() { # COMMAND...
     ansible=$(ansible_environment)
     # Commands share no SSH connections: one may lead to a machine that has been destroyed since.
     in_bed PYTHONDONTWRITEBYTECODE= PATH="$ansible/bin:$PATH" LC_ALL=C.UTF-8 no_proxy='*' NO_PROXY='*' \
-        ANSIBLE_HOME="$bed/memory/ansible" \
+        ANSIBLE_HOME="$bed/memory/ansible" ANSIBLE_CONFIG="$repository/tests/machines/ansible.cfg" \
         ANSIBLE_SSH_COMMON_ARGS="-F $bed/ssh_config" ANSIBLE_SSH_CONTROL_PATH_DIR="$bed/memory/ssh-$$" "$@"
 }
 
