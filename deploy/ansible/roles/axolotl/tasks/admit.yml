@@ -21,8 +21,13 @@
         quiet: true
       when: not axolotl_plan.new_chain
 
+    # The registry may fail over while the nodes load the machines.
     - name: Approve the new nodes
       ansible.builtin.command: "{{ axolotl_as_operator }} nodes approve --json {{ axolotl_due.approve | join(' ') }}"
+      register: axolotl_result
+      until: axolotl_result.rc == 0
+      retries: 10
+      delay: 2
       when: axolotl_due.approve | length > 0
       changed_when: true
 

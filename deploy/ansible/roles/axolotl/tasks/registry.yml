@@ -11,12 +11,17 @@
       loop: [[node1, /var/lib/axolotl/node-1], [registry, "{{ axolotl_registry_dir }}"]]
       when: axolotl_plan.restored
 
+    # An election in etcd can outlast the command's calls.
     - name: Create the registry's store
       ansible.builtin.command:
         cmd: >-
           {{ axolotl_as_service }} registry store {{ 'move --to etcd' if axolotl_plan.restored else 'init' }}
           --data-dir {{ axolotl_registry_dir }}
         chdir: /
+      register: axolotl_result
+      until: axolotl_result.rc == 0
+      retries: 10
+      delay: 2
       changed_when: true
 
 # Before any registry runs, so that no later run can form a second chain.
