@@ -8,10 +8,13 @@ mod deployment;
 mod operations;
 mod site;
 
-use std::{env, time::Instant};
+use std::{
+    env,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context;
-use axolotl_tests::soak;
+use axolotl_tests::{soak, wait};
 
 use self::{bed::Bed, operations::Operations, site::Site};
 
@@ -19,6 +22,8 @@ use self::{bed::Bed, operations::Operations, site::Site};
 const REFUSALS: &str = "refusals";
 /// Needs bare machines too, so it runs before the deployment.
 const BY_HAND: &str = "by-hand";
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the stages that `AXOLOTL_FAULTS` names, separated by commas, or else those of this run.
 fn stages() -> anyhow::Result<Vec<&'static str>> {
@@ -33,6 +38,13 @@ fn stages() -> anyhow::Result<Vec<&'static str>> {
         Err(_) if soak() => Ok(all),
         Err(_) => Ok(Vec::new()),
     }
+}
+
+async fn eventually<T, F: Future<Output = anyhow::Result<T>>>(
+    what: &str,
+    condition: impl FnMut() -> F,
+) -> anyhow::Result<T> {
+    wait::until_polling(what, SETTLE_TIMEOUT, POLL_INTERVAL, condition).await
 }
 
 async fn timed<T>(stage: &str, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

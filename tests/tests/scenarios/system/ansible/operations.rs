@@ -8,7 +8,7 @@ use axolotl_tests::{Acknowledged, checks, posts, wait};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::{bed::OPERATOR, client::Client, deployment, site::Site};
+use super::{bed::OPERATOR, client::Client, deployment, eventually, site::Site};
 
 /// Those that must raise no alert come first, because the registry does not repeat an alert about an event for a while.
 pub(super) const STAGES: [&str; 7] = [
@@ -17,8 +17,6 @@ pub(super) const STAGES: [&str; 7] = [
 const MAX_RECEIPT_WAIT: Duration = Duration::from_secs(30);
 /// A condition fires once it has lasted 20 s.
 const ALERT_DELAY: Duration = Duration::from_secs(25);
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESTORE: &str = "restore.yml -e old_site_is_off=true -e accept_data_loss=true";
 /// The services that run the program.
 const UNITS: [&str; 4] = ["registry", "gateway", "node@1", "node@2"];
@@ -59,13 +57,6 @@ pub(super) struct Operations<'a> {
     alerts: watch::Sender<Alerts>,
     /// The transfers of all stages so far.
     acknowledged: Vec<Acknowledged>,
-}
-
-async fn eventually<T, F: Future<Output = anyhow::Result<T>>>(
-    what: &str,
-    condition: impl FnMut() -> F,
-) -> anyhow::Result<T> {
-    wait::until_polling(what, SETTLE_TIMEOUT, POLL_INTERVAL, condition).await
 }
 
 impl<'a> Operations<'a> {
