@@ -84,6 +84,9 @@ async fn reserve_a_full_zone(machines: &Machines, status: StatusResponse) -> any
         .zones
         .and_then(|mut all| all.zones.pop()?.zone)
         .context("no zone")?;
+    // Validators vote before the registry has ended the recovery, and until then it refuses.
+    let dry_run = format!("begin {zone} --dry-run");
+    wait::until(&dry_run, AGAIN, || maintenance(machines, &dry_run)).await?;
     let ready = maintenance(machines, &format!("begin {zone}")).await?;
     let outside = ready
         .nodes
