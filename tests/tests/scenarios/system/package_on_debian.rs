@@ -15,8 +15,8 @@ use tokio::process::{Child, Command};
 
 /// Most time to fetch Debian, where no run has done so: two minutes on a machine that also builds.
 const FETCHED: Duration = Duration::from_secs(600);
-/// Most time to make the package: the trial run and the compression take most of it.
-const PACKAGED: Duration = Duration::from_secs(180);
+/// Most time to make the package: three minutes for packing, after a trial run that may wait as long for its chain.
+const PACKAGED: Duration = Duration::from_secs(360);
 /// Timeout of what the machine and its chain do.
 const READY: Duration = Duration::from_secs(60);
 /// How often the chain is looked at: each look starts a program.
