@@ -34,7 +34,8 @@ pub fn registry() -> anyhow::Result<PathBuf> {
         return Ok(link);
     }
     // Another test may do the same: each replaces what is there as a whole.
-    let new = program.with_file_name(format!("axolotl-registry.{}", std::process::id()));
+    let staging = tempfile::tempdir_in(directory()?)?;
+    let new = staging.path().join("link");
     symlink("axolotl", &new).with_context(|| new.display().to_string())?;
     fs::rename(&new, &link).with_context(|| link.display().to_string())?;
     Ok(link)

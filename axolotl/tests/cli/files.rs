@@ -13,6 +13,13 @@ fn validators(count: u8) -> String {
     (1..=count).map(line).collect()
 }
 
+/// Waits until a closed data directory is unlocked: another test's child shares the lock until its `exec`.
+fn wait_until_unlocked(home: &Home, directory: &str) {
+    let file = std::fs::File::open(home.path(directory).join("lock")).unwrap();
+    file.lock().unwrap();
+    file.unlock().unwrap();
+}
+
 #[tokio::test]
 async fn a_key_is_made_once_and_its_public_half_shown() {
     let home = Home::new();
@@ -78,6 +85,8 @@ async fn a_chain_moves_to_a_directory_with_a_new_key() {
         }
         let data = DataDir::open(&home.path(directory)).unwrap();
         assert!(data.log_matches_volume(), "{directory}");
+        drop(data);
+        wait_until_unlocked(&home, directory);
     }
     assert!(!home.path("new").join("staged").exists());
     assert_eq!(home.json("keys show --data-dir old").await, old);
@@ -153,6 +162,7 @@ async fn a_conflict_is_cleared_once_the_node_is_stopped() {
         .await;
     data.mark_stopped().unwrap();
     drop(data);
+    wait_until_unlocked(&home, "node");
     let cleared = home.json("conflict clear --data-dir node").await;
     assert_eq!(cleared["cleared"], true, "{cleared}");
     let data = DataDir::open(&home.path("node")).unwrap();

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::{
     chain::{Call, GENESIS_TIME, Solo, genesis_of, with_directory},
-    harness::Start,
+    harness::{Start, locks_held},
 };
 
 /// A user without rights: "nobody" on most systems.
@@ -110,7 +110,10 @@ async fn a_directory_that_cannot_be_written_says_whose_it_must_be() -> anyhow::R
         // from a place that this user may enter.
         fs::set_permissions(home.path(), fs::Permissions::from_mode(0o755))?;
         let program = home.path().join("axolotl");
-        fs::copy(env!("CARGO_BIN_EXE_axolotl"), &program)?;
+        {
+            let _held = locks_held();
+            fs::copy(env!("CARGO_BIN_EXE_axolotl"), &program)?;
+        }
         start = start.program(&program).uid(NOBODY);
         give_readable(&solo.data)?;
     } else {

@@ -49,7 +49,7 @@ where
 /// of this one, locked ones included: nothing is started while this process has a lock.
 static LOCKS: RwLock<()> = RwLock::new(());
 
-/// Held while this process has a lock on a data directory.
+/// Held while this process has a lock on a data directory, or writes an executable (`ETXTBSY`).
 pub(crate) fn locks_held() -> RwLockReadGuard<'static, ()> {
     LOCKS.read().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,6 +1,6 @@
 //! The supervisor of a detached chain, here with TLS and tokens.
 
-use std::{fs, os::unix::fs::MetadataExt, time::Duration};
+use std::{fs, os::unix::fs::MetadataExt, process::Command, time::Duration};
 
 use anyhow::ensure;
 use axolotl_tests::{
@@ -24,7 +24,12 @@ const POLL: Duration = Duration::from_millis(200);
 /// Installs the program as a package manager does: by renaming a new file over the old one.
 fn install(machine: &Machine) -> anyhow::Result<()> {
     let new = machine.program.with_extension("new");
-    fs::copy(binaries::axolotl()?, &new)?;
+    // With `fs::copy`, another test's child could inherit the open file, which causes `ETXTBSY`.
+    let status = Command::new("cp")
+        .arg(binaries::axolotl()?)
+        .arg(&new)
+        .status()?;
+    ensure!(status.success(), "cp: {status}");
     Ok(fs::rename(new, &machine.program)?)
 }
 
