@@ -72,6 +72,12 @@ class Chain:
                     found.append(int(process.name))
         return found
 
+    def pid_with(self, argument: str) -> int:
+        """Returns the one process that has this argument."""
+        found = [pid for pid in self.pids() if argument.encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")]
+        require(len(found) == 1, f"expected one process with {argument}, found {found}")
+        return found[0]
+
     def save_diagnostics(self) -> None:
         """Adds the registry's status and the end of each log to the details."""
         with suppress(OSError, MeasurementError):
@@ -185,8 +191,8 @@ def cpu_seconds(pids: list[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
-def pss_mb(pids: list[int]) -> float:
-    return sum(int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) for pid in pids) * 1024 / 1e6
+def pss_mb(pids: list[int]) -> dict[int, float]:
+    return {pid: int(Path(f"/proc/{pid}/smaps_rollup").read_text().split("Pss:")[1].split()[0]) * 1024 / 1e6 for pid in pids}
 
 
 def traffic_bytes() -> int:

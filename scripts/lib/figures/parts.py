@@ -121,7 +121,7 @@ def saturate(chain: Chain, seconds: float, *arguments: object) -> Any:
 def transfers(chain: Chain) -> Figures:
     """saturated transfers a second, and the memory of all processes"""
     chain.start()
-    pids = chain.pids()
+    pids, nodes, registry = chain.pids(), voters(), chain.pid_with("serve")
     memory = [pss_mb(pids)]
     with ThreadPoolExecutor() as pool:
         load = pool.submit(saturate, chain, 6)
@@ -129,7 +129,9 @@ def transfers(chain: Chain) -> Figures:
             memory.append(pss_mb(pids))
     yield "Saturated, transfers a second", load.result()["finalised_per_s"]
     yield "Saturated, finality p50, ms", load.result()["final_ms"]["p50"]
-    yield "Saturated, peak PSS of all processes, MB", max(memory)
+    yield "Saturated, peak PSS of all processes, MB", max(sum(sample.values()) for sample in memory)
+    yield "Saturated, peak PSS of a node, MB", max(sample[node] for sample in memory for node in nodes)
+    yield "Saturated, peak PSS of the registry, MB", max(sample[registry] for sample in memory)
 
 
 def end(pids: list[int], number: signal.Signals) -> float:
@@ -255,16 +257,15 @@ def backup(chain: Chain) -> Figures:
     until("the archive", lambda: (status().get("archive") or {}).get("height") is not None, 0.2)
     heads = []
     with chain.load(min(500, chain.scaled(500)), 60 + 10 * chain.scale):
-        archiver = [pid for pid in chain.pids() if b"--supervised" in Path(f"/proc/{pid}/cmdline").read_bytes()]
-        require(len(archiver) == 1, f"expected one archiver, found {archiver}")
-        cpu, began = cpu_seconds(archiver), time.monotonic()
+        archiver = chain.pid_with("--supervised")
+        cpu, began = cpu_seconds([archiver]), time.monotonic()
         # The site is lost at any moment between two segments.
         seconds = random.uniform(6, 8) * max(1, chain.scale)
         while (lost_at := time.monotonic()) < began + seconds:
             heads.append((time.monotonic(), call("eth_getBlockByNumber", "latest", False)))
             time.sleep(0.05)
-        yield "Archiver's CPU, % of a core", 100 * (cpu_seconds(archiver) - cpu) / (lost_at - began)
-        yield "Archiver's PSS, MB", pss_mb(archiver)
+        yield "Archiver's CPU, % of a core", 100 * (cpu_seconds([archiver]) - cpu) / (lost_at - began)
+        yield "Archiver's PSS, MB", pss_mb([archiver])[archiver]
         chain.destroy()
     began = time.monotonic()
     restored = json.loads(chain.run("restore", archive, "--password-file", password, "--old-site-is-off", "--accept-data-loss", "--json"))
