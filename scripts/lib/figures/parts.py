@@ -180,8 +180,8 @@ def failover(chain: Chain) -> Figures:
 def disk(chain: Chain) -> Figures:
     """bytes on a node's disk for a transfer, after 300,000"""
     chain.start()
-    # A fixed rate, because the state history and the number of blocks depend on it.
-    rate, wanted = 2000, chain.scaled(300_000)
+    # A fixed rate, because the state history and the number of blocks depend on it. Two slow cores sustain this one.
+    rate, wanted = 1000, chain.scaled(300_000)
     report = chain.bench(wanted / rate, "--rate", rate, "--batch", 20, "--senders", min(1000, chain.scaled(1000)), "--drain", "2m")
     require(report["finalised"] >= 0.99 * wanted, f"only {report['finalised']} of {wanted} transfers were accepted: {report['refusals']}")
     chain.run("down")
