@@ -232,16 +232,21 @@ pub(crate) fn rpc_at(
         _ => args.token.read()?,
     };
     JsonRpc::over(
-        client_of(rpc_trust(sources), token.as_ref(), CALL_TIMEOUT)?,
+        client_of(rpc_trust(target, sources), token.as_ref(), CALL_TIMEOUT)?,
         &url,
     )
 }
 
 /// Returns the CAs for JSON-RPC. `CA_FILE` adds to the system's and may be unusable here, since it is often the registry's alone.
-pub(crate) fn rpc_trust(sources: &Sources) -> Trust {
+/// It defaults to that of a local chain.
+pub(crate) fn rpc_trust(target: &Target, sources: &Sources) -> Trust {
     sources
         .get(Role::Client, "CA_FILE")
         .map(|value| PathBuf::from(sources.original("CA_FILE", &value.text)))
+        .or_else(|| match target {
+            Target::Local(chain) => chain.ca_file(),
+            Target::Url { .. } => None,
+        })
         .filter(|file| file.is_file())
         .and_then(|file| Trust::from_file(&file, |_| None).ok())
         .map_or(Trust::System, Trust::with_system)

@@ -61,15 +61,17 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     if let Some(url) = &args.gateway {
         options::check_url("--gateway", url)?;
     }
+    let target = args.chain.find(sources, Purpose::Read)?;
     let registry = args
         .chain
-        .reader(&args.chain.find(sources, Purpose::Read)?, sources)?
+        .reader(&target, sources)?
         .with_timeout(args.timeout);
     let mut value = registry.read("/status").await?;
     note_supervisor(&mut value)?;
+    let trust = rpc_trust(&target, sources);
     let gateway = match &args.gateway {
-        Some(url) => Some(GatewayStatus::at(url, rpc_trust(sources), args.timeout).await?),
-        None => GatewayStatus::of(&registry, rpc_trust(sources), args.timeout).await?,
+        Some(url) => Some(GatewayStatus::at(url, trust, args.timeout).await?),
+        None => GatewayStatus::of(&registry, trust, args.timeout).await?,
     };
     if args.output.json {
         if let Some(fields) = value.as_object_mut() {

@@ -218,6 +218,11 @@ impl LocalChain {
             .path("--admin-token-file", "ADMIN_TOKEN_FILE")
     }
 
+    /// Returns the file with the CAs that the gateway trusts, if it runs as a process and names one.
+    pub(crate) fn ca_file(&self) -> Option<PathBuf> {
+        self.member(Role::Gateway)?.launch.path("--ca", "CA_FILE")
+    }
+
     /// Returns the registry's data directory, unless that is in a container.
     pub(crate) fn data_dir(&self) -> Option<&Path> {
         match &self.kind {

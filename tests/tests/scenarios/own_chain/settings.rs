@@ -180,6 +180,8 @@ async fn protection_holds_on_a_replacement_and_after_a_plain_restart() -> anyhow
         protected(&machine, &secrets.token).await
     })
     .await?;
+    // Commands find the chain's token and CA by themselves.
+    machine.type_in("block").await?;
     machine.type_in("down --wipe").await?;
     ensure!(
         !machine.home.exists(),
