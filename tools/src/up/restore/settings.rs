@@ -223,6 +223,16 @@ fn applicable<'a>(
                 has_ports || is_default(setting, &setting.value, sources)
             }
             "SPARE_NODES" => has_spares || is_default(setting, &setting.value, sources),
+            // The dashboard and `status --check` would ask the old site's gateway.
+            "GATEWAY_URL" if given(saved, setting, sources).is_none() => {
+                if warns {
+                    output::note(&format!(
+                        "warning: {name}={} is not restored; set it again if that address will lead to this site",
+                        setting.value
+                    ));
+                }
+                true
+            }
             _ => FORMING.contains(&name) || OF_OLD_SITE.contains(&name),
         };
         if is_needless {

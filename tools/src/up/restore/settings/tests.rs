@@ -154,6 +154,18 @@ fn what_the_user_gives_wins_for_that_setting_only() {
 }
 
 #[test]
+fn the_gateway_url_comes_back_only_if_it_is_given_again() {
+    const NAME: &str = "GATEWAY_URL";
+    let old = "https://10.0.0.1:8545";
+    let saved = save(&[(NAME, old), ("SPARE_NODES", "2")]);
+    for (now, expected) in [(sources(&[]), None), (sources(&[(NAME, old)]), Some(old))] {
+        for plan in Machine::new(false).restore(&saved, None, now) {
+            assert_eq!(plan.text(Role::Registry, NAME), expected);
+        }
+    }
+}
+
+#[test]
 fn a_file_that_is_gone_does_not_win() {
     for variable in [(TOKEN, "/gone"), ("NODE_ENV", "RPC_TOKEN_FILE=/gone")] {
         let machine = Machine::new(false);
