@@ -19,7 +19,8 @@ use crate::{
 };
 
 /// What a command tells its user after [`SendError::NoReplica`].
-pub const NO_REPLICA_ADVICE: &str = "A failover takes a few seconds; try again. If this persists, check the replicas and etcd's quorum.";
+pub const NO_REPLICA_ADVICE: &str = "A failover takes a few seconds; try again. If this persists, check the replicas and etcd's quorum.\n\
+    If their machines are lost, restore the site from its backup (docs/disasters.md).";
 /// Largest error body that is read for its `detail`; a proxy's error page may be of any size.
 const MAX_PROBLEM_BYTES: usize = 4 << 10;
 
