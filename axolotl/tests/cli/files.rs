@@ -2,6 +2,7 @@
 
 use axolotl_common::genesis::GenesisDocument;
 use axolotl_storage::{DataDir, data_dir::CONFLICT_RECORD};
+use tokio::time::{Duration, Instant, sleep};
 
 use crate::{fake::key, tool::Home};
 
@@ -14,9 +15,13 @@ fn validators(count: u8) -> String {
 }
 
 /// Waits until a closed data directory is unlocked: another test's child shares the lock until its `exec`.
-fn wait_until_unlocked(home: &Home, directory: &str) {
+async fn wait_until_unlocked(home: &Home, directory: &str) {
     let file = std::fs::File::open(home.path(directory).join("lock")).unwrap();
-    file.lock().unwrap();
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while let Err(error) = file.try_lock() {
+        assert!(Instant::now() < deadline, "{directory}: {error}");
+        sleep(Duration::from_millis(5)).await;
+    }
     file.unlock().unwrap();
 }
 
@@ -86,7 +91,7 @@ async fn a_chain_moves_to_a_directory_with_a_new_key() {
         let data = DataDir::open(&home.path(directory)).unwrap();
         assert!(data.log_matches_volume(), "{directory}");
         drop(data);
-        wait_until_unlocked(&home, directory);
+        wait_until_unlocked(&home, directory).await;
     }
     assert!(!home.path("new").join("staged").exists());
     assert_eq!(home.json("keys show --data-dir old").await, old);
@@ -162,7 +167,7 @@ async fn a_conflict_is_cleared_once_the_node_is_stopped() {
         .await;
     data.mark_stopped().unwrap();
     drop(data);
-    wait_until_unlocked(&home, "node");
+    wait_until_unlocked(&home, "node").await;
     let cleared = home.json("conflict clear --data-dir node").await;
     assert_eq!(cleared["cleared"], true, "{cleared}");
     let data = DataDir::open(&home.path("node")).unwrap();
