@@ -20,6 +20,7 @@ async fn wait_until_unlocked(home: &Home, directory: &str) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while let Err(error) = file.try_lock() {
         assert!(Instant::now() < deadline, "{directory}: {error}");
+        // Polled, because a blocking lock has no timeout.
         sleep(Duration::from_millis(5)).await;
     }
     file.unlock().unwrap();
