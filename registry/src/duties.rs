@@ -40,7 +40,7 @@ impl Duties {
     /// Adds the tasks to a set. Boxed, so that they are compiled here and not in the caller.
     ///
     /// # Errors
-    /// When the lease cannot be read.
+    /// When the lease cannot be read, or the registry has ended.
     pub fn start<'a>(
         self,
         registry: &'a Registry,
@@ -62,7 +62,8 @@ impl Duties {
                 tasks.spawn(local_lease::keep(registry.clone(), Arc::clone(&runtime)).boxed());
             }
             let reconciler =
-                Reconciler::new(registry.clone(), runtime, self.changes, self.scale_interval);
+                Reconciler::new(registry.clone(), runtime, self.changes, self.scale_interval)
+                    .await?;
             tasks.spawn(reconciler.run().boxed());
             tasks.spawn(registry.clone().watch_deadlines().boxed());
             tasks.spawn(registry.clone().run_recovery().boxed());

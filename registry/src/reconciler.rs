@@ -50,13 +50,21 @@ const AGAIN: Duration = Duration::from_millis(500);
 
 impl Reconciler {
     /// Returns a reconciler that runs at least every `tick`.
-    pub fn new(
+    ///
+    /// # Errors
+    /// When the registry has ended.
+    pub async fn new(
         registry: Registry,
         runtime: Arc<dyn Runtime>,
         changes: mpsc::Receiver<Change>,
         tick: Duration,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, ServiceError> {
+        // Requests arrive before the first listing, and must not be answered as with RUNTIME=none.
+        let capabilities = runtime.capabilities();
+        registry
+            .input(move |core, at| core.meet_runtime(at, capabilities))
+            .await?;
+        Ok(Self {
             registry,
             runtime,
             changes,
@@ -66,7 +74,7 @@ impl Reconciler {
             last: Vec::new(),
             stops: Retries::default(),
             removals: Retries::default(),
-        }
+        })
     }
 
     /// Runs until the registry ends. The nodes that it started continue to run.
@@ -305,12 +313,6 @@ impl Reconciler {
         self.registry
             .input(move |core, at| core.runtime_fault(at, None))
             .await?;
-        if missed {
-            let runtime = self.runtime.capabilities();
-            self.registry
-                .input(move |core, at| core.meet_runtime(at, runtime))
-                .await?;
-        }
         for double in self.registry.observe(found, data, missed).await? {
             tracing::warn!(node = %double.node, "stopping an unexpected instance of {}", double.node);
             self.stop(&double).await;

@@ -200,7 +200,11 @@ struct Rig {
 }
 
 impl Rig {
-    fn start(dir: &Path, machine: Option<&FakeRuntime>, fail_at: Option<u64>) -> Option<Self> {
+    async fn start(
+        dir: &Path,
+        machine: Option<&FakeRuntime>,
+        fail_at: Option<u64>,
+    ) -> Option<Self> {
         let mut store = open_store(dir);
         if let Some(n) = fail_at {
             store.fail_at(n);
@@ -213,7 +217,9 @@ impl Rig {
         );
         let shared: Arc<dyn Runtime> = Arc::new(runtime.clone());
         let reconciler =
-            Reconciler::new(registry.clone(), shared, heard, Duration::from_millis(50));
+            Reconciler::new(registry.clone(), shared, heard, Duration::from_millis(50))
+                .await
+                .ok()?;
         let task = tokio::spawn(reconciler.run());
         Some(Self {
             registry,
@@ -245,9 +251,31 @@ impl Rig {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_runtime_is_known_before_its_first_listing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (genesis, _) = form(dir.path(), u64::MAX >> 1).await;
+    assert!(genesis.is_some());
+    let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
+    let lacks_runtime = async || {
+        let readiness = registry.status().await.unwrap().readiness;
+        readiness
+            .refused
+            .values()
+            .any(|why| why.code == "no_runtime")
+    };
+    assert!(lacks_runtime().await);
+    let (changes, heard) = change_queue();
+    let runtime = Arc::new(FakeRuntime::new(changes));
+    Reconciler::new(registry.clone(), runtime, heard, DEADLINE)
+        .await
+        .unwrap();
+    assert!(!lacks_runtime().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
     let dir = tempfile::tempdir().unwrap();
-    let rig = Rig::start(dir.path(), None, None).unwrap();
+    let rig = Rig::start(dir.path(), None, None).await.unwrap();
     rig.until("three running", |rig| rig.runtime.running().len() == 3)
         .await;
     let node = NodeId::numbered;
@@ -308,7 +336,7 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
 async fn a_kill_at_every_write_leaves_no_orphan_and_no_double() {
     for fail_at in 1..16 {
         let dir = tempfile::tempdir().unwrap();
-        let machine = match Rig::start(dir.path(), None, Some(fail_at)) {
+        let machine = match Rig::start(dir.path(), None, Some(fail_at)).await {
             Some(rig) => {
                 rig.until("the failed write, or all running", |rig| {
                     rig.registry.ending().is_cancelled() || rig.runtime.running().len() == 3
@@ -318,7 +346,9 @@ async fn a_kill_at_every_write_leaves_no_orphan_and_no_double() {
             }
             None => None,
         };
-        let rig = Rig::start(dir.path(), machine.as_ref(), None).unwrap();
+        let rig = Rig::start(dir.path(), machine.as_ref(), None)
+            .await
+            .unwrap();
         rig.until("three running", |rig| rig.runtime.running().len() == 3)
             .await;
         let begin = Instant::now();
@@ -342,7 +372,7 @@ async fn a_kill_at_every_write_leaves_no_orphan_and_no_double() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_was_stopped_node_by_node_comes_back_with_the_registry() {
     let dir = tempfile::tempdir().unwrap();
-    let rig = Rig::start(dir.path(), None, None).unwrap();
+    let rig = Rig::start(dir.path(), None, None).await.unwrap();
     rig.until("three running", |rig| rig.runtime.running().len() == 3)
         .await;
     for i in 1..=3 {
@@ -354,7 +384,7 @@ async fn a_cluster_that_was_stopped_node_by_node_comes_back_with_the_registry() 
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let machine = rig.kill().await;
-    let rig = Rig::start(dir.path(), Some(&machine), None).unwrap();
+    let rig = Rig::start(dir.path(), Some(&machine), None).await.unwrap();
     rig.until("three running again", |rig| {
         rig.runtime.running().len() == 3
     })
