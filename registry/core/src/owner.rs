@@ -373,7 +373,7 @@ impl Core {
 
 /// The runtime: its instances, its commands, and their results.
 impl Core {
-    /// Handles the first answer of the runtime, or its return after changes may have been missed.
+    /// Records what the runtime can do. It need not have answered yet.
     pub fn meet_runtime(&mut self, at: Moment, runtime: Capabilities) -> Outcome<()> {
         self.turn(at, |core, _| {
             if runtime.starts_nodes {
