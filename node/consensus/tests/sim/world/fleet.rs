@@ -109,6 +109,14 @@ impl World {
             return Ok(());
         };
         let looked = process.looked;
+        // A registry knows its runtime's capabilities even if that has never answered.
+        if looked.is_none() {
+            let runtime = Capabilities {
+                starts_nodes: true,
+                makes_genesis_nodes: self.machine.is_unattended,
+            };
+            self.input(which, false, |core, at| core.meet_runtime(at, runtime))?;
+        }
         let is_away = self.is_away(which.slot);
         let fault = is_away.then(no_answer);
         self.input(which, false, |core, at| core.runtime_fault(at, fault))?;
@@ -132,13 +140,6 @@ impl World {
     }
 
     fn look_at_instances(&mut self, which: Reply, missed: bool) -> Result<(), Violation> {
-        if missed {
-            let runtime = Capabilities {
-                starts_nodes: true,
-                makes_genesis_nodes: self.machine.is_unattended,
-            };
-            self.input(which, false, |core, at| core.meet_runtime(at, runtime))?;
-        }
         let nodes = self.machine.hosted.keys();
         let found: Vec<Found> = nodes.filter_map(|node| self.found(*node)).collect();
         let data = self.chain_data();
