@@ -21,6 +21,7 @@ use axolotl_settings::value;
 use clap::Args;
 
 use super::{
+    http::is_loopback,
     json_rpc::RpcError,
     output::Usage,
     registry::{DEFAULT_REGISTRY_URL, RegistryClient},
@@ -134,6 +135,9 @@ pub fn advise(error: RpcError) -> anyhow::Error {
         RpcError::Unreachable {
             is_silent: false, ..
         } => anyhow::anyhow!("{error}\nCheck the address in --rpc or AXOLOTL_RPC."),
+        RpcError::Unreachable { url, .. } if !is_loopback(url) => anyhow::anyhow!(
+            "{error}\nCheck the address, or try another gateway with --rpc. `axolotl status` shows whether the chain is running."
+        ),
         RpcError::Unreachable { .. } => anyhow::anyhow!(
             "{error}\nIs a chain running there? Start one with `axolotl up` or \
              ./scripts/start-auto-scaling.sh, or specify another address with --rpc or AXOLOTL_RPC: \
@@ -289,6 +293,26 @@ mod tests {
         ] {
             let text = check_url("--rpc", bad).unwrap_err().to_string();
             assert!(text.contains(why) && text.contains("--rpc"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_new_chain_is_suggested_for_this_machine_only() {
+        for (url, is_local) in [
+            ("http://127.0.0.1:8545", true),
+            ("http://localhost:8545", true),
+            ("http://[::1]:8545", true),
+            ("https://10.0.0.1:8545", false),
+            ("https://rpc.example.org", false),
+        ] {
+            let error = RpcError::Unreachable {
+                url: url.to_owned(),
+                why: "refused".to_owned(),
+                is_silent: true,
+            };
+            let text = advise(error).to_string();
+            assert_eq!(text.contains("axolotl up"), is_local, "{text}");
+            assert!(text.contains("--rpc"), "{text}");
         }
     }
 }

@@ -22,7 +22,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::http::cause;
+use crate::http::{cause, is_loopback};
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -249,11 +249,15 @@ fn unanswered(url: &str, error: &SendError, method: &Method, retry: Retry) -> an
         }
     };
     match retry {
-        _ if method.is_safe() || !may_have_arrived => anyhow!(
-            "no registry is reachable at {url}: {cause}\n\
-             Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another \
-             registry with --registry or REGISTRY_URL."
-        ),
+        _ if method.is_safe() || !may_have_arrived => {
+            let advice = if is_loopback(url) {
+                "Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another registry with --registry or \
+                 REGISTRY_URL."
+            } else {
+                "Check --registry or REGISTRY_URL, and that the registry is running. If its machine is lost, see docs/disasters.md."
+            };
+            anyhow!("no registry is reachable at {url}: {cause}\n{advice}")
+        }
         Retry::Never => anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME}"),
         Retry::OtherUrls => anyhow!(
             "no response from {url}: {cause}\nThe command may have taken effect; it is safe to repeat it."
@@ -304,5 +308,21 @@ impl fmt::Display for Refusal {
             write!(f, "\n{UNKNOWN_OUTCOME}")?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remote_registry_is_restored_rather_than_started_again() {
+        let text = |url| unanswered(url, &SendError::Late, &Method::GET, Retry::Never).to_string();
+        for local in ["http://127.0.0.1:9090", SOCKET_URL] {
+            assert!(text(local).contains("axolotl up"), "{}", text(local));
+        }
+        let remote = text("https://10.0.0.9:9443");
+        assert!(remote.contains("docs/disasters.md"), "{remote}");
+        assert!(!remote.contains("axolotl up"), "{remote}");
     }
 }

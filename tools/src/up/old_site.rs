@@ -1,10 +1,10 @@
 //! Looks for survivors of a chain before it is restarted from a snapshot.
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 use anyhow::ensure;
 use axolotl_client::{
-    http::client_of,
+    http::{client_of, is_loopback},
     json_rpc::{JsonRpc, RpcError},
     options::check_url,
 };
@@ -12,7 +12,6 @@ use axolotl_common::Hash;
 use axolotl_service::http_client::Trust;
 use axolotl_storage::DataDir;
 use futures::future::try_join_all;
-use reqwest::Url;
 use serde_json::json;
 
 use super::{
@@ -57,17 +56,6 @@ pub(super) async fn ensure_only(
         alive.join("\n  ")
     );
     Ok(())
-}
-
-fn is_loopback(url: &str) -> bool {
-    let is_it = |host: &str| {
-        host == "localhost"
-            || host
-                .trim_matches(['[', ']'])
-                .parse::<IpAddr>()
-                .is_ok_and(|ip| ip.is_loopback())
-    };
-    Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_it))
 }
 
 /// Asks an address for its chain. With `suspects_all`, any server that does not name another chain counts.
