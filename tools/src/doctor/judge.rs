@@ -6,6 +6,7 @@ use axolotl_common::{
     PublicKey,
     registry_api::{NodeState, NodeStatus, SymptomCode},
 };
+use axolotl_service::registry_urls::NO_REPLICA_ADVICE;
 use serde::Serialize;
 
 use super::observe::{DiskFacts, Facts, Listener, PortFacts, RegistryFacts, Unseen};
@@ -97,11 +98,12 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
     let status = match &registry.status {
         Ok(status) => status,
         Err(why) => {
-            let advice = match why.is_unauthorized() {
-                true => "Pass its read token with --read-token-file",
-                false => {
-                    "Start the registry, or set REGISTRY_URL; for a standalone node, use --without-registry"
-                }
+            let advice = if why.is_unauthorized() {
+                "Pass its read token with --read-token-file"
+            } else if registry.replica_faults.is_empty() {
+                "Start the registry, or set REGISTRY_URL; for a standalone node, use --without-registry"
+            } else {
+                &NO_REPLICA_ADVICE.replace('\n', " ")
             };
             let all = [why].into_iter().chain(&registry.replica_faults);
             return fail("registry", causes(all), advice);
@@ -306,7 +308,7 @@ fn judge_clock(registry: &RegistryFacts) -> Finding {
 fn judge_peers(facts: &Facts) -> Finding {
     let (own, members) = match &facts.node {
         Some(answer) => answer,
-        None => return unknown("peers"),
+        None => return unknown("peers", facts),
     };
     let n = members.keys.len();
     let reaches = |key: &PublicKey| *key == own.public_key || own.reachable.contains(key);
@@ -337,8 +339,13 @@ fn judge_peers(facts: &Facts) -> Finding {
 fn judge_vote(facts: &Facts) -> Finding {
     let status = facts.registry.as_ref().map(|registry| &registry.status);
     let own = facts.node.as_ref().map(|(own, _)| own);
+    // A gateway may have asked any node, on any machine.
+    let node = match (&facts.ports.rpc.1, own.and_then(|own| own.node_id.as_ref())) {
+        (Listener::Gateway { .. }, Some(label)) => format!("{label}, behind the gateway,"),
+        _ => "this node".to_owned(),
+    };
     if let Some(why) = own.and_then(|own| own.unfit.as_ref()) {
-        let found = format!("this node is unfit, it follows and never votes: {why}");
+        let found = format!("{node} is unfit, it follows and never votes: {why}");
         let advice = match status {
             Some(_) => "Stop it, remove its data directory and restart it: it joins as a new node",
             None => {
@@ -398,29 +405,33 @@ fn judge_vote(facts: &Facts) -> Finding {
         }
     }
     match own {
-        None => unknown("vote"),
-        Some(own) if own.voting => ok("vote", format!("this node votes in epoch {}", own.epoch)),
+        None => unknown("vote", facts),
+        Some(own) if own.voting => ok("vote", format!("{node} votes in epoch {}", own.epoch)),
         Some(own) if own.is_validator => warn(
             "vote",
-            "this node is a validator and does not vote yet",
+            format!("{node} is a validator and does not vote yet"),
             "Wait a few seconds while it recovers its earlier votes from its peers; then check its log",
         ),
         Some(own) => ok(
             "vote",
             format!(
-                "this node is not a validator in epoch {}; it follows the chain",
+                "{node} is not a validator in epoch {}; it follows the chain",
                 own.epoch
             ),
         ),
     }
 }
 
-fn unknown(check: &'static str) -> Finding {
-    warn(
-        check,
-        "unknown: no node is reachable",
-        "See the line of the ports",
-    )
+/// Reports a check that needs a node's status, which is missing.
+fn unknown(check: &'static str, facts: &Facts) -> Finding {
+    let (found, advice) = match facts.ports.rpc.1 {
+        Listener::Gateway { is_ready: true } => (
+            "unknown: the gateway is ready, but returned no node's status",
+            "If it requires a token, pass --rpc-token-file, or the chain's settings as --config",
+        ),
+        _ => ("unknown: no node is reachable", "See the line of the ports"),
+    };
+    warn(check, found, advice)
 }
 
 fn judge_genesis(facts: &Facts) -> Finding {
@@ -428,7 +439,7 @@ fn judge_genesis(facts: &Facts) -> Finding {
     let mut named = Vec::new();
     match &facts.node {
         Some((own, _)) => named.extend(own.genesis_hash.map(|hash| ("the node", hash))),
-        None if facts.stored_genesis.is_none() => return unknown("genesis"),
+        None if facts.stored_genesis.is_none() => return unknown("genesis", facts),
         None => {}
     }
     match &facts.stored_genesis {
@@ -481,7 +492,7 @@ fn judge_genesis(facts: &Facts) -> Finding {
 
 fn judge_version(facts: &Facts) -> Finding {
     let mine = env!("CARGO_PKG_VERSION");
-    let mut versions = BTreeSet::from([mine.to_owned()]);
+    let mut versions = BTreeSet::new();
     let mut seen = Vec::new();
     if let Some((own, _)) = &facts.node {
         versions.insert(own.version.clone());
@@ -495,7 +506,10 @@ fn judge_version(facts: &Facts) -> Finding {
             }
         }
     }
-    if versions.len() == 1 {
+    if versions.is_empty() {
+        return unknown("version", facts);
+    }
+    if versions.iter().all(|version| version == mine) {
         return ok("version", format!("{mine} everywhere"));
     }
     let found = format!("this program is {mine}, {}", seen.join(", "));

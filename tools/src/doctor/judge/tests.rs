@@ -149,6 +149,11 @@ fn the_registry() {
     expect(&finding, Fail, "--without-registry");
     assert!(!finding.found.contains("second line"));
     let finding = after("registry", |facts| {
+        registry(facts).status = unseen("no registry answers at X");
+        registry(facts).replica_faults = vec![Unseen::new(anyhow::anyhow!("nor at Y"))];
+    });
+    expect(&finding, Fail, "restore the site");
+    let finding = after("registry", |facts| {
         registry(facts).status = Err(Unseen::new(axolotl_client::registry::Refusal {
             reason: None,
             is_of_command: false,
@@ -333,6 +338,10 @@ fn version() {
         set_status(facts, "/nodes/node3/version", json!("9.9.9"));
     });
     expect(&finding, Verdict::Warn, "node3 9.9.9");
+    let finding = after("version", |facts| {
+        (facts.node, facts.registry) = (None, None);
+    });
+    expect(&finding, Verdict::Warn, "unknown");
 }
 
 #[test]
@@ -374,6 +383,13 @@ fn a_machine_with_a_gateway_needs_no_node_at_the_usual_ports() {
     expect(&names, Verdict::Ok, "inside of their own network");
     let alone = after("ports", |facts| gateway(facts, false));
     expect(&alone, Verdict::Fail, "reaches no node");
+    let vote = after("vote", |facts| gateway(facts, true));
+    expect(&vote, Verdict::Ok, "node1, behind the gateway, votes");
+    let refused = after("peers", |facts| {
+        gateway(facts, true);
+        facts.node = None;
+    });
+    expect(&refused, Verdict::Warn, "--rpc-token-file");
 }
 
 #[test]
