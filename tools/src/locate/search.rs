@@ -12,6 +12,7 @@
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream},
     path::Path,
+    sync::Once,
     time::Duration,
 };
 
@@ -31,6 +32,9 @@ use crate::up::local::{LocalChain, SERVICE_DIRECTORY};
 /// Time for a connection to a default port of this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Where the playbooks put the operator's settings on each machine.
+const PLAYBOOK_SITE: &str = "/etc/axolotl/site";
+
 /// One search for a chain.
 pub(super) struct Search<'a> {
     pub(super) sources: &'a Sources,
@@ -48,11 +52,14 @@ impl Search<'_> {
             Self::by_urls,
             Self::by_file,
             Self::by_variables,
-            Self::by_default,
         ] {
             if let Some(target) = step(self)? {
                 return Ok(target);
             }
+        }
+        self.warn_on_playbook_machine();
+        if let Some(target) = self.by_default()? {
+            return Ok(target);
         }
         let mut chains = running(true);
         chains.retain(|chain| self.purpose != Purpose::Rpc || chain.gateway.is_some());
@@ -80,6 +87,19 @@ impl Search<'_> {
                 Ok(self.home()?.into())
             }
             None => Ok(self.at_port(self.purpose.default_port())),
+        }
+    }
+
+    /// The defaults lack such a site's CA and tokens, so its healthy gateway would look unreachable.
+    fn warn_on_playbook_machine(&self) {
+        // A command may search for both registry and gateway.
+        static WARNED: Once = Once::new();
+        if self.sources.config.is_none() && Path::new(PLAYBOOK_SITE).is_dir() {
+            WARNED.call_once(|| {
+                output::note(&format!(
+                    "warning: this machine's chain needs its CA and tokens; run commands as root with --config {PLAYBOOK_SITE}/axolotl.toml"
+                ));
+            });
         }
     }
 

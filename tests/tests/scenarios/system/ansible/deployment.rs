@@ -89,5 +89,7 @@ pub(super) async fn deploy(site: &Site<'_>) -> anyhow::Result<()> {
     // The playbook saw it healthy, but one late probe of etcd fails the strict check until the next.
     eventually("a healthy site", || site.is_healthy()).await?;
     calls_need_tokens(site).await?;
+    let plain = "axolotl block 2>&1 | grep -F -- '--config /etc/axolotl/site/axolotl.toml'";
+    site.on_each(plain).await?;
     site.is_converged().await
 }
