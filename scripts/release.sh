@@ -10,7 +10,7 @@ Usage: ./scripts/release.sh [--images] [DIRECTORY]
 
 Builds the program with the dist profile (LTO), checks that it runs a chain that heals (tests/packages/heals.sh),
 and writes into DIRECTORY (default: dist):
-  axolotl-VERSION-ARCH-linux.tar.gz   the static program, manual pages, completions, systemd units, playbooks
+  axolotl-VERSION-ARCH-linux.tar.gz   the static program, manual, man pages, completions, systemd units, playbooks
   axolotl_VERSION_ARCH.deb            the same as a package for Debian and Ubuntu
   axolotl-VERSION.cdx.json            what is linked into the program (CycloneDX)
   SHA256SUMS                          checksums of the others
@@ -95,11 +95,14 @@ completions() {
     "$program" completions fish >"$3/axolotl.fish"
 }
 
-playbooks() { # DIRECTORY
-    mkdir -p "$1"
-    tar --create --exclude=__pycache__ --exclude='.[a-z]*' --mode=u=rwX,go=rX -C "$repository/deploy" ansible |
-        tar --extract --no-same-owner -C "$1"
+copy() { # FROM TO NAME...
+    mkdir -p "$2"
+    tar --create --exclude=__pycache__ --exclude='.[a-z]*' --mode=u=rwX,go=rX -C "$1" "${@:3}" |
+        tar --extract --no-same-owner -C "$2"
 }
+
+# Error messages and alerts refer to its pages.
+manual=(README.md SECURITY.md CHANGELOG.md docs)
 
 # Every file with one time stamp, as the archives keep it.
 stamp() { find "$1" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +; }
@@ -113,8 +116,8 @@ make_tarball() {
     "$program" manual "$root/man/man1"
     completions "$root/completions/bash" "$root/completions/zsh" "$root/completions/fish"
     install -m 644 "$repository"/deploy/systemd/*.service "$repository"/deploy/debian/*.env "$root/systemd"
-    playbooks "$root"
-    install -m 644 "$repository"/{LICENSE,README.md,CHANGELOG.md} "$root"
+    copy "$repository/deploy" "$root" ansible
+    copy "$repository" "$root" LICENSE "${manual[@]}"
     stamp "$root"
     tar --create --sort=name --owner=0 --group=0 --numeric-owner --format=gnu -C "$work" "$name" |
         gzip "-$compression" --no-name >"$out/$name.tar.gz"
@@ -132,9 +135,9 @@ make_package() {
     "$program" manual "$share/man/man1"
     completions "$share/bash-completion/completions" "$share/zsh/vendor-completions" \
         "$share/fish/vendor_completions.d"
-    playbooks "$share/axolotl"
+    copy "$repository/deploy" "$share/axolotl" ansible
     install -m 644 "$source/lintian-overrides" "$share/lintian/overrides/axolotl"
-    install -m 644 "$repository/CHANGELOG.md" "$doc"
+    copy "$repository" "$doc" "${manual[@]}"
     {
         say "axolotl ($version) stable; urgency=medium"
         say

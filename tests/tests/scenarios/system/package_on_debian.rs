@@ -238,13 +238,15 @@ async fn hang_each_service(machine: &Machine) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a release holds besides the program: a bill of materials, manual pages, completions. The tarball runs as it is.
+/// What a release holds besides the program: a bill of materials, the manual, man pages, completions. The tarball runs as it is.
 const CONTENTS: &str = r#"cd
 grep --quiet '"name": "rustls"' axolotl-*.cdx.json
 tar --extract --gzip --file axolotl-*-linux.tar.gz
 cd axolotl-*-linux
 ./axolotl --version
 test -s man/man1/axolotl.1
+test -s docs/disasters.md
+test -s /usr/share/doc/axolotl/docs/disasters.md
 for unit in /lib/systemd/system/axolotl-*.service; do
     page=$(sed -n 's/^Documentation=man:\(.*\)(1)$/\1/p' "$unit")
     test -s "/usr/share/man/man1/$page.1.gz"
