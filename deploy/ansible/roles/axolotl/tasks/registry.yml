@@ -31,6 +31,12 @@
     axolotl_news:
       cluster_id: "{{ hostvars[axolotl_plan.source].ansible_facts.axolotl.cluster.id }}"
 
+- name: Remove the directories that a restore has emptied
+  ansible.builtin.command:
+    cmd: find /var/lib/axolotl/restored -depth -type d -empty -delete
+    removes: /var/lib/axolotl/restored
+  when: axolotl_plan.restored
+
 # After a restore it alone may have the genesis, so it must be the first active replica.
 - name: Start the first replica
   when: inventory_hostname == axolotl_plan.source and 'axolotl-registry' in axolotl_me.stopped
