@@ -147,7 +147,7 @@ impl OfflineArgs {
         match self.owners.is_empty() {
             true => format!(
                 "{file} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {file}`, and add --docker \
-                 for containers"
+                 for containers. For several machines, see docs/production.md"
             ),
             false => format!(
                 "{file} is the genesis of chain {chain_id}. Start its registry with RUNTIME=none and \

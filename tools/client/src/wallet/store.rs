@@ -189,7 +189,8 @@ impl Wallet {
             .map(|entry| entry.name.as_str())
             .collect();
         let what = match known.as_slice() {
-            [] => "it is empty; create an account with `axolotl wallet create NAME`".to_owned(),
+            [] => "it is empty; add an existing account with `axolotl wallet import`, or a new one with `axolotl wallet create NAME`"
+                .to_owned(),
             known => format!("it holds {}", known.join(", ")),
         };
         Err(anyhow!("the wallet {dir} holds no key of {who}: {what}"))
