@@ -33,7 +33,7 @@
 
 - name: Remove the directories that a restore has emptied
   ansible.builtin.command:
-    cmd: find /var/lib/axolotl/restored -depth -type d -empty -delete
+    cmd: find /var/lib/axolotl/restored -maxdepth 1 -depth -type d -empty -delete
     removes: /var/lib/axolotl/restored
   when: axolotl_plan.restored
 
