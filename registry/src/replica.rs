@@ -31,11 +31,3 @@ pub fn secret(tokens: &TokenKey) -> BearerToken {
         .parse()
         .expect("64 hexadecimal digits are a token")
 }
-
-/// Whether a replica's URL leads to this machine.
-pub fn is_loopback(url: &Url) -> bool {
-    url.host_str().is_some_and(|name| {
-        let address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-        name == "localhost" || address.is_ok_and(|address| address.is_loopback())
-    })
-}

@@ -9,11 +9,12 @@ mod tests;
 use std::{
     error::Error,
     fmt, io,
+    net::IpAddr,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
 
-use reqwest::{ClientBuilder, Response};
+use reqwest::{ClientBuilder, Response, Url};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage,
     PeerIncompatible, RootCertStore, SignatureScheme,
@@ -409,4 +410,16 @@ impl ServerFault {
             _ => return None,
         })
     }
+}
+
+/// Whether a URL names this machine by a loopback address.
+pub fn is_loopback(url: &str) -> bool {
+    let is_it = |host: &str| {
+        host == "localhost"
+            || host
+                .trim_matches(['[', ']'])
+                .parse::<IpAddr>()
+                .is_ok_and(|ip| ip.is_loopback())
+    };
+    Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_it))
 }

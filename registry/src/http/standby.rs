@@ -8,7 +8,7 @@ use std::time::Duration;
 use axolotl_common::registry_api::MAX_ANSWER_BYTES;
 use axolotl_service::{
     bearer::BearerToken,
-    http_client::root_cause,
+    http_client::{is_loopback, root_cause},
     http_server::{BodyBudget, Connection},
 };
 use axum::{
@@ -29,7 +29,7 @@ use super::{
     error::{ApiError, RequestFault},
     probes,
 };
-use crate::replica::{Leadership, is_loopback, metrics::ReplicaMetrics};
+use crate::replica::{Leadership, metrics::ReplicaMetrics};
 
 /// Marks a forwarded request, which is never forwarded again.
 const FORWARDED: HeaderName = HeaderName::from_static("axolotl-forwarded");
@@ -134,7 +134,7 @@ async fn forward(
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
     // With the secret, an eavesdropper could ask for a backup of the authority key.
     if parts.extensions.get::<OnControlSocket>().is_some()
-        && (url.scheme() == "https" || is_loopback(&url))
+        && (url.scheme() == "https" || is_loopback(url.as_str()))
     {
         headers.insert(ON_SOCKET, forwarder.secret.header());
     }

@@ -1,9 +1,6 @@
 //! HTTP clients of the commands.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 use axolotl_common::error_chain;
 use axolotl_service::{
@@ -11,7 +8,7 @@ use axolotl_service::{
     http_client::{Trust, trusting},
 };
 use reqwest::{
-    Client, Response, StatusCode, Url,
+    Client, Response, StatusCode,
     header::{AUTHORIZATION, HeaderMap},
 };
 
@@ -48,18 +45,6 @@ pub async fn ask_here(
     let url = format!("https://{at}{path}");
     let answer = http.get(&url).send().await;
     (url, answer)
-}
-
-/// Whether a URL names this machine by a loopback address.
-pub fn is_loopback(url: &str) -> bool {
-    let is_it = |host: &str| {
-        host == "localhost"
-            || host
-                .trim_matches(['[', ']'])
-                .parse::<IpAddr>()
-                .is_ok_and(|ip| ip.is_loopback())
-    };
-    Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_it))
 }
 
 /// Formats a failed call in one line: reqwest's own text names only the outermost cause.

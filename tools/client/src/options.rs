@@ -12,7 +12,7 @@ use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
     bearer::BearerToken,
-    http_client::Trust,
+    http_client::{Trust, is_loopback},
     registry_urls::{InvalidUrl, RegistryUrls},
     rpc_access::{Unauthorized, read_client_token},
     user_file,
@@ -21,7 +21,6 @@ use axolotl_settings::value;
 use clap::Args;
 
 use super::{
-    http::is_loopback,
     json_rpc::RpcError,
     output::Usage,
     registry::{DEFAULT_REGISTRY_URL, RegistryClient},

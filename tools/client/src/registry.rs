@@ -14,7 +14,7 @@ use axolotl_common::registry_api::{NodeStatus, Problem, StatusResponse};
 use axolotl_service::{
     bearer::BearerToken,
     control_socket::SocketPath,
-    http_client::{self, Trust},
+    http_client::{self, Trust, is_loopback},
     registry_urls::{NO_REPLICA_ADVICE, RegistryUrls, Retry, SendError},
 };
 use reqwest::{Client, Method, Response, StatusCode};
@@ -22,7 +22,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::http::{cause, is_loopback};
+use crate::http::cause;
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";

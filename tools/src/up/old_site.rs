@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use axolotl_client::{
-    http::{client_of, is_loopback},
+    http::client_of,
     json_rpc::{JsonRpc, RpcError},
     options::check_url,
 };
 use axolotl_common::Hash;
-use axolotl_service::http_client::Trust;
+use axolotl_service::http_client::{Trust, is_loopback};
 use axolotl_storage::DataDir;
 use futures::future::try_join_all;
 use serde_json::json;

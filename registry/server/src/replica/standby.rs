@@ -12,7 +12,7 @@ use axolotl_registry::{
     replica::{
         Leadership,
         election::{Candidacy, LEASE_TTL, Member, POLL_INTERVAL, Roster},
-        is_loopback, secret,
+        secret,
     },
     service::wall_ms,
     store::{Store, StoreError, shared::SharedTables},
@@ -20,7 +20,7 @@ use axolotl_registry::{
 use axolotl_registry_core::failover::{Revision, Witness};
 use axolotl_service::{
     control_socket,
-    http_client::{self, Trust},
+    http_client::{self, Trust, is_loopback},
 };
 use reqwest::{Url, redirect};
 use tokio::{
@@ -205,7 +205,7 @@ impl Standby<'_> {
             other.runtime
         );
         ensure!(
-            own.machine == other.machine || !is_loopback(&url),
+            own.machine == other.machine || !is_loopback(url.as_str()),
             "the active replica is on another machine, but announces {url}; set TLS_PORT and REPLICA_URL on every replica"
         );
         if own.tokens != other.tokens {
