@@ -380,7 +380,12 @@ async fn an_image_that_cannot_run_makes_no_storm() -> anyhow::Result<()> {
         },
     )
     .await?;
-    ensure!(labels.contains(&"node5".to_owned()), "{labels:?}");
+    let events = cluster.events().await?.into_iter().rev();
+    let events: Vec<String> = events.map(|event| event.message).collect();
+    ensure!(
+        labels.contains(&"node5".to_owned()),
+        "{labels:?}; events, newest first: {events:?}"
+    );
     cluster.finish().await?;
     docker::docker(&["rmi", &image]).await.map(drop)
 }
