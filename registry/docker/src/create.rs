@@ -66,7 +66,7 @@ impl Inner {
             }
             if id != given.id {
                 // What stays is removed before the next start.
-                let removed = self.discard(&given.id).await;
+                let removed = self.supersede(&given.id).await;
                 removed.unwrap_or_else(|error| tracing::warn!(%error, "{} stays", given.name));
             }
             return self.started(&spec.node).await;
@@ -90,7 +90,7 @@ impl Inner {
         });
         let ours = containers.iter().filter(|c| c.origin == Origin::Registry);
         for old in ours.filter(|c| best.is_none_or(|best| best.id != c.id)) {
-            self.discard(&old.id).await?;
+            self.supersede(&old.id).await?;
         }
         if let Some(best) = best {
             self.hand_token(&best.id, &spec.node).await?;
@@ -101,7 +101,7 @@ impl Inner {
                 // Its ports were taken meanwhile, or the container cannot be started any more.
                 Err(error) => {
                     tracing::info!(node = %spec.node, %error, "{} is recreated on its volume", spec.node);
-                    self.discard(&best.id).await?;
+                    self.supersede(&best.id).await?;
                 }
             }
         }
@@ -243,7 +243,7 @@ impl Inner {
                 // The container may be starting: the next call or listing finds it by its labels.
                 return Err(error.into());
             }
-            self.discard(&id).await?;
+            self.supersede(&id).await?;
             if !error.is_port_taken() {
                 return Err(error.into());
             }

@@ -282,6 +282,13 @@ impl Inner {
         }
     }
 
+    /// Removes a container that a new one replaces, without reporting that. If the new one fails to start, the old one is still on
+    /// record, and its removal would count as an operator's decision to retire the node.
+    async fn supersede(&self, id: &str) -> Result<(), EngineError> {
+        self.lives().supersede(id);
+        self.discard(id).await
+    }
+
     /// Removes a container that does not run; its volume stays.
     async fn discard(&self, id: &str) -> Result<(), EngineError> {
         let id = id.to_owned();

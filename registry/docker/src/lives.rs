@@ -8,7 +8,7 @@
 //! | `kill` (a signal that ends a node), `die` | `docker kill` by somebody: [`Exit::Clean`] |
 //! | `kill` 15, \[`kill` 9\], `die`, `stop` | `docker stop` by somebody: [`Exit::Clean`] |
 //! | the same, `start` | `docker restart` |
-//! | `destroy` | removed |
+//! | `destroy` | removed, unless the registry is recreating the container |
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -45,6 +45,8 @@ pub(super) struct Lives {
     out_of_memory: BTreeSet<String>,
     /// Containers that are killed so that it counts as a crash.
     crashing: BTreeSet<String>,
+    /// Containers that the registry removes in order to recreate them.
+    superseded: BTreeSet<String>,
     ends: BTreeMap<String, Exit>,
 }
 
@@ -56,10 +58,12 @@ impl Lives {
 
     /// Lets the next end of a container count as a crash, although it is killed.
     pub(super) fn expect_crash(&mut self, id: &str) {
-        if self.crashing.len() >= MAX_REMEMBERED {
-            self.crashing.pop_first();
-        }
-        self.crashing.insert(id.to_owned());
+        remember(&mut self.crashing, id);
+    }
+
+    /// Suppresses the report of a container's removal. Unlike the other marks, this one outlasts a `start`, whose event may be late.
+    pub(super) fn supersede(&mut self, id: &str) {
+        remember(&mut self.superseded, id);
     }
 
     /// Handles an event of a container.
@@ -85,11 +89,7 @@ impl Lives {
                 Some(Seen::Signalled)
             }
             "oom" => {
-                let known = self.out_of_memory.contains(id);
-                if !known && self.out_of_memory.len() >= MAX_REMEMBERED {
-                    self.out_of_memory.pop_first();
-                }
-                self.out_of_memory.insert(id.to_owned());
+                remember(&mut self.out_of_memory, id);
                 None
             }
             "die" => {
@@ -109,7 +109,7 @@ impl Lives {
             }
             "destroy" => {
                 self.forget(id);
-                Some(Seen::Removed)
+                (!self.superseded.remove(id)).then_some(Seen::Removed)
             }
             _ => None,
         }
@@ -121,6 +121,14 @@ impl Lives {
         self.out_of_memory.remove(id);
         self.ends.remove(id);
     }
+}
+
+/// Adds `id` to a bounded set.
+fn remember(set: &mut BTreeSet<String>, id: &str) {
+    if !set.contains(id) && set.len() >= MAX_REMEMBERED {
+        set.pop_first();
+    }
+    set.insert(id.to_owned());
 }
 
 /// Makes room for `id`, unless it is in the map already.
@@ -243,6 +251,19 @@ mod tests {
             assert_eq!(seen, Some(Seen::Ended(expected)));
             lives.take("a", "start", &HashMap::new(), 3);
         }
+    }
+
+    #[test]
+    fn the_removal_of_a_superseded_container_is_not_reported() {
+        let mut lives = Lives::default();
+        let none = HashMap::new();
+        lives.supersede("old");
+        for late in ["start", "die"] {
+            assert!(lives.take("old", late, &none, 0).is_some(), "{late}");
+        }
+        assert_eq!(lives.take("new", "destroy", &none, 1), Some(Seen::Removed));
+        assert_eq!(lives.take("old", "destroy", &none, 1), None);
+        assert!(lives.superseded.is_empty() && lives.ends.is_empty());
     }
 
     #[test]

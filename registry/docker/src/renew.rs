@@ -50,7 +50,7 @@ impl Inner {
             other.id != given.id && is_ours
         };
         for left in all.iter().filter(is_left) {
-            self.discard(&left.id).await?;
+            self.supersede(&left.id).await?;
         }
         if wanted == given.image_id {
             if given.name != name {

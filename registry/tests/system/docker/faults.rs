@@ -6,7 +6,7 @@ use std::{
 };
 
 use axolotl_common::registry_api::RuntimeInfo;
-use axolotl_registry::runtime::{Change, Crash, Exit, Machine, Runtime, change_queue};
+use axolotl_registry::runtime::{Change, Crash, Exit, Machine, NodeFile, Runtime, change_queue};
 use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
 use tokio::net::UnixListener;
 
@@ -103,6 +103,31 @@ async fn what_a_killed_registry_left_half_made_is_used_or_removed() {
         "{}",
         bench.containers()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_recreation_is_not_reported_as_a_removal() {
+    let mut bench = Bench::new().await;
+    let old = bench.runtime.spawn(&spec(5)).await.unwrap();
+    bench.runtime.stop(&old).await.unwrap();
+    // The new setting needs a new container, and its missing file fails the start.
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("token");
+    bench.options.files.push(NodeFile {
+        setting: "RPC_TOKEN_FILE".to_owned(),
+        path: path.clone(),
+        is_reloaded: true,
+    });
+    bench.restart().await;
+    bench.runtime.spawn(&spec(5)).await.unwrap_err();
+    assert_ne!(bench.found(5).await.instance.token, old.token);
+
+    std::fs::write(path, "a".repeat(64)).unwrap();
+    let new = bench.runtime.spawn(&spec(5)).await.unwrap();
+    docker(&["rm", "-f", &new.token]);
+    let first_removal = bench.hear(|c| matches!(c, Change::Removed { .. })).await;
+    let (node, token) = (new.node, new.token);
+    assert_eq!(first_removal, Change::Removed { node, token });
 }
 
 #[tokio::test(flavor = "multi_thread")]
