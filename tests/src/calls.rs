@@ -1,4 +1,4 @@
-//! HTTP calls of a registry, wherever it runs.
+//! HTTP calls of a registry or a node, wherever it runs.
 
 use anyhow::{Context, ensure};
 use reqwest::{Client, StatusCode};

@@ -11,7 +11,7 @@ use axolotl_common::{
 
 use super::{CALL, Cluster, START};
 use crate::{
-    Load, checks, membership,
+    Load, calls, checks, membership,
     processes::{self, Process, Signal},
     wait,
 };
@@ -108,8 +108,7 @@ impl Cluster {
     /// # Errors
     /// When it does not answer.
     pub async fn own_status_at(&self, url: &str) -> anyhow::Result<NodeSelfStatus> {
-        let answer = self.http.get(url).send().await?.error_for_status()?;
-        Ok(answer.json().await?)
+        calls::get(&self.http, url).await
     }
 
     /// The value of a metric without labels at the node with this HTTP address.
