@@ -44,9 +44,20 @@ build_test_images() {
     export TEST_IMAGES_BUILT=1
 }
 
+has_terminal() {
+    (: </dev/tty) 2>/dev/null
+}
+
 # Runs the tests of a profile in .config/nextest.toml, with a copy of the output in tests.log.
 run_nextest() { # PROFILE [ARGUMENT...]
-    cargo nextest run "${workspace[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log"
+    local session=()
+    # Linux shares the CPU between sessions and control groups first (sched(7)). A CI job may have neither: then each thread of
+    # the tests weighs as much as all containers together, and starves them. A terminal implies a session, and Ctrl-C needs it.
+    if [[ -n ${uses_system:-} ]] && ! has_terminal; then
+        # Signals to this script's process group do not reach the new session.
+        session=(setsid --wait setpriv --pdeathsig TERM)
+    fi
+    "${session[@]}" cargo nextest run "${workspace[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log"
 }
 
 # Like run_nextest, but ends with the failures.
