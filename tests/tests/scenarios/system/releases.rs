@@ -247,6 +247,41 @@ async fn the_chain_of_d929e6dd_opens_and_heals() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn the_chain_of_70c86ae8_opens_and_heals() -> anyhow::Result<()> {
+    isolated("70c86ae8", opens_and_heals).await
+}
+
+/// Restores a backup of 70c86ae8, which must answer as the chain did, and hold the block with the hash `last`.
+async fn restores_and_continues(source: &str, last: Option<&str>) -> anyhow::Result<()> {
+    isolated("70c86ae8", async |home| {
+        let options = "--home new --password-file backup.pass --old-site-is-off --accept-data-loss";
+        home.shell(&format!("axolotl restore {source} {options}"))
+            .await?;
+        let gateway = JsonRpc::new(GATEWAY, CALL)?;
+        home.check_answers(&gateway).await?;
+        if let Some(hash) = last {
+            let block = gateway
+                .call("eth_getBlockByHash", json!([hash, false]))
+                .await?;
+            ensure!(block["hash"] == hash, "{block}");
+        }
+        load::transact(&gateway, 2, START).await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_archive_of_70c86ae8_restores_to_its_last_block() -> anyhow::Result<()> {
+    let last = "0x58b7f624ffa581f00532e17f7b9d6381b7689a6a99f9d28528195bbb7c87a417";
+    restores_and_continues("archive", Some(last)).await
+}
+
+#[tokio::test]
+async fn a_backup_of_70c86ae8_restores() -> anyhow::Result<()> {
+    restores_and_continues("backups", None).await
+}
+
+#[tokio::test]
 async fn a_backup_of_d929e6dd_restores_and_names_what_it_lacks() -> anyhow::Result<()> {
     isolated("d929e6dd", async |home| {
         let up = "axolotl up --detach --home new --from-snapshot backups/axolotl-* --password-file backup.pass --accept-data-loss";
