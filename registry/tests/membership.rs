@@ -385,11 +385,7 @@ async fn a_change_waits_until_the_machine_with_the_authority_key_signs() {
     let [key_file, closed, program] = ["vault.key", "closed", "sign"].map(|name| dir.join(name));
     let authority = key(99);
     write_key(&key_file, &authority, None).unwrap();
-    symlink(
-        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sign.sh"),
-        &program,
-    )
-    .unwrap();
+    symlink(std::path::absolute("tests/sign.sh").unwrap(), &program).unwrap();
     let script = format!(
         "if [ -e {} ]; then echo closed >&2; exit 1; fi\nexec {} authority sign --key {}\n",
         closed.display(),

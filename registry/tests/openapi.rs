@@ -2,7 +2,7 @@
 
 #[test]
 fn the_document_is_checked_in() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json");
+    let path = "../docs/openapi.json";
     let served = axolotl_registry::openapi::text();
     if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
         std::fs::write(path, &served).unwrap();

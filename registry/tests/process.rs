@@ -93,15 +93,14 @@ fn processes(dir: &Path) -> Vec<(u32, String)> {
     found
 }
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fake-node.sh");
-
 /// Flags of a cluster of two; `base` keeps clusters beside each other apart.
 fn flags(base: u16) -> Vec<String> {
+    let script = std::path::absolute("tests/fake-node.sh").unwrap();
     let words = [
         "--runtime",
         "process",
         "--node-binary",
-        SCRIPT,
+        script.to_str().unwrap(),
         "--genesis-nodes",
         "2",
         "--scale-interval",

@@ -4,6 +4,7 @@ use std::{
     fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
+    sync::LazyLock,
 };
 
 use anyhow::{Context, ensure};
@@ -57,11 +58,16 @@ pub fn directory() -> anyhow::Result<PathBuf> {
     Ok(release.to_owned())
 }
 
-/// The root of the repository.
+/// The root of the repository. It is found at run time, because another checkout may have built the test.
 ///
 /// # Panics
-/// Never: the tests package lies inside of it.
+/// When neither Cargo nor nextest started the test.
 pub fn repository() -> &'static Path {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    package.parent().expect("tests/ lies in the repository")
+    static PACKAGE: LazyLock<PathBuf> = LazyLock::new(|| {
+        let package = std::env::var_os("CARGO_MANIFEST_DIR");
+        package
+            .expect("Cargo and nextest set CARGO_MANIFEST_DIR")
+            .into()
+    });
+    PACKAGE.parent().expect("tests/ lies in the repository")
 }

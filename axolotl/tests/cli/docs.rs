@@ -12,7 +12,7 @@ use crate::{
 };
 
 fn page() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/cli.md")
+    PathBuf::from("../docs/cli.md")
 }
 
 /// What the page shows for one command.

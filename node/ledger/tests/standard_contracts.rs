@@ -139,8 +139,7 @@ fn balance(chain: &TestChain, address: Address) -> U256 {
 #[test]
 fn the_code_is_that_of_the_sources() {
     for name in ["create2_deployer", "multicall3"] {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join(format!("src/standard_contracts/{name}.evm"));
+        let path = Path::new("src/standard_contracts").join(format!("{name}.evm"));
         let code = format!(
             "{}\n",
             hex::encode_prefixed(assemble(&fs::read_to_string(&path).unwrap()))

@@ -154,9 +154,9 @@ fn the_page_of_codes_is_checked_in() {
             page += &format!("| `{}` | {error} |\n", error.code());
         }
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/transaction-codes.md");
+    let path = Path::new("../../docs/transaction-codes.md");
     if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
-        fs::write(&path, &page).unwrap();
+        fs::write(path, &page).unwrap();
     }
     assert!(
         fs::read_to_string(path).unwrap_or_default() == page,

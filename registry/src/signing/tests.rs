@@ -12,11 +12,7 @@ fn key() -> KeyPair {
 fn command(dir: &Path, script: &str) -> SigningCommand {
     let program = dir.join("sign");
     if !program.exists() {
-        symlink(
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sign.sh"),
-            &program,
-        )
-        .unwrap();
+        symlink(std::path::absolute("tests/sign.sh").unwrap(), &program).unwrap();
     }
     fs::write(dir.join("script"), script).unwrap();
     SigningCommand::new(program, key().public())

@@ -417,9 +417,9 @@ fn each_code_has_a_sample() {
 #[test]
 fn the_page_of_codes_is_checked_in() {
     let page = page();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/codes.md");
+    let path = Path::new("../docs/codes.md");
     if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {
-        fs::write(&path, &page).unwrap();
+        fs::write(path, &page).unwrap();
     }
     assert!(
         fs::read_to_string(path).unwrap_or_default() == page,

@@ -558,6 +558,8 @@ fn no_path_of_one_machine_is_written_down() {
         concat!("/wo", "rk/"),
         concat!("/Us", "ers/"),
         concat!("/tmp/", "ax"),
+        // Checkouts share their builds, so this may be another checkout. Tests run in their package's directory.
+        concat!("env!(\"CARGO_MANIFEST", "_DIR\")"),
     ];
     let mut faults = Vec::new();
     for (path, text) in texts() {

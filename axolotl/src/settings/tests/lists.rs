@@ -17,7 +17,7 @@ fn check(
     is_entry: fn(&str) -> bool,
     list: impl Iterator<Item = String>,
 ) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file);
+    let path = Path::new("..").join(file);
     let mut lines: Vec<String> = fs::read_to_string(&path)
         .unwrap()
         .lines()
@@ -47,7 +47,7 @@ fn check(
 
 /// Compares a file with its copy. A link would not survive a clone on Windows, and Compose has `include` only since 2.20.
 fn check_copy(original: &str, copy: &str) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = Path::new("..");
     let (text, path) = (fs::read(root.join(original)).unwrap(), root.join(copy));
     assert!(!path.is_symlink(), "{copy} is a link");
     if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {

@@ -14,7 +14,7 @@ const BLOCK_LOG: &str = "blocks/00000000000000000000.log";
 
 fn released() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases");
+    let releases = std::path::absolute("../../tests/releases").unwrap();
     let unpacked = Command::new("tar")
         .arg("-xzf")
         .arg(releases.join("chain-6eadb4c.tar.gz"))

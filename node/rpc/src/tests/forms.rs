@@ -218,7 +218,7 @@ fn in_quotes(source: &str) -> BTreeSet<String> {
 /// The table in the documentation: each method once, with what it lacks, and with a test that exists.
 #[test]
 fn the_documentation_lists_every_method_and_its_test() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = std::path::Path::new("../..");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
     let sources: String = [
         "calls",

@@ -120,7 +120,7 @@ fn objects_are_those_that_are_checked_in() {
         ),
         ("eviction", eviction("v1", "axolotl-node3-g2", uid)),
     ];
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/objects");
+    let directory = Path::new("src/objects");
     for (name, object) in objects {
         let path = directory.join(name).with_extension("json");
         if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {

@@ -1,6 +1,6 @@
 //! The store that release 6eadb4c wrote.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, process::Command};
 
 use axolotl_common::{Epoch, NodeId};
 use axolotl_registry_core::types::node::Leaving;
@@ -11,7 +11,7 @@ use crate::store::MAX_EVENTS;
 
 fn released() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/releases");
+    let releases = std::path::absolute("../tests/releases").unwrap();
     let unpacked = Command::new("tar")
         .arg("-xzf")
         .arg(releases.join("chain-6eadb4c.tar.gz"))

@@ -66,7 +66,7 @@ pub(crate) async fn pause(container: &str) {
 fn build_image() {
     let program = crate::support::program::axolotl();
     let programs = program.parent().unwrap();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/build-images.sh");
+    let script = "../scripts/build-images.sh";
     let output = Command::new(script)
         .args(["--tag", "test"])
         .env("AXOLOTL_BIN", programs)
