@@ -68,37 +68,6 @@ async fn sigterm_while_a_registry_is_awaited() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn sigterm_during_a_replay_does_not_wait_for_its_end() -> anyhow::Result<()> {
-    const BLOCKS: u64 = 6;
-    const GAS: u64 = 250_000_000;
-    let home = tempfile::tempdir()?;
-    let solo = Solo::new(home.path())?.of_earlier_release()?;
-    let blocks: Vec<_> = (0..BLOCKS)
-        .map(|nonce| Call::endless(0, nonce, GAS).sign().map(|raw| vec![raw]))
-        .collect::<Result<_, _>>()?;
-    solo.grow(&blocks)?;
-    // The state can be built again from the blocks: all of them are to be replayed.
-    fs::remove_file(solo.data.join("state.redb"))?;
-
-    let node = solo.start().spawn()?;
-    node.waits_for("replaying block 1 of 6").await?;
-    let interrupted = node.stop(&solo.data).await?;
-
-    let node = solo.start().spawn()?;
-    let begun = Instant::now();
-    node.waits_for("replaying block 1 of 6").await?;
-    node.up().await?;
-    let whole = begun.elapsed();
-    node.reaches(BLOCKS + 2).await?;
-    node.stop(&solo.data).await?;
-    println!("MEASURED an end during a replay of {whole:.2?}: {interrupted:.2?}");
-    // The two runs need not have had the same time of the machine.
-    let bound = (whole / 2).max(Duration::from_secs(3));
-    ensure!(interrupted < bound, "{interrupted:?} of {whole:?}");
-    Ok(())
-}
-
-#[tokio::test]
 async fn sigterm_during_sync() -> anyhow::Result<()> {
     const BLOCKS: usize = 1_500;
     let home = tempfile::tempdir()?;
@@ -219,4 +188,39 @@ async fn closed_streams_do_not_end_a_node() -> anyhow::Result<()> {
         node.stopped(&solo.data).await?;
     }
     Ok(())
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn sigterm_during_a_replay_does_not_wait_for_its_end() -> anyhow::Result<()> {
+        const BLOCKS: u64 = 6;
+        const GAS: u64 = 250_000_000;
+        let home = tempfile::tempdir()?;
+        let solo = Solo::new(home.path())?.of_earlier_release()?;
+        let blocks: Vec<_> = (0..BLOCKS)
+            .map(|nonce| Call::endless(0, nonce, GAS).sign().map(|raw| vec![raw]))
+            .collect::<Result<_, _>>()?;
+        solo.grow(&blocks)?;
+        // The state can be built again from the blocks: all of them are to be replayed.
+        fs::remove_file(solo.data.join("state.redb"))?;
+
+        let node = solo.start().spawn()?;
+        node.waits_for("replaying block 1 of 6").await?;
+        let interrupted = node.stop(&solo.data).await?;
+
+        let node = solo.start().spawn()?;
+        let begun = Instant::now();
+        node.waits_for("replaying block 1 of 6").await?;
+        node.up().await?;
+        let whole = begun.elapsed();
+        node.reaches(BLOCKS + 2).await?;
+        node.stop(&solo.data).await?;
+        println!("MEASURED an end during a replay of {whole:.2?}: {interrupted:.2?}");
+        // The two runs need not have had the same time of the machine.
+        let bound = (whole / 2).max(Duration::from_secs(3));
+        ensure!(interrupted < bound, "{interrupted:?} of {whole:?}");
+        Ok(())
+    }
 }

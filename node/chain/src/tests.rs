@@ -427,51 +427,6 @@ fn readers_never_see_half_a_block() {
     });
 }
 
-/// The figure for small blocks is printed; the bound is a tenth of what is wanted, because a busy
-/// machine is no fault of this code.
-#[test]
-fn catching_up_is_fast() {
-    const BLOCKS: u64 = 600;
-    let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let peer = open(peer_dir.path(), StorageOptions::default());
-    for height in 1..=BLOCKS {
-        let to = Address::repeat_byte(height as u8);
-        append(
-            &peer,
-            vec![Call::transfer(2, height - 1, to, 1).sign()],
-            Vec::new(),
-        );
-    }
-    peer.publish().unwrap();
-    let chain = open(dir.path(), StorageOptions::default());
-    let begun = Instant::now();
-    while chain.head().header.number < BLOCKS {
-        let from = chain.head().height().next();
-        for raw in peer.raw_blocks(from, 100, 1 << 20).unwrap() {
-            let certificate = raw.proof.certificate().unwrap().clone();
-            let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
-            chain
-                .append(chain.execute(block, &Unlimited).unwrap(), certificate)
-                .unwrap();
-        }
-        chain.publish().unwrap();
-    }
-    let rate = BLOCKS as f64 / begun.elapsed().as_secs_f64();
-    eprintln!("caught up at {rate:.0} blocks/s");
-    assert_eq!(chain.head().hash, peer.head().hash);
-    // Far below what it does: a sync to disk for each block and more.
-    assert!(rate > 10.0, "{rate:.0} blocks/s");
-
-    drop(chain);
-    let begun = Instant::now();
-    let chain = open(dir.path(), StorageOptions::default());
-    eprintln!(
-        "replayed at {:.0} blocks/s",
-        BLOCKS as f64 / begun.elapsed().as_secs_f64()
-    );
-    assert_eq!(chain.head().hash, peer.head().hash);
-}
-
 #[test]
 fn a_stored_sender_is_the_recovered_one() {
     let dir = tempfile::tempdir().unwrap();
@@ -482,5 +437,54 @@ fn a_stored_sender_is_the_recovered_one() {
     for tx in &chain.block(Height(2)).unwrap().unwrap().block.transactions {
         let again = Transaction::decode(tx.raw(), CHAIN_ID.into()).unwrap();
         assert_eq!((again.sender(), again.hash()), (tx.sender(), tx.hash()));
+    }
+}
+
+mod timed {
+    use super::*;
+
+    /// The figure for small blocks is printed; the bound is a tenth of what is wanted, because a busy
+    /// machine is no fault of this code.
+    #[test]
+    fn catching_up_is_fast() {
+        const BLOCKS: u64 = 600;
+        let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let peer = open(peer_dir.path(), StorageOptions::default());
+        for height in 1..=BLOCKS {
+            let to = Address::repeat_byte(height as u8);
+            append(
+                &peer,
+                vec![Call::transfer(2, height - 1, to, 1).sign()],
+                Vec::new(),
+            );
+        }
+        peer.publish().unwrap();
+        let chain = open(dir.path(), StorageOptions::default());
+        let begun = Instant::now();
+        while chain.head().header.number < BLOCKS {
+            let from = chain.head().height().next();
+            for raw in peer.raw_blocks(from, 100, 1 << 20).unwrap() {
+                let certificate = raw.proof.certificate().unwrap().clone();
+                let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
+                chain
+                    .append(chain.execute(block, &Unlimited).unwrap(), certificate)
+                    .unwrap();
+            }
+            chain.publish().unwrap();
+        }
+        let rate = BLOCKS as f64 / begun.elapsed().as_secs_f64();
+        eprintln!("caught up at {rate:.0} blocks/s");
+        assert_eq!(chain.head().hash, peer.head().hash);
+        // Far below what it does: a sync to disk for each block and more.
+        assert!(rate > 10.0, "{rate:.0} blocks/s");
+
+        drop(chain);
+        let begun = Instant::now();
+        let chain = open(dir.path(), StorageOptions::default());
+        eprintln!(
+            "replayed at {:.0} blocks/s",
+            BLOCKS as f64 / begun.elapsed().as_secs_f64()
+        );
+        assert_eq!(chain.head().hash, peer.head().hash);
     }
 }

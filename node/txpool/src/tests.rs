@@ -559,23 +559,6 @@ fn returned_transactions_are_not_announced() {
 }
 
 #[test]
-fn adding_is_fast() {
-    let txs: Vec<Tx> = (0..40u8)
-        .flat_map(|from| (0..50).map(move |nonce| tx(from, nonce, 9 * GWEI, GWEI)))
-        .collect();
-    let pool = txpool(TxPoolLimits::default());
-    let begun = Instant::now();
-    txs.iter().for_each(|tx| drop(add(&pool, tx).unwrap()));
-    let added = txs.len() as f64 / begun.elapsed().as_secs_f64();
-    let begun = Instant::now();
-    assert_eq!(drain(pool.best(BASE_FEE)).len(), 2_000);
-    let taken = txs.len() as f64 / begun.elapsed().as_secs_f64();
-    eprintln!("{added:.0} added/s, {taken:.0} handed out/s");
-    // Far below what it does: something quadratic.
-    assert!(added > 500.0 && taken > 500.0, "{added:.0} {taken:.0}");
-}
-
-#[test]
 fn transactions_of_an_account_that_lost_its_role_leave_the_pool() {
     let pool = txpool(limits(100));
     let with = |role| SenderState { role, ..rich(0) };
@@ -623,4 +606,25 @@ fn new_parameters_drop_what_they_exclude() {
         ..first
     });
     add(&pool, &tx(2, 0, 0, 0)).unwrap();
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn adding_is_fast() {
+        let txs: Vec<Tx> = (0..40u8)
+            .flat_map(|from| (0..50).map(move |nonce| tx(from, nonce, 9 * GWEI, GWEI)))
+            .collect();
+        let pool = txpool(TxPoolLimits::default());
+        let begun = Instant::now();
+        txs.iter().for_each(|tx| drop(add(&pool, tx).unwrap()));
+        let added = txs.len() as f64 / begun.elapsed().as_secs_f64();
+        let begun = Instant::now();
+        assert_eq!(drain(pool.best(BASE_FEE)).len(), 2_000);
+        let taken = txs.len() as f64 / begun.elapsed().as_secs_f64();
+        eprintln!("{added:.0} added/s, {taken:.0} handed out/s");
+        // Far below what it does: something quadratic.
+        assert!(added > 500.0 && taken > 500.0, "{added:.0} {taken:.0}");
+    }
 }

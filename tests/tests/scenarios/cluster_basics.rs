@@ -22,6 +22,10 @@ use tokio::{process::Command, task::JoinSet};
 
 /// A run of one of the scripts must end within this.
 const SCRIPT: Duration = Duration::from_secs(90);
+/// Three empty blocks, five seconds apart.
+const IDLE_BLOCKS: Duration = Duration::from_secs(15);
+/// Timestamps are whole seconds.
+const IDLE_SLACK: Duration = Duration::from_secs(2);
 /// Dashboards that a registry serves at once.
 const DASHBOARDS: usize = 200;
 /// Files that a registry must be allowed to open for so many connections of one address.
@@ -71,15 +75,14 @@ fn pids(processes: &[Process]) -> Vec<(u32, &str)> {
     found
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_scripts_start_once_and_stop_without_a_trace() -> anyhow::Result<()> {
+/// Returns how long the first start took.
+async fn start_and_stop() -> anyhow::Result<Duration> {
     let mut cluster = Cluster::prepare(Options::default())?;
     let begun = Instant::now();
     let started = script(&cluster, "start-auto-scaling.sh", &["--local"]).await?;
     ensure!(started.status.success(), "the start failed");
     let took = begun.elapsed();
     println!("MEASURED start to four healthy validators: {took:.1?}");
-    ensure!(took < Duration::from_secs(60), "the start took {took:?}");
 
     let status: StatusResponse = cluster.status().await?;
     ensure!(status.healthy_nodes == 4, "{status:?}");
@@ -160,7 +163,13 @@ async fn the_scripts_start_once_and_stop_without_a_trace() -> anyhow::Result<()>
     );
     let left = cluster.processes();
     ensure!(left.is_empty(), "left: {left:#?}");
-    cluster.finish().await
+    cluster.finish().await?;
+    Ok(took)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scripts_start_once_and_stop_without_a_trace() -> anyhow::Result<()> {
+    start_and_stop().await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,8 +199,8 @@ async fn a_transfer_through_each_node_is_the_same_on_all() -> anyhow::Result<()>
     cluster.finish().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_idle_chain_makes_an_empty_block_every_five_seconds() -> anyhow::Result<()> {
+/// Checks that three empty blocks do not come early, and returns how long they took.
+async fn idle_blocks() -> anyhow::Result<Duration> {
     let cluster = Cluster::start(4).await?;
     let client = cluster.rpc("node1")?;
     checks::goes_on(&client, 1).await?;
@@ -203,14 +212,18 @@ async fn an_idle_chain_makes_an_empty_block_every_five_seconds() -> anyhow::Resu
     // By the proposers' clocks: this test may learn of the first block seconds late.
     let took = Duration::from_secs(last.timestamp - first.timestamp);
     println!("MEASURED {blocks} empty blocks: {took:?}");
-    let expected = Duration::from_secs(5) * u32::try_from(blocks)?;
-    let slack = Duration::from_secs(2);
     ensure!(
-        took + slack > expected && took < limit(expected + slack),
-        "{blocks} empty blocks took {took:?}, expected about {expected:?}"
+        took + IDLE_SLACK > IDLE_BLOCKS,
+        "{blocks} empty blocks took {took:?}, expected about {IDLE_BLOCKS:?}"
     );
     ensure!(last.transactions.is_empty(), "{last:?}");
-    cluster.finish().await
+    cluster.finish().await?;
+    Ok(took)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_chain_makes_an_empty_block_every_five_seconds() -> anyhow::Result<()> {
+    idle_blocks().await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -347,4 +360,22 @@ async fn every_node_keeps_its_secrets_to_itself() -> anyhow::Result<()> {
 fn is_secret(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     name == "key" || name.ends_with(".key") || name.ends_with("_key") || name.ends_with("_token")
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_scripts_start_within_a_minute() -> anyhow::Result<()> {
+        let took = start_and_stop().await?;
+        ensure!(took < Duration::from_secs(60), "the start took {took:?}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn empty_blocks_are_not_late() -> anyhow::Result<()> {
+        let took = idle_blocks().await?;
+        ensure!(took < limit(IDLE_BLOCKS + IDLE_SLACK), "they took {took:?}");
+        Ok(())
+    }
 }

@@ -28,8 +28,8 @@ async fn no_third_within_a_minute(kills: &[Instant]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_next_block_comes_soon_after_the_leader_is_killed() -> anyhow::Result<()> {
+/// Returns the median time to the next block.
+async fn kill_leaders() -> anyhow::Result<Duration> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 6).await?;
     let (mut times, mut kills) = (Vec::new(), Vec::new());
@@ -67,8 +67,13 @@ async fn the_next_block_comes_soon_after_the_leader_is_killed() -> anyhow::Resul
         logs.iter().any(names_late_round),
         "none of {logs:?} has {LATE_ROUND:?}"
     );
-    ensure!(median <= limit(NEXT_BLOCK), "the median is {median:?}");
-    cluster.finish().await
+    cluster.finish().await?;
+    Ok(median)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_continue_after_the_leader_is_killed() -> anyhow::Result<()> {
+    kill_leaders().await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,4 +141,15 @@ async fn a_paused_node_catches_up() -> anyhow::Result<()> {
     checks::same_chain(&clients).await?;
     cluster.wait_healthy(4, START).await?;
     cluster.finish().await
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_next_block_comes_soon_after_the_leader_is_killed() -> anyhow::Result<()> {
+        let median = kill_leaders().await?;
+        ensure!(median <= limit(NEXT_BLOCK), "the median is {median:?}");
+        Ok(())
+    }
 }

@@ -89,8 +89,8 @@ async fn events_of(cluster: &Cluster, kind: EventKind) -> anyhow::Result<Vec<Str
     Ok(of_kind.map(|event| event.message).collect())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_validator_in_turn_is_stopped_and_replaced() -> anyhow::Result<()> {
+/// Returns the median time until the replacement votes.
+async fn stop_each_validator() -> anyhow::Result<Duration> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 4).await?;
     let mut times = Vec::new();
@@ -120,8 +120,13 @@ async fn each_validator_in_turn_is_stopped_and_replaced() -> anyhow::Result<()> 
     cluster.nothing_lost(traffic).await?;
     // Replaced nodes are gone with their data, four processes are left.
     wait_four(&cluster).await?;
-    ensure!(median <= limit(REPLACED), "the median is {median:?}");
-    cluster.finish().await
+    cluster.finish().await?;
+    Ok(median)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_validator_in_turn_is_stopped_and_replaced() -> anyhow::Result<()> {
+    stop_each_validator().await.map(drop)
 }
 
 /// A node with the join token alone is there before the registry's own replacement, and gets no seat.
@@ -159,8 +164,8 @@ async fn a_stranger_votes_only_once_it_is_approved() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_silent_validator_is_replaced_and_comes_back_as_no_validator() -> anyhow::Result<()> {
+/// Returns the time until the replacement votes.
+async fn silence_a_validator() -> anyhow::Result<Duration> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     let before = cluster.validators().await?;
@@ -175,12 +180,17 @@ async fn a_silent_validator_is_replaced_and_comes_back_as_no_validator() -> anyh
     let acknowledged = traffic.stop().await?;
     let clients = cluster.voters().await?;
     checks::all_present(&clients, &acknowledged).await?;
-    ensure!(took <= limit(REPLACED_SILENT), "it took {took:?}");
-    cluster.finish().await
+    cluster.finish().await?;
+    Ok(took)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crashed_validator_votes_again_and_one_that_loops_is_replaced() -> anyhow::Result<()> {
+async fn a_silent_validator_is_replaced_and_comes_back_as_no_validator() -> anyhow::Result<()> {
+    silence_a_validator().await.map(drop)
+}
+
+/// After each of the first two crashes, the validator must vote again within `deadline`.
+async fn crash_three_times(deadline: Duration) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     for crash in 1..=2 {
@@ -189,7 +199,7 @@ async fn a_crashed_validator_votes_again_and_one_that_loops_is_replaced() -> any
         let next = cluster.node("node2")?.incarnation + 1;
         cluster.kill("node2").await?;
         let this = &cluster;
-        wait::until("node2 to vote again", limit(BACK), async || {
+        wait::until("node2 to vote again", deadline, async || {
             this.votes(&key, next).await
         })
         .await?;
@@ -208,6 +218,11 @@ async fn a_crashed_validator_votes_again_and_one_that_loops_is_replaced() -> any
     wait_four(&cluster).await?;
     checks::all_present(&cluster.voters().await?, &acknowledged).await?;
     cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crashed_validator_votes_again_and_one_that_loops_is_replaced() -> anyhow::Result<()> {
+    crash_three_times(AGAIN).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -401,4 +416,27 @@ async fn a_validator_that_is_killed_on_request_comes_back() -> anyhow::Result<()
         "{exits:?}"
     );
     cluster.finish().await
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_stopped_validator_is_replaced_in_time() -> anyhow::Result<()> {
+        let median = stop_each_validator().await?;
+        ensure!(median <= limit(REPLACED), "the median is {median:?}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_silent_validator_is_replaced_in_time() -> anyhow::Result<()> {
+        let took = silence_a_validator().await?;
+        ensure!(took <= limit(REPLACED_SILENT), "it took {took:?}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_crashed_validator_votes_again_in_time() -> anyhow::Result<()> {
+        crash_three_times(limit(BACK)).await
+    }
 }

@@ -1,4 +1,4 @@
-//! Scenarios on real clusters. Those in a module named `system` belong to the system tier; see docs/testing.md.
+//! Scenarios on real clusters. Those in a module named `system` or `timed` belong to the system tier; see docs/testing.md.
 
 mod accepted_transactions;
 mod cluster_basics;

@@ -51,7 +51,8 @@ async fn lose_once(
     Ok((took, traffic))
 }
 
-async fn lose_for_good(n: usize, lost: usize, timers: Timers) -> anyhow::Result<()> {
+/// Returns the median time until blocks come again.
+async fn lose_for_good(n: usize, lost: usize, timers: Timers) -> anyhow::Result<Duration> {
     let mut times = Vec::new();
     for _ in 0..rounds(1, 5) {
         let mut cluster = Cluster::start_with(n, timers).await?;
@@ -62,8 +63,7 @@ async fn lose_for_good(n: usize, lost: usize, timers: Timers) -> anyhow::Result<
     }
     let median = median(&mut times);
     println!("MEASURED {lost} of {n} gone for good: median {median:.1?} of {times:.1?}");
-    ensure!(median <= RECOVERED, "the median is {median:?}");
-    Ok(())
+    Ok(median)
 }
 
 /// Waits until the registry reports one survivor of the two that it needs.
@@ -92,17 +92,17 @@ fn resume(cluster: &Cluster, label: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_four_gone_for_good() -> anyhow::Result<()> {
-    lose_for_good(4, 2, Timers::Production).await
+    lose_for_good(4, 2, Timers::Production).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_gone_for_good() -> anyhow::Result<()> {
-    lose_for_good(5, 2, Timers::Short).await
+    lose_for_good(5, 2, Timers::Short).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn four_of_seven_gone_for_good() -> anyhow::Result<()> {
-    lose_for_good(7, 4, Timers::Short).await
+    lose_for_good(7, 4, Timers::Short).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,8 +128,8 @@ async fn silent_ones_come_back_to_a_chain_that_went_on_without_them() -> anyhow:
     loss::finish(cluster).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn three_of_four_gone_wait_for_their_volumes() -> anyhow::Result<()> {
+/// Blocks must come within `deadline` once two of the three are back.
+async fn pause_three_of_four(deadline: Duration) -> anyhow::Result<()> {
     let mut cluster = Cluster::start_with(4, Timers::Short).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
@@ -148,9 +148,7 @@ async fn three_of_four_gone_wait_for_their_volumes() -> anyhow::Result<()> {
         cluster.resume(label)?;
     }
     let begun = Instant::now();
-    traffic
-        .wait_for_more(5, limit(Duration::from_secs(15)))
-        .await?;
+    traffic.wait_for_more(5, deadline).await?;
     println!(
         "MEASURED a quorum is back: blocks after {:.1?}",
         begun.elapsed()
@@ -163,56 +161,8 @@ async fn three_of_four_gone_wait_for_their_volumes() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_four_stopped_for_a_while_and_nobody_seals_in_vain() -> anyhow::Result<()> {
-    let mut hands = Hands::start(4).await?;
-    let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
-    traffic.wait_for_more(10, AGAIN).await?;
-    let before: MembershipResponse = hands.cluster.get("/membership").await?;
-    let validators = hands.cluster.validators().await?;
-    let (gone, here) = validators.split_at(2);
-    for label in gone {
-        hands.stop(label).await?;
-    }
-    // How long they are away is what is tested: rounds fail one after the other all the while.
-    wait::span(Duration::from_secs(if soak() { 600 } else { 60 })).await;
-    let status: StatusResponse = hands.cluster.get("/status").await?;
-    let recovery = status.recovery.as_ref().context("nothing is said")?;
-    ensure!(
-        recovery.survivors == 2 && recovery.summary.code == "lacking",
-        "{}",
-        words(&status)
-    );
-    loss::nothing_done(&hands.cluster, before.records.len(), here).await?;
-    let events = hands.cluster.events().await?.into_iter();
-    let is_token = |event: &Event| event.code == "token_issued";
-    let decided = events.filter(|event| event.kind == EventKind::Decision && !is_token(event));
-    let decided: Vec<String> = decided.map(|event| event.message).collect();
-    ensure!(
-        decided.len() < 20,
-        "nothing new is reported again and again: {decided:?}"
-    );
-    let round = hands.cluster.own_status(&here[0]).await?.round;
-    let begun = Instant::now();
-    for label in gone {
-        hands.run(label)?;
-    }
-    let head = hands.cluster.rpc(&here[0])?;
-    let height = head.block_number().await?;
-    wait::until("the next block", limit(BACK), async || {
-        let now = head.block_number().await?;
-        ensure!(now > height, "height {now}");
-        Ok(())
-    })
-    .await?;
-    println!(
-        "MEASURED two of four started again in round {round}: a block after {:.1?}",
-        begun.elapsed()
-    );
-    traffic.wait_for_more(10, AGAIN).await?;
-    loss::nothing_done(&hands.cluster, before.records.len(), here).await?;
-    hands.cluster.wait_healthy(4, AGAIN).await?;
-    hands.cluster.nothing_lost(traffic).await?;
-    loss::finish(hands.cluster).await
+async fn three_of_four_gone_wait_for_their_volumes() -> anyhow::Result<()> {
+    pause_three_of_four(AGAIN).await
 }
 
 /// The records that nodes and registry hold: one for each number, the same one at everybody, for ever.
@@ -338,5 +288,88 @@ mod system {
         was_reported(&monitoring, &gateway).await?;
         cluster.nothing_lost(traffic).await?;
         loss::finish(cluster).await
+    }
+}
+
+mod timed {
+    use super::*;
+
+    async fn recovers_in_time(n: usize, lost: usize, timers: Timers) -> anyhow::Result<()> {
+        let median = lose_for_good(n, lost, timers).await?;
+        ensure!(median <= RECOVERED, "the median is {median:?}");
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_loss_of_two_of_four_is_recovered_in_time() -> anyhow::Result<()> {
+        recovers_in_time(4, 2, Timers::Production).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_loss_of_two_of_five_is_recovered_in_time() -> anyhow::Result<()> {
+        recovers_in_time(5, 2, Timers::Short).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_loss_of_four_of_seven_is_recovered_in_time() -> anyhow::Result<()> {
+        recovers_in_time(7, 4, Timers::Short).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn blocks_resume_in_time_when_a_quorum_wakes() -> anyhow::Result<()> {
+        pause_three_of_four(limit(Duration::from_secs(15))).await
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn two_of_four_stopped_for_a_while_and_nobody_seals_in_vain() -> anyhow::Result<()> {
+        let mut hands = Hands::start(4).await?;
+        let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
+        traffic.wait_for_more(10, AGAIN).await?;
+        let before: MembershipResponse = hands.cluster.get("/membership").await?;
+        let validators = hands.cluster.validators().await?;
+        let (gone, here) = validators.split_at(2);
+        for label in gone {
+            hands.stop(label).await?;
+        }
+        // How long they are away is what is tested: rounds fail one after the other all the while.
+        wait::span(Duration::from_secs(if soak() { 600 } else { 60 })).await;
+        let status: StatusResponse = hands.cluster.get("/status").await?;
+        let recovery = status.recovery.as_ref().context("nothing is said")?;
+        ensure!(
+            recovery.survivors == 2 && recovery.summary.code == "lacking",
+            "{}",
+            words(&status)
+        );
+        loss::nothing_done(&hands.cluster, before.records.len(), here).await?;
+        let events = hands.cluster.events().await?.into_iter();
+        let is_token = |event: &Event| event.code == "token_issued";
+        let decided = events.filter(|event| event.kind == EventKind::Decision && !is_token(event));
+        let decided: Vec<String> = decided.map(|event| event.message).collect();
+        ensure!(
+            decided.len() < 20,
+            "nothing new is reported again and again: {decided:?}"
+        );
+        let round = hands.cluster.own_status(&here[0]).await?.round;
+        let begun = Instant::now();
+        for label in gone {
+            hands.run(label)?;
+        }
+        let head = hands.cluster.rpc(&here[0])?;
+        let height = head.block_number().await?;
+        wait::until("the next block", limit(BACK), async || {
+            let now = head.block_number().await?;
+            ensure!(now > height, "height {now}");
+            Ok(())
+        })
+        .await?;
+        println!(
+            "MEASURED two of four started again in round {round}: a block after {:.1?}",
+            begun.elapsed()
+        );
+        traffic.wait_for_more(10, AGAIN).await?;
+        loss::nothing_done(&hands.cluster, before.records.len(), here).await?;
+        hands.cluster.wait_healthy(4, AGAIN).await?;
+        hands.cluster.nothing_lost(traffic).await?;
+        loss::finish(hands.cluster).await
     }
 }

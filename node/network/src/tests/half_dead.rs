@@ -112,9 +112,8 @@ async fn passes(from: &Node, to: &mut Node, what: &'static [u8]) {
     sender.abort();
 }
 
-/// A validator that comes back while the others still believe in its old connection (rust-libp2p issue 5097).
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gossip_passes_both_ways_after_one_side_alone_saw_the_connection_die() {
+/// Returns the time until gossip passes both ways again.
+async fn half_dead_connection() -> Duration {
     let (mut stays, mut returns) = (Node::start(1).await, Node::start(2).await);
     let relay = Relay::before(&stays).await;
     // Who stays does not dial, and who returns knows no other way.
@@ -148,10 +147,13 @@ async fn gossip_passes_both_ways_after_one_side_alone_saw_the_connection_die() {
     passes(&stays, &mut returns, b"back").await;
     let took = begun.elapsed();
     println!("MEASURED gossip passes both ways again after {took:.1?}");
-    assert!(
-        took < Duration::from_secs(12),
-        "{took:?}: left to the library's ping"
-    );
+    took
+}
+
+/// A validator that comes back while the others still believe in its old connection (rust-libp2p issue 5097).
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gossip_passes_both_ways_after_one_side_alone_saw_the_connection_die() {
+    half_dead_connection().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -213,4 +215,17 @@ async fn requests_under_way_fail_when_the_network_is_restarted() {
     let failed = asked.await.unwrap();
     assert!(matches!(failed, Err(RequestError::Restarted)), "{failed:?}");
     nodes[0].expect_connected(&[other]).await;
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_half_dead_connection_is_replaced_before_the_ping_fails() {
+        let took = half_dead_connection().await;
+        assert!(
+            took < Duration::from_secs(12),
+            "{took:?}: left to the library's ping"
+        );
+    }
 }

@@ -441,8 +441,8 @@ async fn a_peer_of_another_chain_is_refused() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_without_an_answer_times_out() {
+/// Returns the time until the first request timed out.
+async fn unanswered_request() -> Duration {
     let mut nodes = mesh(&[1, 2]).await;
     let (asker, other) = (nodes[0].network.clone(), nodes[1].key());
     let begin = std::time::Instant::now();
@@ -455,10 +455,6 @@ async fn a_request_without_an_answer_times_out() {
         .await;
     assert_eq!(asked.await.unwrap(), Err(RequestError::Timeout));
     let took = begin.elapsed();
-    assert!(
-        took < limits::SYNC_TIMEOUT + Duration::from_secs(5),
-        "{took:?}"
-    );
     drop(reply);
     let asker = nodes[0].network.clone();
     let asked = tokio::spawn(async move { asker.request_blocks(other, Height(1), 1).await });
@@ -476,6 +472,12 @@ async fn a_request_without_an_answer_times_out() {
         matches!(declined, Err(RequestError::Declined { .. })),
         "{declined:?}"
     );
+    took
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_without_an_answer_times_out() {
+    unanswered_request().await;
 }
 
 /// Handshakes that one stranger begins and never ends; it begins another when one is refused.
@@ -517,4 +519,17 @@ async fn handshakes_that_never_end_keep_no_peer_out() {
     drop(strangers);
     attacked.stop().await;
     newcomer.stop().await;
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_request_ends_at_its_timeout() {
+        let took = unanswered_request().await;
+        assert!(
+            took < limits::SYNC_TIMEOUT + Duration::from_secs(5),
+            "{took:?}"
+        );
+    }
 }

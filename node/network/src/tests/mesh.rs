@@ -49,35 +49,6 @@ async fn four_nodes_exchange_gossip() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gossip_is_quick() {
-    let mut nodes = mesh(&[1, 2, 3, 4]).await;
-    let mut times = Vec::new();
-    for round in 0..200_u32 {
-        let start = std::time::Instant::now();
-        nodes[0]
-            .network
-            .publish_consensus(round.to_le_bytes().to_vec())
-            .unwrap();
-        for node in &mut nodes[1..] {
-            let (_, _, token) = node.expect_consensus().await;
-            node.network.accept(token);
-        }
-        times.push(start.elapsed());
-    }
-    times.sort();
-    println!(
-        "publish to last receiver: p50 {:?}, p99 {:?}",
-        times[100], times[197]
-    );
-    // Far above what it takes: a timer of gossip instead of the message itself.
-    assert!(
-        times[100] < Duration::from_millis(500),
-        "p50 {:?}",
-        times[100]
-    );
-}
-
 /// Each heartbeat lists the votes of the last ones to the peers. A list that is longer than a peer reads would end the gossip
 /// between both.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -355,8 +326,8 @@ async fn further_peers_are_found_through_the_first() {
     c.expect_connected(&[a.key(), b.key()]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_changed_status_is_pushed_and_reaches_both_processes_of_one_key() {
+/// Returns the longest time that a change took to arrive.
+async fn change_status() -> Duration {
     let (hub, first, twin) = (
         Node::start(1).await,
         Node::start(2).await,
@@ -365,6 +336,7 @@ async fn a_changed_status_is_pushed_and_reaches_both_processes_of_one_key() {
     hub.network
         .set_allowed([(first.key(), Vec::new())].into())
         .await;
+    let mut slowest = Duration::ZERO;
     for (height, nodes) in [(2, vec![&first]), (3, vec![&first, &twin])] {
         // Only nodes at one height skip exchanges.
         for node in [&hub, &first, &twin] {
@@ -379,11 +351,59 @@ async fn a_changed_status_is_pushed_and_reaches_both_processes_of_one_key() {
         for node in &nodes {
             node.until("change", |peers| shows(peers, 50)).await;
         }
-        assert!(changed.elapsed() < limits::STATUS_TTL - 2 * limits::STATUS_INTERVAL);
+        slowest = slowest.max(changed.elapsed());
     }
+    slowest
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_status_reaches_both_processes_of_one_key() {
+    change_status().await;
 }
 
 fn shows(peers: &[PeerInfo], height: u64) -> bool {
     let mut statuses = peers.iter().filter_map(|peer| peer.status.as_ref());
     statuses.any(|status| status.height == Height(height))
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn gossip_is_quick() {
+        let mut nodes = mesh(&[1, 2, 3, 4]).await;
+        let mut times = Vec::new();
+        for round in 0..200_u32 {
+            let start = std::time::Instant::now();
+            nodes[0]
+                .network
+                .publish_consensus(round.to_le_bytes().to_vec())
+                .unwrap();
+            for node in &mut nodes[1..] {
+                let (_, _, token) = node.expect_consensus().await;
+                node.network.accept(token);
+            }
+            times.push(start.elapsed());
+        }
+        times.sort();
+        println!(
+            "publish to last receiver: p50 {:?}, p99 {:?}",
+            times[100], times[197]
+        );
+        // Far above what it takes: a timer of gossip instead of the message itself.
+        assert!(
+            times[100] < Duration::from_millis(500),
+            "p50 {:?}",
+            times[100]
+        );
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_changed_status_is_pushed_before_the_old_one_expires() {
+        let took = change_status().await;
+        assert!(
+            took < limits::STATUS_TTL - 2 * limits::STATUS_INTERVAL,
+            "{took:?}"
+        );
+    }
 }

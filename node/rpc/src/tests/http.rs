@@ -453,8 +453,8 @@ async fn idle_connections_do_not_keep_others_out() {
     server.stop().await;
 }
 
-#[tokio::test]
-async fn it_stops_with_open_connections() {
+/// Returns how long the stop took.
+async fn stop_with_open_connections() -> Duration {
     let server = Server::start(RpcLimits::default());
     let _silent = server.connect().await;
     let mut half = server.connect().await;
@@ -462,11 +462,12 @@ async fn it_stops_with_open_connections() {
     server.still_answers().await;
     let started = Instant::now();
     server.stop().await;
-    assert!(
-        started.elapsed() < Duration::from_secs(6),
-        "{:?}",
-        started.elapsed()
-    );
+    started.elapsed()
+}
+
+#[tokio::test]
+async fn it_stops_with_open_connections() {
+    stop_with_open_connections().await;
 }
 
 /// A call of code that returns `bytes` zeros: PUSH4 bytes, PUSH0, RETURN.
@@ -537,8 +538,8 @@ async fn unread_answers_leave_room_for_small_ones_and_give_their_bytes_back() {
     server.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn output_and_time_of_one_call_are_bounded() {
+/// Returns how long a batch with an endless call took.
+async fn exceed_the_limits_of_a_call() -> Duration {
     let limits = RpcLimits {
         max_call_output_bytes: 100_000,
         max_response_bytes: 150_000,
@@ -564,12 +565,14 @@ async fn output_and_time_of_one_call_are_bounded() {
     assert_eq!(aborted["code"], -32000, "geth's code: {batch}");
     assert_eq!(aborted["message"], "execution aborted (timeout = 100ms)");
     assert_eq!(batch[1]["result"], "0x0", "{batch}");
-    assert!(
-        started.elapsed() < Duration::from_secs(3),
-        "{:?}",
-        started.elapsed()
-    );
+    let took = started.elapsed();
     server.shutdown.cancel();
+    took
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn output_and_time_of_one_call_are_bounded() {
+    exceed_the_limits_of_a_call().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -626,4 +629,20 @@ async fn the_minimal_status_is_the_part_that_a_gateway_reads() {
         .map(|name| (name.to_owned(), full["result"][name].clone()));
     assert_eq!(minimal["result"], Value::Object(expected.collect()));
     server.stop().await;
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test]
+    async fn open_connections_do_not_delay_a_stop() {
+        let took = stop_with_open_connections().await;
+        assert!(took < Duration::from_secs(6), "{took:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_endless_call_does_not_delay_its_batch() {
+        let took = exceed_the_limits_of_a_call().await;
+        assert!(took < Duration::from_secs(3), "{took:?}");
+    }
 }

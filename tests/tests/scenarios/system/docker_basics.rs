@@ -78,14 +78,13 @@ async fn compose_1_29_starts_a_chain_that_heals() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_scripts_start_once_and_leave_nothing() -> anyhow::Result<()> {
+/// Returns how long the first start took.
+async fn start_and_stop() -> anyhow::Result<Duration> {
     let cluster = DockerCluster::prepare(&[]).await?;
     let begun = Instant::now();
     let said = script(&cluster, "start-auto-scaling.sh", &["--docker"]).await?;
     let took = begun.elapsed();
     println!("MEASURED start of containers to four healthy validators: {took:.1?}");
-    ensure!(took < Duration::from_secs(60), "the start took {took:?}");
     ensure!(said.contains("4 of 4 nodes healthy"), "{said}");
     let before = ids(&cluster).await?;
     let again = script(&cluster, "start-auto-scaling.sh", &["--docker"]).await?;
@@ -186,7 +185,13 @@ async fn the_scripts_start_once_and_leave_nothing() -> anyhow::Result<()> {
     );
     let said = script(&cluster, "stop-auto-scaling.sh", &["--docker", "--wipe"]).await?;
     ensure!(said.contains("Nothing was running"), "{said}");
-    cluster.finish().await
+    cluster.finish().await?;
+    Ok(took)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scripts_start_once_and_leave_nothing() -> anyhow::Result<()> {
+    start_and_stop().await.map(drop)
 }
 
 /// Runs a script that must go well; gives what it says.
@@ -256,4 +261,15 @@ async fn the_sockets_group_is_found_whatever_the_settings_say() -> anyhow::Resul
     cluster.up(&[]).await?;
     cluster.wait_healthy(4, START).await?;
     cluster.finish().await
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_scripts_start_containers_within_a_minute() -> anyhow::Result<()> {
+        let took = start_and_stop().await?;
+        ensure!(took < Duration::from_secs(60), "the start took {took:?}");
+        Ok(())
+    }
 }
