@@ -43,8 +43,8 @@ lint_playbooks() (
 )
 
 # Prints each crate of a build with its features.
-features() { # EDGES
-    cargo tree --workspace --locked --edges "$1" --prefix none --format '{p} {f}' | sed 's/ (\*)//' | sort -u
+features() { # SELECTION EDGES
+    cargo tree "$1" --locked --edges "$2" --prefix none --format '{p} {f}' | sed 's/ (\*)//' | sort -u
 }
 
 cd "$repository"
@@ -57,13 +57,18 @@ linters=$(conda_environment linters shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 bio
 step "cargo fmt"
 cargo fmt --all --check
 step "cargo clippy"
+adopt_build
 cargo clippy "${workspace[@]}" --all-targets -- -D warnings
 step "program and tests share their dependencies"
-of_program=$(features normal,build)
-of_tests=$(features normal,build,dev)
+of_program=$(features --workspace normal,build)
+of_tests=$(features --workspace normal,build,dev)
 rebuilt=$(comm -23 <(say "$of_program") <(say "$of_tests"))
 [[ -z $rebuilt ]] || die_listing "$rebuilt" "a dev-dependency adds features to these crates, so they are built twice:" \
     "List it under [dependencies] in tests/Cargo.toml."
+of_filter=$(features --package=axolotl normal,build,dev)
+rebuilt=$(comm -23 <(say "$of_filter") <(say "$of_tests"))
+[[ -z $rebuilt ]] || die_listing "$rebuilt" "a filtered test run would build these crates again, with fewer features:" \
+    "List the crate that adds the features under [dev-dependencies] in axolotl/Cargo.toml."
 
 PATH=$linters/bin:$PATH
 step "cargo deny"

@@ -70,6 +70,7 @@ cd "$repository"
 need_cargo
 own_temporary_directory
 prepare_system
+prepare_platforms
 export AXOLOTL_SOAK=1
 export AXOLOTL_SIM_SEEDS=${AXOLOTL_SIM_SEEDS:-10000}
 export AXOLOTL_CASES=${AXOLOTL_CASES:-10000}

@@ -137,10 +137,29 @@ need_docker() {
         "Start it (systemctl start docker), and be root or a member of the group docker."
 }
 
+# Checkouts share the target directory, and Cargo judges a source by its modification time alone. So if another checkout built
+# last, files that are equal there take its times, and all others become new: nothing is stale, and nothing is built twice.
+adopt_build() {
+    local mark=$CARGO_TARGET_DIR/last-checkout last='' file
+    [[ ! -f $mark ]] || last=$(<"$mark")
+    if [[ -n $last && ! $last -ef $repository ]]; then
+        while IFS= read -rd '' file; do
+            if cmp -s "$last/$file" "$repository/$file"; then
+                touch -r "$last/$file" "$repository/$file"
+            else
+                touch "$repository/$file"
+            fi
+        done < <(cd "$repository" && find . \( -name '.?*' -o -name target \) -prune -o -type f -print0)
+    fi
+    [[ -d $CARGO_TARGET_DIR ]] || mkdir -p "$CARGO_TARGET_DIR"
+    say "$repository" >"$mark"
+}
+
 # Builds the program with the Cargo profile AXOLOTL_PROFILE. --workspace resolves features as a test build does, so
 # both share their artefacts.
 build_program() {
     need_build_tools
+    adopt_build
     (
         cd "$repository" || exit
         # jemalloc's build ignores the profile's optimisation level.

@@ -4,8 +4,11 @@
 # shellcheck source=scripts/lib/conda.sh
 . "$repository/scripts/lib/conda.sh"
 
-# Any other selection resolves other features, and compiles dependencies again.
+# A selection without the package axolotl resolves other features, and compiles dependencies again.
 workspace=(--release --workspace --locked)
+# Cargo's arguments for the test binaries of this run, and the test runner's for the tests in them. See select_tests.
+selection=("${workspace[@]}" --tests)
+selected_tests=()
 # Tests run the program that is built with them.
 unset AXOLOTL_BIN AXOLOTL_PROFILE
 # Python packages are compiled on first use.
@@ -33,9 +36,32 @@ done_all() {
     say "All passed in $SECONDS s."
 }
 
+# Narrows the run to the tests that a filter matches, and the build to their binaries. Without Python, all binaries are built.
+select_tests() { # TIER [FILTER...]
+    (($# > 1)) || return 0
+    # An edit then costs only the units that it touches. The first build costs more, so unfiltered runs do without.
+    # Cargo keeps both forms of our crates, and shares the dependencies (docs/decisions/0030-build-profiles.md).
+    export CARGO_INCREMENTAL=1 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
+    selected_tests=("${@:2}")
+    have python3 || return 0
+    local found
+    found=$("$repository/scripts/lib/select_tests.py" "$@")
+    mapfile -t selected_tests <<<"$found"
+    read -ra selection <<<"--release --locked ${selected_tests[0]}"
+    selected_tests[0]=--exact
+}
+
+# Whether a selected binary runs the program without Cargo's knowledge.
+tests_need_program() {
+    [[ " ${selection[*]} " =~ \ (--tests|scenarios|registry)\  ]]
+}
+
 build_tests() {
     step "build"
-    cargo build "${workspace[@]}" --bins --tests
+    adopt_build
+    # In one command, the program and those tests compile side by side.
+    ! tests_need_program || cargo build "${selection[@]}" --bin axolotl
+    cargo test "${selection[@]}" --no-run 2>&1 | sed '/^ *Executable /d'
 }
 
 build_test_images() {
@@ -50,14 +76,23 @@ has_terminal() {
 
 # Runs the tests of a profile in .config/nextest.toml, with a copy of the output in tests.log.
 run_nextest() { # PROFILE [ARGUMENT...]
-    local session=()
+    local session=() code=0
     # Linux shares the CPU between sessions and control groups first (sched(7)). A CI job may have neither: then each thread of
     # the tests weighs as much as all containers together, and starves them. A terminal implies a session, and Ctrl-C needs it.
     if [[ -n ${uses_system:-} ]] && ! has_terminal; then
         # Signals to this script's process group do not reach the new session.
         session=(setsid --wait setpriv --pdeathsig TERM)
     fi
-    "${session[@]}" cargo nextest run "${workspace[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log"
+    "${session[@]}" cargo nextest run "${selection[@]}" --profile "$@" 2>&1 | tee "$TMPDIR/tests.log" || code=$?
+    print_slowest "$TMPDIR/tests.log"
+    return "$code"
+}
+
+print_slowest() { # LOG
+    say ""
+    say "Slowest tests:"
+    sed -nE '/^ +Summary /q; s/^ +(PASS|LEAK|FAIL|TIMEOUT|SIG[A-Z]+) \[ *([0-9.]+)s\] (\([^)]*\) )?/\2 /p' "$1" |
+        sort -rn | awk 'NR <= 10 { printf "%8.1f s  %s %s\n", $1, $2, $3 }'
 }
 
 # Like run_nextest, but ends with the failures.
@@ -99,13 +134,18 @@ fail_with() { # LOG...
     return 1
 }
 
-# Fails unless every test function in the sources is run by a tier. This also catches a file without its `mod` line.
+# Fails unless every test function in the sources is run by a tier, and can be found by a filter. This also catches a file
+# without its `mod` line.
 check_tiers() {
     step "every test is in a tier"
-    local profile missing
-    for profile in before-system system; do
-        cargo nextest list "${workspace[@]}" --cargo-quiet --profile "$profile" --message-format oneline
-    done | sort -u | sed 's/.*[ :]//' | sort >"$TMPDIR/listed"
+    local tier missing
+    for tier in quick system; do
+        cargo nextest list "${selection[@]}" --cargo-quiet --profile "${tier/quick/default}" --message-format oneline |
+            sort >"$TMPDIR/$tier.list"
+        missing=$("$repository/scripts/lib/select_tests.py" "$tier" --list | sort | comm -13 - "$TMPDIR/$tier.list")
+        [[ -z $missing ]] || die_listing "$missing" "scripts/lib/select_tests.py does not find these tests of the $tier tier:"
+    done
+    sort -u "$TMPDIR/quick.list" "$TMPDIR/system.list" | sed 's/.*[ :]//' | sort >"$TMPDIR/listed"
     git grep --untracked -hE -A8 '^ *#\[(tokio::)?test' -- '*.rs' |
         awk '/^ *#\[(tokio::)?test/ { is_test = 1 }
             is_test && /fn / { if (match($0, /fn [a-z0-9_]+/)) print substr($0, RSTART + 3, RLENGTH - 3); is_test = 0 }' |
@@ -115,30 +155,34 @@ check_tiers() {
     say "$(wc -l <"$TMPDIR/listed") tests"
 }
 
-# Installs and starts what the system tier needs.
+# Installs and starts what most system tests need.
 prepare_system() {
-    ((EUID == 0)) || die "the system tier needs root, for network namespaces, mounts and packet captures" \
-        "./scripts/test.sh runs the quick tier, which does not."
     install_tools
     need_build_tools
-    step "Compose, nextest, Kubernetes and Ansible"
+    step "Compose, nextest, etcd and S3"
     local prefix
     prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
     export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
     PATH=$prefix/bin:$PATH
     need_etcd
     need_seaweedfs
-    "$repository/tests/kubernetes/install.sh"
-    # Beside the tests, this takes ten times as long.
-    "$repository/tests/packages/root.sh"
-    "$repository/tests/machines/machines.sh" fetch
     need_engine
     uses_system=yes
     remove_ownerless
 }
 
+# Installs what the tests of Kubernetes, packages and playbooks need. Beside the tests, this takes ten times as long.
+prepare_platforms() {
+    step "Kubernetes, Debian and Ansible"
+    "$repository/tests/kubernetes/install.sh"
+    "$repository/tests/packages/root.sh"
+    "$repository/tests/machines/machines.sh" fetch
+}
+
 # Installs the Debian packages that are missing.
 install_tools() {
+    ((EUID == 0)) || die "system tests need root, for network namespaces, mounts and packet captures" \
+        "./scripts/test.sh runs the quick tier, which does not."
     local missing=()
     have curl || missing+=(curl)
     have jq || missing+=(jq)
