@@ -18,27 +18,31 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: ./scripts/release.sh --images dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: axolotl-${{ matrix.arch }}
           path: dist
           if-no-files-found: error
 
-  chart:
+  publish:
+    needs: packages
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 30
+    permissions:
+      contents: write
+      packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-      - run: ./tests/kubernetes/helm.sh package deploy/helm/axolotl --destination dist
-      - uses: actions/upload-artifact@v4
+      - uses: mamba-org/setup-micromamba@v3
+      - uses: actions/download-artifact@v8
         with:
-          name: axolotl-chart
-          path: dist
-          if-no-files-found: error
+          path: built
+      - run: ./scripts/publish.sh built/*
+        env:
+          GH_TOKEN: ${{ github.token }}

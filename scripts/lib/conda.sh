@@ -46,6 +46,11 @@ conda_environment() { # NAME SPEC...
     printf '%s\n' "$prefix"
 }
 
+# Prints the prefix of cargo-nextest and Compose.
+nextest_environment() {
+    conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132
+}
+
 # Puts etcd and etcdctl on the PATH.
 need_etcd() {
     local prefix

@@ -161,7 +161,7 @@ prepare_system() {
     need_build_tools
     step "Compose, nextest, etcd and S3"
     local prefix
-    prefix=$(conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132)
+    prefix=$(nextest_environment)
     export AXOLOTL_COMPOSE_V1=${AXOLOTL_COMPOSE_V1:-$(command -v docker-compose)}
     PATH=$prefix/bin:$PATH
     need_etcd

@@ -1,0 +1,67 @@
+#!/usr/bin/env bash
+# Publishes a tag's release under the name of the repository whose workflow runs this script.
+set -euo pipefail
+# shellcheck source=scripts/lib/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
+
+if (($# == 0)) || [[ $1 == -* ]]; then
+    say "Usage: ./scripts/publish.sh DIRECTORY..."
+    say ""
+    say "Takes what \`release.sh --images\` wrote, one directory for each architecture. Pushes the images, and creates a"
+    say "GitHub release with the packages, the Helm chart and checksums. For .github/workflows/release.yml."
+    [[ ${1:-} == -h || ${1:-} == --help ]] && exit 0
+    exit 2
+fi
+
+: "${GITHUB_REPOSITORY:?}" "${GITHUB_REF_NAME:?}" "${GITHUB_ACTOR:?}" "${GH_TOKEN:?}"
+version=${GITHUB_REF_NAME#v}
+# Image names must be lowercase.
+namespace=ghcr.io/${GITHUB_REPOSITORY,,}
+work=$(mktemp -d)
+trap 'rm -rf -- "${work:?}"' EXIT
+assets=$work/assets
+
+# Everything that can be checked comes before the first push.
+collect_assets() { # DIRECTORY...
+    local directory sums
+    mkdir "$assets"
+    for directory; do
+        (cd "$directory" && sha256sum --check --quiet SHA256SUMS)
+        compgen -G "$directory/axolotl-images-$version-*.tar.gz" >/dev/null ||
+            die "$directory has no images of version $version; the tag must be v and the version in Cargo.toml"
+        cp "$directory"/axolotl* "$assets"
+        # Each architecture links other crates, and gives its bill the same name.
+        mv "$assets/axolotl-$version.cdx.json" "$assets/axolotl-$version-$(architecture "$directory").cdx.json"
+    done
+    cp -r "$repository/deploy/helm/axolotl" "$work/chart"
+    sed -i "s|repository: axolotl-|repository: $namespace/axolotl-|" "$work/chart/values.yaml"
+    "$repository/tests/kubernetes/helm.sh" package "$work/chart" --version "$version" --app-version "$version" --destination "$assets"
+    sums=$(cd "$assets" && sha256sum -- *)
+    say "$sums" >"$assets/SHA256SUMS"
+}
+
+architecture() { # DIRECTORY
+    local archive=("$1/axolotl-images-$version-"*.tar.gz)
+    basename "${archive[0]##*-}" .tar.gz
+}
+
+push_images() { # DIRECTORY...
+    local directory image target parts
+    docker login "${namespace%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+    for image in axolotl-node axolotl-registry; do
+        target=$namespace/$image:$version parts=()
+        for directory; do
+            parts+=("$target-$(architecture "$directory")")
+            # All architectures use the same local name, so each is pushed before the next is loaded.
+            docker load --input "$directory/axolotl-images-$version-"*.tar.gz
+            docker tag "$image:$version" "${parts[-1]}"
+            docker push "${parts[-1]}"
+        done
+        docker buildx imagetools create --tag "$target" "${parts[@]}"
+    done
+}
+
+collect_assets "$@"
+push_images "$@"
+gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --title "Axolotl $version" \
+    --notes "Images: \`$namespace/axolotl-node:$version\` and \`$namespace/axolotl-registry:$version\`. See CHANGELOG.md." "$assets"/*
