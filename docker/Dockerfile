@@ -9,7 +9,10 @@ FROM ${RUST_IMAGE} AS build
 WORKDIR /source
 COPY . .
 # As in .cargo/config.toml: static programs, in a directory named after the machine's target.
-RUN cargo build --release --locked --bin axolotl \
+# A compiler takes up to 1.5 GB, and Docker Desktop gives its VM every core but only half of the memory.
+RUN jobs=$(($(sed -n 's/^MemAvailable: *\([0-9]*\) kB/\1/p' /proc/meminfo) / 1500000)) \
+    && jobs=$((jobs < 1 ? 1 : jobs < $(nproc) ? jobs : $(nproc))) \
+    && cargo build --jobs "$jobs" --release --locked --bin axolotl \
     && mkdir -p /out/empty /out/files/bin \
     && cp target/*/release/axolotl /out/files/bin/ \
     && ln -s axolotl /out/files/bin/axolotl-registry

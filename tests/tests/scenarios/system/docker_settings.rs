@@ -230,16 +230,17 @@ async fn the_program_alone_runs_protected_containers_that_heal() -> anyhow::Resu
     cluster.finish().await
 }
 
-/// Stands in for the Rust image, which cannot be pulled in tests: a shell, and a `cargo` that yields the program under test.
+/// Stands in for the Rust image, which cannot be pulled in tests: a shell, and a `cargo` that checks its number of
+/// jobs and yields the program under test.
 async fn stand_in(image: &str) -> anyhow::Result<()> {
     let root = tempfile::tempdir()?;
     let script = r#"cd "$0" && mkdir bin
-        for tool in sh mkdir cp ln; do
+        for tool in sh mkdir cp ln nproc sed; do
             path=$(command -v $tool) && cp -L "$path" bin/
             ldd "$path" | grep -o '/[^ ]*' | xargs -I{} cp -L --parents {} .
         done
         cp "$1" program
-        printf '#!/bin/sh\n[ -f Cargo.lock ] && mkdir -p target/host/release && cp /program target/host/release/axolotl\n' >bin/cargo
+        printf '#!/bin/sh\n[ -f Cargo.lock ] && [ $3 -ge 1 ] && [ $3 -le $(nproc) ] && mkdir -p target/host/release && cp /program target/host/release/axolotl\n' >bin/cargo
         chmod +x bin/cargo && tar -c . | docker import - "$2""#;
     run(Command::new("sh")
         .args(["-euc", script])
@@ -368,5 +369,25 @@ async fn plain_compose(cluster: &DockerCluster, clone: &Path) -> anyhow::Result<
     ensure!(compose("up -d").await?);
     cluster.wait_healthy(4, START).await?;
     ensure!(wait::until("a new chain", START, first_block).await? != block);
+
+    ensure!(compose("stop node2").await?);
+    cluster.wait_voting("node5", 1, START).await?;
+    delete_with_docker_alone(cluster, clone).await
+}
+
+/// Follows the manual's commands for a computer that cannot run the program.
+async fn delete_with_docker_alone(cluster: &DockerCluster, clone: &Path) -> anyhow::Result<()> {
+    let page = fs::read_to_string(binaries::repository().join("docs/install.md"))?;
+    let mut steps = axolotl_tests::document::steps(&page).into_iter();
+    let step = steps.find(|step| step.mark.as_deref() == Some("deletes the chain"));
+    let commands = step.context("no such block")?.text;
+    let commands = commands
+        .replace("docker compose", "docker-compose")
+        .replace("axolotl_blockchain", "$DOCKER_NETWORK");
+    fs::write(clone.join("delete.sh"), commands)?;
+    let output = typed(cluster, clone, "sh".as_ref(), "-eu delete.sh").await?;
+    ensure!(output.status.success(), "{}", output.status);
+    let left = (cluster.present().await?, cluster.volumes().await?);
+    ensure!(left.0.is_empty() && left.1.is_empty(), "{left:?}");
     Ok(())
 }
