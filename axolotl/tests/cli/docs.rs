@@ -12,7 +12,7 @@ use crate::{
 };
 
 fn page() -> PathBuf {
-    PathBuf::from("../docs/cli.md")
+    std::path::absolute("../docs/cli.md").unwrap()
 }
 
 /// What the page shows for one command.
