@@ -41,7 +41,7 @@ select_tests() { # TIER [FILTER...]
     (($# > 1)) || return 0
     # An edit then costs only the units that it touches. The first build costs more, so unfiltered runs do without.
     # Cargo keeps both forms of our crates, and shares the dependencies (docs/decisions/0030-build-profiles.md).
-    export CARGO_INCREMENTAL=1 CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
+    export CARGO_PROFILE_RELEASE_INCREMENTAL=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256
     selected_tests=("${@:2}")
     have python3 || return 0
     local found
