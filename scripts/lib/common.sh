@@ -140,19 +140,26 @@ need_docker() {
 # Checkouts share the target directory, and Cargo judges a source by its modification time alone. So if another checkout built
 # last, files that are equal there take its times, and all others become new: nothing is stale, and nothing is built twice.
 adopt_build() {
-    local mark=$CARGO_TARGET_DIR/last-checkout last='' file
-    [[ ! -f $mark ]] || last=$(<"$mark")
-    if [[ -n $last && ! $last -ef $repository ]]; then
+    local list=$CARGO_TARGET_DIR/checkouts last=$repository others=() other file
+    if [[ -f $list ]]; then
+        while IFS= read -r other; do
+            last=$other
+            [[ ! -d $other || $other -ef $repository ]] || others+=("$other")
+        done <"$list"
+    fi
+    if [[ ${others[*]} || ! $last -ef $repository ]]; then
         while IFS= read -rd '' file; do
-            if cmp -s "$last/$file" "$repository/$file"; then
-                touch -r "$last/$file" "$repository/$file"
-            else
-                touch "$repository/$file"
+            if [[ ! $last -ef $repository ]]; then
+                { cmp -s "$last/$file" "$repository/$file" && touch -r "$last/$file" "$repository/$file"; } || touch "$repository/$file"
             fi
+            # Cargo remembers a source outside its package, such as a mutant's, in the checkout that compiled it.
+            for other in "${others[@]}"; do
+                [[ ! -e $other/$file || ! $repository/$file -nt $other/$file ]] || touch -r "$repository/$file" "$other/$file"
+            done
         done < <(cd "$repository" && find . \( -name '.?*' -o -name target \) -prune -o -type f -print0)
     fi
     [[ -d $CARGO_TARGET_DIR ]] || mkdir -p "$CARGO_TARGET_DIR"
-    say "$repository" >"$mark"
+    printf '%s\n' "${others[@]}" "$repository" >"$list"
 }
 
 # Builds the program with the Cargo profile AXOLOTL_PROFILE. --workspace resolves features as a test build does, so
