@@ -404,7 +404,7 @@ impl Worker {
         let began = Instant::now();
         let preview = self.txpool.decode_block(bytes).ok();
         let Some(preview) =
-            preview.filter(|preview| preview.header.timestamp <= latest_timestamp())
+            preview.filter(|preview| preview.header.timestamp <= self.latest_timestamp())
         else {
             return Ok(());
         };
@@ -503,10 +503,16 @@ impl Worker {
         }
     }
 
+    /// Returns the latest time stamp that this node votes for by itself. No block is older than its parent, so after all clocks
+    /// were ahead, the parent's must do.
+    fn latest_timestamp(&self) -> u64 {
+        (unix_now_s() + CLOCK_AHEAD_MAX_S).max(self.chain.tip().header.timestamp)
+    }
+
     /// Executes a proposed block on top of the tip. The time stamp of one without a quorum must not be
     /// ahead of this node's clock.
     fn execute(&self, bytes: &[u8], limit: &CheckLimit) -> Result<ExecutedBlock, Refusal> {
-        let latest = latest_timestamp();
+        let latest = self.latest_timestamp();
         let header = peek_header(bytes)?;
         if limit.is_limited() && header.timestamp > latest {
             self.metrics.proposal_ahead_of_clock();
@@ -677,11 +683,6 @@ fn roles_hash(params: &ChainParams, state: &dyn FlatState) -> Option<B256> {
     }
     let contract = state.account(&keccak256(PERMISSIONS_ADDRESS)).ok()?;
     contract.map(|contract| contract.storage_root)
-}
-
-/// Returns the latest time stamp that this node votes for by itself.
-fn latest_timestamp() -> u64 {
-    unix_now_s() + CLOCK_AHEAD_MAX_S
 }
 
 fn unix_now_s() -> u64 {

@@ -80,7 +80,8 @@ fn grow(chain: &Chain, count: u64, timestamp: u64) -> Vec<SyncBlock> {
         chain.publish().unwrap();
         block
     };
-    (1..=count).map(build).collect()
+    let first = chain.head().height().next().0;
+    (first..first + count).map(build).collect()
 }
 
 fn world() -> World {
@@ -278,6 +279,25 @@ fn a_proposer_whose_clock_is_an_hour_ahead_is_voted_against() {
         .ok()
         .unwrap();
     assert_eq!(block.block.header.timestamp, far, "time never runs back");
+}
+
+#[test]
+fn a_head_in_the_future_admits_its_own_time_and_no_later_one() {
+    let far = unix_now_s() + 3_600;
+    let mut world = world_at(far);
+    let dir = tempfile::tempdir().unwrap();
+    let other = open(dir.path());
+    assert_eq!(grow(&other, 1, far)[0].block, world.blocks[0].block);
+    let later = grow(&other, 1, far + 1).remove(0);
+    let blocks = world.blocks.clone();
+    assert_eq!(world.apply(&blocks[..1]).ok(), Some(Height(1)));
+    for (block, expected) in [(&later, Verdict::NotYet), (&blocks[1], Verdict::Valid)] {
+        while world.answers.try_recv().is_ok() {}
+        let hash = block.proof.block().unwrap();
+        assert!(world.check(Height(2), hash, &block.block).is_ok());
+        let answer = world.answers.try_recv();
+        assert!(matches!(answer, Ok(Done::Checked { verdict, .. }) if verdict == expected));
+    }
 }
 
 #[test]
