@@ -277,6 +277,9 @@ impl Node {
             })
         } else if self.pool_epoch.borrow().is_none() {
             Readiness::Starting(Starting::SyncingPool)
+        } else if let Some(target) = self.engine.status().borrow().regains {
+            let height = head.height();
+            Readiness::Starting(Starting::FetchingBlocks { height, target })
         } else {
             Readiness::Ready
         }

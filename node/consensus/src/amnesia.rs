@@ -2,8 +2,9 @@
 //! they hold. A vote above its log means that the log was rolled back.
 //!
 //! Nodes answer from their logs, even before their own check has passed, so a restart of the whole cluster cannot
-//! deadlock. The required number of answers, min(n-1, n-q+1), intersects every quorum that may have included the lost
-//! votes. The check is best effort: a rollback that nobody can detect counts as one byzantine validator.
+//! deadlock. An unfit node may have lost votes: what it holds is evidence, but its answer does not count. The required
+//! number of answers, min(n-1, n-q+1), intersects every quorum that may have included the lost votes. The check is best
+//! effort: a rollback that nobody can detect counts as one byzantine validator.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +13,11 @@ use std::{
 
 use axolotl_common::{Epoch, Height, PublicKey, QuorumRule, Round, ValidatorSet, VoteKind};
 
-use crate::{input::Now, message::SignedVote};
+use crate::{
+    input::Now,
+    log_record::{LogEntry, LogRecord},
+    message::SignedVote,
+};
 
 /// Time after which the check stops waiting with `quorum: majority`.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,9 +64,9 @@ impl AmnesiaCheck {
         self.fitness = Fitness::Unfit;
     }
 
-    /// Processes an answer, whose vote, if any, was signed by this node. Returns `true` when the log should contain
-    /// that vote and lacks it.
-    pub(crate) fn answer(&mut self, from: PublicKey, vote: Option<&SignedVote>) -> bool {
+    /// Processes an answer, whose vote, if any, was signed by this node. It counts only with a `witness`. Returns `true` when
+    /// the log should contain that vote and lacks it.
+    pub(crate) fn answer(&mut self, witness: Option<PublicKey>, vote: Option<&SignedVote>) -> bool {
         if self.fitness != Fitness::Unknown {
             return false;
         }
@@ -69,7 +74,7 @@ impl AmnesiaCheck {
             self.fitness = Fitness::Unfit;
             return true;
         }
-        self.answered.insert(from);
+        self.answered.extend(witness);
         false
     }
 
@@ -162,6 +167,17 @@ impl HighestVotes {
     }
 }
 
+/// Returns the highest vote of each validator in a log: the answers of a node whose consensus has not started.
+pub fn highest_votes(records: &[LogRecord]) -> BTreeMap<PublicKey, SignedVote> {
+    let mut highest = HighestVotes::default();
+    for record in records {
+        if let LogEntry::Vote(vote) = &record.entry {
+            highest.note(vote);
+        }
+    }
+    highest.votes
+}
+
 #[cfg(test)]
 mod tests {
     use axolotl_common::{Hash, Signature};
@@ -206,7 +222,7 @@ mod tests {
             let base = (Height(10), Epoch(1));
             let mut check = AmnesiaCheck::new(Duration::ZERO, base, own);
             assert_eq!(
-                check.answer(key(2).public(), Some(&seen)),
+                check.answer(Some(key(2).public()), Some(&seen)),
                 expected,
                 "{own:?} against {seen:?}"
             );
@@ -234,15 +250,15 @@ mod tests {
             let me = key(1).public();
             let base = (Height(1), Epoch(0));
             let mut check = AmnesiaCheck::new(Duration::ZERO, base, None);
-            check.answer(me, None);
-            check.answer(key(200).public(), None);
+            check.answer(Some(me), None);
+            check.answer(Some(key(200).public()), None);
             for other in 0..wanted {
                 assert!(
                     !check.may_sign(Duration::from_secs(60), &me, &set),
                     "n = {n}"
                 );
-                check.answer(key(other + 2).public(), None);
-                check.answer(key(other + 2).public(), None);
+                check.answer(Some(key(other + 2).public()), None);
+                check.answer(Some(key(other + 2).public()), None);
             }
             assert!(check.may_sign(Duration::ZERO, &me, &set), "n = {n}");
         }

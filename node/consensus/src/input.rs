@@ -179,6 +179,8 @@ pub enum Input {
         /// The vote; `None` when the peer holds none.
         vote: Option<SignedVote>,
     },
+    /// A vote of this node that an unfit peer holds. It may expose a lost vote, but answers nothing.
+    OwnVoteSeen(SignedVote),
     /// Answer to [`crate::Effect::AskHighestVotes`], or at any other time: a peer holds this node's signed statement
     /// that it is sealed.
     SealSeen(SealNote),
@@ -191,4 +193,19 @@ pub enum Input {
     /// An event for the [agent](crate::agent). Only a [`Validator`](crate::Validator) has an agent; the driver alone
     /// ignores this input.
     Agent(Box<AgentInput>),
+}
+
+impl Input {
+    /// Returns what a peer's status means for the amnesia check. `vote` is the highest vote of this node that the peer holds.
+    pub fn from_peer_status(
+        from: PublicKey,
+        vote: Option<SignedVote>,
+        is_unfit: bool,
+    ) -> Option<Self> {
+        if is_unfit && !crate::mutant!(UnfitAnswerCounted) {
+            vote.map(Self::OwnVoteSeen)
+        } else {
+            Some(Self::HighestVoteSeen { from, vote })
+        }
+    }
 }

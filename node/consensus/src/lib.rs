@@ -45,9 +45,10 @@
 //! 10. The quorum is that of [`axolotl_common::QuorumRule`], here and everywhere.
 //!
 //! # Crash and replay
-//! [`Driver::replay`] is the first call: it takes the height to decide and the records of the log, drops those of
-//! other heights and epochs, and restores locks, votes and blocks. Votes are sent again, with other [`Message::copy`]
-//! numbers. Nothing of a sealed epoch is replayed: its lock is read directly from the log.
+//! [`Resume`] says whether the chain must first regain lost blocks. Then [`Driver::replay`] is the first call: it takes
+//! the height to decide and the records of the log, drops those of other heights and epochs, and restores locks, votes
+//! and blocks. Votes are sent again, with other [`Message::copy`] numbers. Nothing of a sealed epoch is replayed: its
+//! lock is read directly from the log.
 //!
 //! # Deviations
 //! Sync does not pass through the core: the runner verifies certificates, stores blocks, and sends `Begin`. A node
@@ -80,6 +81,7 @@ mod pending;
 mod proposer;
 mod pruning;
 mod relays;
+mod resume;
 pub mod seats;
 mod signatures;
 mod summaries;
@@ -91,6 +93,7 @@ mod test_support;
 
 use axolotl_common::mutant;
 
+pub use amnesia::highest_votes;
 pub use attendance::{LastSigned, LastVote};
 pub use budget::build_budget;
 pub use deferred_relays::DeferredRelays;
@@ -108,5 +111,6 @@ pub use pending::NotKept;
 pub use proposer::{Terms, proposer_order};
 pub use pruning::prunable_below;
 pub use relays::Relays;
+pub use resume::{Resume, last_position};
 pub use signatures::Contradiction;
 pub use validator::Validator;

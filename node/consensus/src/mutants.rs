@@ -9,6 +9,12 @@ axolotl_common::mutants! {
     EpochTakenLate,
     /// The node sends before its log is flushed.
     LogNotFlushed,
+    /// The node starts consensus at its head, although its log reaches above.
+    ResumedBelowLog,
+    /// The node takes a lost block from its log with any precommits.
+    RegainedWithoutQuorum,
+    /// The answer of a peer that may have lost votes counts in the amnesia check.
+    UnfitAnswerCounted,
     /// The node reports that it has sealed, and its log lacks the seal.
     SealNotLogged,
     /// The node forgets its seal when it takes over the state of another one.

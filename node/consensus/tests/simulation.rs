@@ -10,6 +10,7 @@
 
 mod authority;
 mod budgets;
+mod disks;
 mod executors;
 mod failover;
 mod fleets;

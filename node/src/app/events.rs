@@ -72,7 +72,8 @@ impl Dispatch {
                 let vote = vote.and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status.seal_of_you.as_ref();
                 let seal = seal.and_then(|bytes| SealNote::try_from_slice(bytes).ok());
-                self.engine.highest_vote_seen(peer, vote, seal);
+                self.engine
+                    .highest_vote_seen(peer, vote, status.unfit, seal);
                 self.sync.peer_height(peer, status.height, status.oldest);
             }
             NetworkEvent::BlocksWanted {

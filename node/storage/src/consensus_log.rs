@@ -1,7 +1,7 @@
 //! The log of consensus: the votes, proposals and locks that a validator must not forget.
 //!
 //! A thin layer over [`record_log`](super::record_log): each record carries the epoch and the
-//! height that it belongs to, so that a restart reads back those of one height, and a test reads
+//! height that it belongs to, so that a restart reads back those from its height on, and a test reads
 //! all of them to look for double signs. Records are opaque here. Segments are dropped once all of
 //! their heights lie more than [`KEPT_HEIGHTS`] below the newest. Records hold whole blocks, so a busy chain keeps
 //! fewer heights: those in the last few megabytes, and at least [`MIN_KEPT_HEIGHTS`].
@@ -23,15 +23,13 @@ use axolotl_common::{
 
 use super::{
     files::{read_if_there, write_atomic},
-    record_log::{
-        Item, LogError, LogOptions, LogReader, OpenReport, Record, RecordLog, Records, Stretch,
-    },
+    record_log::{Item, LogError, LogOptions, LogReader, OpenReport, RecordLog, Records, Stretch},
 };
 
 /// Heights below the newest whose records are kept, while blocks are small.
 pub const KEPT_HEIGHTS: u64 = 1_000;
-/// Heights below the newest whose records are kept whatever their size. A restart reads one of them, since a block is durable
-/// before the next height begins; the others are a margin.
+/// Heights below the newest whose records are kept whatever their size. A restart needs one of them, since a block is durable
+/// before the next height begins; the others give back blocks that the block log has lost.
 pub const MIN_KEPT_HEIGHTS: u64 = 32;
 /// Newest bytes that are never dropped for their size: [`KEPT_HEIGHTS`] of four validators at rest. It is less than a full
 /// segment, so that two segments are enough.
@@ -202,12 +200,12 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// The records of one height of one epoch, in order: what the core replays after a restart.
+    /// Returns the records of `height` and above, in order: what a restart reads.
     ///
     /// # Errors
     /// [`LogError::Damaged`] when a part that may hold such records is unreadable: the validator
     /// must not sign.
-    pub fn records_of(&self, epoch: Epoch, height: Height) -> Result<Vec<Vec<u8>>, LogError> {
+    pub fn records_from(&self, height: Height) -> Result<Vec<ConsensusRecord>, LogError> {
         // Heights only grow along the log, so the first segment of interest is the last one that
         // begins below `height`.
         let from = self
@@ -217,32 +215,9 @@ impl ConsensusLog {
             .map(|(segment, _)| *segment)
             .next_back()
             .unwrap_or(0);
-        let mut found = Vec::new();
-        for item in self.log.reader().records(from) {
-            match item? {
-                Item::Damage(stretch) => return Err(damaged(stretch)),
-                Item::Record(Record { payload, .. }) => {
-                    if prefix(&payload) == Some((epoch, height)) {
-                        found.extend(ConsensusRecord::read(payload).map(|record| record.bytes));
-                    }
-                }
-            }
-        }
-        Ok(found)
-    }
-
-    /// Returns the height that a chain whose block log ends at `top` must reach before consensus starts. That is `top`, unless
-    /// the block log lost so much that the votes above it were dropped here: then it is the block below the newest record.
-    pub fn height_to_regain(&self, top: Height) -> Height {
-        let oldest = self.first_heights.first_key_value();
-        if oldest.is_none_or(|(segment, first)| *segment == 0 || *first <= top) {
-            return top;
-        }
-        // Damage that may hide a newer record is reported when that height is replayed.
-        let records = self.all().filter_map(Result::ok);
-        records
-            .map(|record| Height(record.height.0.saturating_sub(1)))
-            .fold(top, Height::max)
+        ConsensusRecords(self.log.reader().records(from))
+            .filter(|record| !matches!(record, Ok(record) if record.height < height))
+            .collect()
     }
 
     /// All records that are still kept, oldest first.
@@ -371,6 +346,14 @@ mod tests {
         log
     }
 
+    impl ConsensusLog {
+        fn records_of(&self, epoch: Epoch, height: Height) -> Result<Vec<Vec<u8>>, LogError> {
+            let records = self.records_from(height)?.into_iter();
+            let wanted = records.filter(|record| (record.epoch, record.height) == (epoch, height));
+            Ok(wanted.map(|record| record.bytes).collect())
+        }
+    }
+
     #[test]
     fn records_of_a_height_come_back_in_order() {
         let dir = tempfile::tempdir().unwrap();
@@ -437,9 +420,13 @@ mod tests {
             for height in [heights - MIN_KEPT_HEIGHTS, heights] {
                 let records = log.records_of(Epoch(0), Height(height)).unwrap();
                 assert_eq!(records.len(), 2, "height {height}");
-                assert_eq!(log.height_to_regain(Height(height - 1)), Height(height - 1));
+                let from = log.records_from(Height(height)).unwrap();
+                assert_eq!(from.len() as u64, 2 * (heights - height + 1));
             }
-            assert_eq!(log.height_to_regain(Height(3)), Height(heights - 1));
+            // A chain that lost more than the log keeps still learns how far it had come.
+            let from = log.records_from(Height(3)).unwrap();
+            assert!(from[0].height > Height(3));
+            assert_eq!(from.last().unwrap().height, Height(heights));
         }
     }
 

@@ -21,9 +21,9 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    budgets, byzantine::ActorKind, charters, failovers, failovers::Witnesses, fleets, forecasts,
-    losses::random_loss, lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes,
-    world::Setup,
+    budgets, byzantine::ActorKind, charters, disk_faults, failovers, failovers::Witnesses, fleets,
+    forecasts, losses::random_loss, lost_votes, outages, owners, random_setup, run, schedules,
+    thefts, vetoes, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -122,6 +122,36 @@ fn the_log_comes_first() {
     finds(Mutant::LogNotFlushed, "double_sign", 500, |seed| {
         but(&["fitness"], random_setup(seed, 4, 0))
     });
+}
+
+#[test]
+fn consensus_does_not_start_below_its_log() {
+    finds(Mutant::ResumedBelowLog, "double_sign", 100, |seed| {
+        but(&["fitness"], disk_faults::lost_tails(seed))
+    });
+    finds(Mutant::ResumedBelowLog, "agreement", 100, |seed| {
+        but(&["fitness", "double_sign"], disk_faults::lost_tails(seed))
+    });
+}
+
+#[test]
+fn a_regained_block_needs_a_quorum() {
+    finds(
+        Mutant::RegainedWithoutQuorum,
+        "certificates",
+        300,
+        disk_faults::lost_tails,
+    );
+}
+
+#[test]
+fn an_unfit_peer_is_no_witness() {
+    finds(
+        Mutant::UnfitAnswerCounted,
+        "double_sign",
+        10,
+        disk_faults::unfit_witness,
+    );
 }
 
 #[test]

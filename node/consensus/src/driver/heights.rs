@@ -366,11 +366,11 @@ impl Driver {
     pub(super) fn highest_vote_seen(
         &mut self,
         now: Now,
-        from: PublicKey,
+        witness: Option<PublicKey>,
         vote: Option<SignedVote>,
     ) -> Result<(), FatalError> {
         let me = self.signer.me();
-        if from == me {
+        if witness == Some(me) {
             return Ok(());
         }
         if *self.amnesia.fitness() == Fitness::Fit {
@@ -386,10 +386,13 @@ impl Driver {
         if let Some(vote) = &vote
             && (vote.vote.validator != me || !self.signer.verify_vote(vote))
         {
-            tracing::warn!(%from, "the response to the amnesia check has a vote that is not ours");
+            tracing::warn!(
+                from = witness.map(tracing::field::display),
+                "the response to the amnesia check has a vote that is not ours"
+            );
             return Ok(());
         }
-        if self.amnesia.answer(from, vote.as_ref())
+        if self.amnesia.answer(witness, vote.as_ref())
             && let Some(vote) = vote
         {
             self.out.push(Effect::Unfit { vote });

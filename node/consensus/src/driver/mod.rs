@@ -257,7 +257,8 @@ impl Driver {
                 Ok(())
             }
             Input::Leave => self.leave(),
-            Input::HighestVoteSeen { from, vote } => self.highest_vote_seen(now, from, vote),
+            Input::HighestVoteSeen { from, vote } => self.highest_vote_seen(now, Some(from), vote),
+            Input::OwnVoteSeen(vote) => self.highest_vote_seen(now, None, Some(vote)),
             Input::SealSeen(note) => self.seal_seen(now, &note),
             Input::RoundTrips(found) => {
                 if let Some(current) = &self.current {

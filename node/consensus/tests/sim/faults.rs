@@ -32,6 +32,8 @@ pub(crate) enum Fault {
     RollBack(usize),
     /// Power and volume are lost. A new volume gets the chain of the copy, as from a snapshot file, and the old key.
     Import(usize),
+    /// Power is lost, and the block log loses up to this many blocks that were synced.
+    LoseBlocks(usize, u64),
     /// Every node that runs drops the blocks that no validator needs. The last one keeps all.
     Prune,
     /// Nodes that are down are restarted.

@@ -268,6 +268,15 @@ impl Chain {
         self.find_oldest();
     }
 
+    /// Loses the last blocks of a chain that began with `n` validators, was never recovered and holds every block.
+    pub(crate) fn lose_tail(&mut self, n: usize, count: u64) {
+        let kept = usize::try_from(self.height().0.saturating_sub(count)).unwrap();
+        let whole = std::mem::replace(self, Self::new(n, self.rule));
+        for stored in whole.above(Height(0), kept) {
+            self.append(stored.bytes, stored.proof).unwrap();
+        }
+    }
+
     fn find_oldest(&mut self) {
         let lacks = self.blocks.iter().rposition(Option::is_none);
         self.oldest = Height(lacks.map_or(1, |place| place as u64 + 2));

@@ -8,6 +8,7 @@ pub(crate) mod budgets;
 pub(crate) mod byzantine;
 pub(crate) mod charters;
 pub(crate) mod disk;
+pub(crate) mod disk_faults;
 pub(crate) mod execution;
 pub(crate) mod failovers;
 pub(crate) mod faults;

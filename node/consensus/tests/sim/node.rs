@@ -60,6 +60,8 @@ pub(crate) struct Node {
 /// The memory of a running node.
 pub(crate) struct Running {
     pub(crate) validator: Validator,
+    /// The log, until the chain has regained its lost blocks and consensus starts.
+    pub(crate) unreplayed: Option<Vec<LogRecord>>,
     /// Timers that are set, with the number of their latest setting.
     pub(crate) timers: BTreeMap<TimerId, u64>,
     pub(crate) mempool: BTreeSet<u64>,
@@ -136,6 +138,7 @@ impl Node {
                     carries: |bytes| Block::decode(bytes)?.record,
                 },
             ),
+            unreplayed: None,
             timers: BTreeMap::new(),
             mempool: BTreeSet::new(),
             seen: HashSet::new(),

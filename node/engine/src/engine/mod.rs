@@ -50,7 +50,7 @@ use axolotl_common::{
     registry_api::{Directive, ProposalFaultReport},
 };
 use axolotl_consensus::{
-    HeightStart, ProposalFault, SignedVote,
+    HeightStart, Input, ProposalFault, SignedVote,
     agent::{DirectiveAnswer, DirectiveError, Repeat, Unfitness},
     seats::SeatFault,
 };
@@ -119,8 +119,7 @@ enum Inbound {
     /// From a peer's status: the highest vote of this node that the peer holds, and the signed note
     /// of its seal.
     HighestVote {
-        from: PublicKey,
-        vote: Option<SignedVote>,
+        answer: Option<Box<Input>>,
         seal: Option<SealNote>,
     },
     /// A directive about a recovery or a record; the reply is its result.
@@ -167,6 +166,8 @@ pub struct EngineStatus {
     /// Whether it votes in it: a member whose volume the record names and whose amnesia check is
     /// through.
     pub voting: bool,
+    /// Until consensus has started: the height that the chain must reach first, because this node once had that block.
+    pub regains: Option<Height>,
     /// Epoch of the newest planned record that waits for a block.
     pub pending: Option<Epoch>,
     /// All planned records that wait, each with the reason for which this node does not vote for it yet.
@@ -394,6 +395,7 @@ impl Engine {
         &self,
         from: PublicKey,
         vote: Option<SignedVote>,
+        is_unfit: bool,
         seal: Option<SealNote>,
     ) {
         let news = {
@@ -403,10 +405,8 @@ impl Engine {
                 || seal.is_some_and(|seal| status.sealed < Some(seal.epoch))
         };
         if news {
-            drop(
-                self.inbox
-                    .try_send(Inbound::HighestVote { from, vote, seal }),
-            );
+            let answer = Input::from_peer_status(from, vote, is_unfit).map(Box::new);
+            drop(self.inbox.try_send(Inbound::HighestVote { answer, seal }));
         }
     }
 

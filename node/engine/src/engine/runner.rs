@@ -8,6 +8,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter,
+    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -19,9 +20,9 @@ use axolotl_common::{
 };
 use axolotl_consensus::{
     Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogRecord, Message, Relays,
-    SignedHeartbeat, Terms, Validator,
+    Resume, SignedHeartbeat, Terms, Validator,
     agent::{AgentConfig, Notice, Ticket, Unfitness},
-    in_one_turn,
+    highest_votes, in_one_turn, last_position,
     message::Payload,
     seats::SeatRules,
 };
@@ -35,7 +36,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::agent::Waiting;
+use self::{agent::Waiting, effects::encode_vote};
 use super::{
     CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, Introduction, StatusBook,
     base_fee_above, next_start,
@@ -144,6 +145,7 @@ impl Runner {
             epoch: next.validators.epoch(),
             is_validator: next.validators.contains(&key),
             voting: false,
+            regains: Some(parts.chain.logged_height()),
             pending: None,
             changes: Vec::new(),
             unfit: parts.unfit.clone(),
@@ -198,9 +200,12 @@ impl Runner {
         mut answers: mpsc::Receiver<Done>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        self.regain(&mut introductions, &mut answers, &shutdown)
-            .await?;
-        self.replay().await?;
+        let records = self.read_log()?;
+        let regained = self.regain(&records, &mut introductions, &mut answers, &shutdown);
+        if regained.await?.is_break() {
+            return Ok(());
+        }
+        self.replay(records).await?;
         let changed = self.txpool.changed();
         self.check_work().await?;
         loop {
@@ -233,8 +238,7 @@ impl Runner {
     }
 
     /// Feeds the log to consensus.
-    async fn replay(&mut self) -> Result<(), EngineError> {
-        let records = self.read_log()?;
+    async fn replay(&mut self, records: Vec<LogRecord>) -> Result<(), EngineError> {
         let replayed = records.len();
         let effects = self
             .validator
@@ -243,55 +247,67 @@ impl Runner {
         self.tell_begin();
         self.note_seals();
         let sealed = self.validator.driver().sealed();
-        self.status.send_modify(|status| status.sealed = sealed);
+        self.status
+            .send_modify(|status| (status.sealed, status.regains) = (sealed, None));
         self.facts(|facts| facts.sealed = sealed);
         tracing::info!(height = %self.height(), records = replayed, ?sealed, "consensus started");
         Ok(())
     }
 
-    /// Waits until the chain has a state, and until sync has brought back the blocks that a damaged block log lost: this node
-    /// voted above them, and consensus must not begin below its own votes.
+    /// Waits until the chain has a state, and every block that its logs prove it once had. Breaks if the engine is to stop.
     async fn regain(
         &mut self,
+        records: &[LogRecord],
         introductions: &mut mpsc::Receiver<Introduction>,
         answers: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
-    ) -> Result<(), EngineError> {
-        let lost = self.log.height_to_regain(self.chain.logged_height());
-        while self.chain.lacks_state() || self.chain.head().height() < lost {
+    ) -> Result<ControlFlow<()>, EngineError> {
+        let decided = last_position(records).map_or(0, |(_, height)| height.0.saturating_sub(1));
+        let lost = self.chain.logged_height().max(Height(decided));
+        self.status
+            .send_modify(|status| status.regains = Some(lost));
+        let (mut stored, mut is_reported) = (None, false);
+        loop {
             if !self.chain.lacks_state() {
-                tracing::warn!(head = %self.chain.head().height(), %lost, "blocks were damaged on disk; fetching them from peers before voting");
+                let (head, next) = (self.chain.head().height(), next_start(&self.chain));
+                match Resume::decide(&self.chain.spec().chain, &next, records) {
+                    Resume::Consensus if head >= self.chain.logged_height() => {
+                        return Ok(ControlFlow::Continue(()));
+                    }
+                    Resume::Store { certificate, bytes } if stored < Some(next.height) => {
+                        stored = Some(next.height);
+                        self.job(Job::Commit { certificate, bytes }).await?;
+                    }
+                    _ => {}
+                }
+                if !std::mem::replace(&mut is_reported, true) {
+                    tracing::warn!(%head, %lost, "blocks were damaged on disk; regaining them from the consensus log or from peers before voting");
+                    // Those peers may have to pass their amnesia check before they can decide a block again.
+                    self.facts(|facts| facts.unfit = self.unfit.is_some());
+                }
             }
             tokio::select! {
-                () = shutdown.cancelled() => return Ok(()),
+                () = shutdown.cancelled() => return Ok(ControlFlow::Break(())),
                 Some(introduction) = introductions.recv() => self.meet_before_replay(introduction)?,
                 done = answers.recv() => match done {
                     Some(Done::Fatal(error)) => return Err(error),
                     Some(Done::Conflict(why)) => return Err(self.conflict(why)),
                     Some(_) => {}
-                    None => return Ok(()),
+                    None => return Ok(ControlFlow::Break(())),
                 },
             }
         }
-        Ok(())
     }
 
-    /// The records of the height to decide, of the one below, whose votes answer the amnesia checks of
-    /// others, and the last seal.
+    /// Returns the last seal and the records from the head's height on, whose votes answer the amnesia checks of others from now on.
     fn read_log(&self) -> Result<Vec<LogRecord>, EngineError> {
-        let next = next_start(&self.chain);
-        let epoch = next.validators.epoch();
-        let epoch_below = next.previous_validators.map_or(epoch, |set| set.epoch());
-        let below = Height(next.height.0.saturating_sub(1));
-        let mut records = Vec::new();
-        for (epoch, height) in [(epoch_below, below), (epoch, next.height)] {
-            for bytes in self.log.records_of(epoch, height)? {
-                records.push(LogRecord::decode(&bytes)?);
-            }
-        }
-        if let Some(seal) = self.log.kept() {
-            records.push(LogRecord::decode(&seal.bytes)?);
-        }
+        let stored = self.log.records_from(self.chain.head().height())?;
+        let records = stored.iter().chain(self.log.kept());
+        let records = records.map(|record| LogRecord::decode(&record.bytes));
+        let records = records.collect::<Result<Vec<_>, _>>()?;
+        let votes = highest_votes(&records).into_iter();
+        let votes = votes.map(|(key, vote)| (key, encode_vote(&vote)));
+        self.facts(|facts| facts.votes = votes.collect());
         Ok(records)
     }
 
@@ -506,11 +522,14 @@ impl Runner {
                 }
                 Ok(())
             }
-            Inbound::HighestVote { from, vote, seal } => {
+            Inbound::HighestVote { answer, seal } => {
                 if let Some(seal) = seal {
                     self.input(Input::SealSeen(seal)).await?;
                 }
-                self.input(Input::HighestVoteSeen { from, vote }).await
+                match answer {
+                    Some(answer) => self.input(*answer).await,
+                    None => Ok(()),
+                }
             }
             Inbound::Ordered { order, reply } => self.on_directive(*order, reply).await,
             Inbound::LockedWanted { block, reply } => {

@@ -10,7 +10,7 @@ use alloy_primitives::Bytes;
 use axolotl_common::{Epoch, Height, PublicKey};
 
 /// Data for the status exchange: durable facts that the engine keeps up to date.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct StatusFacts {
     /// Highest vote of each validator that this node received, borsh.
     pub votes: BTreeMap<PublicKey, Bytes>,
@@ -22,8 +22,21 @@ pub struct StatusFacts {
     pub seals: BTreeMap<PublicKey, Bytes>,
     /// The epoch in which this node is sealed; it is sealed in all earlier ones too.
     pub sealed: Option<Epoch>,
-    /// Whether this node may not vote with its volume.
+    /// Whether this node may not vote with its volume, or has yet to find out. Then `votes` may be incomplete.
     pub unfit: bool,
+}
+
+impl Default for StatusFacts {
+    /// Returns the facts of a node that has not read its log.
+    fn default() -> Self {
+        Self {
+            votes: BTreeMap::new(),
+            arrivals: Arrivals::default(),
+            seals: BTreeMap::new(),
+            sealed: None,
+            unfit: true,
+        }
+    }
 }
 
 /// Votes that arrived from one validator, on the process's clock; see

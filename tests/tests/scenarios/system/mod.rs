@@ -30,6 +30,7 @@ mod idle_chain;
 mod joining;
 mod kubernetes_manifests;
 mod lifetime;
+mod lost_tails;
 mod lost_volumes;
 mod lying_proposer;
 mod measuring;

@@ -438,7 +438,10 @@ impl World {
         let Some(running) = self.nodes[node].running.as_ref() else {
             return Ok(());
         };
-        let pause = running.validator.wakes_at().saturating_sub(now);
+        let pause = match running.unreplayed {
+            Some(_) => Duration::from_millis(100),
+            None => running.validator.wakes_at().saturating_sub(now),
+        };
         let pause = pause.div_f64(self.nodes[node].drift);
         let pause = Micros::try_from(pause.as_micros()).unwrap() + 1;
         let boot = self.nodes[node].boot;

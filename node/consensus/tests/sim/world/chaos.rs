@@ -57,6 +57,10 @@ impl World {
                     self.nodes[node].disk = Disk::new(copy.chain, new_volume(node));
                 }
             }
+            Fault::LoseBlocks(node, count) => {
+                self.crash(node);
+                self.nodes[node].disk.chain.lose_tail(self.setup.n, count);
+            }
             Fault::Prune => self.prune(),
             Fault::CrashAll => all.iter().for_each(|node| self.crash(*node)),
             Fault::Restart(node) => self.boot(node)?,

@@ -26,7 +26,8 @@ impl World {
     /// Passes an input to a node, and returns the effects that it is to perform.
     pub(super) fn effects_of(&mut self, node: usize, input: Input) -> Vec<Effect> {
         let now = self.clock(node);
-        let Some(running) = self.nodes[node].running.as_mut() else {
+        let running = self.nodes[node].running.as_mut();
+        let Some(running) = running.filter(|running| running.unreplayed.is_none()) else {
             return Vec::new();
         };
         let effects = running.validator.step(now, input);

@@ -1,7 +1,7 @@
 //! Start, crash, storage and work of nodes.
 
 use axolotl_common::{BlockProof, registry_api::Directive};
-use axolotl_consensus::{HeightStart, Input, agent::Notice};
+use axolotl_consensus::{Effect, HeightStart, Input, LogRecord, Resume, agent::Notice};
 use bytes::Bytes;
 use rand::Rng;
 
@@ -29,7 +29,33 @@ impl World {
         self.after(0, Event::Wake { node, boot });
         self.lack_blocks(node);
         self.log(format_args!("{node} starts with {} records", records.len()));
+        self.regain(node, records)
+    }
+
+    /// Starts consensus, or regains the next lost block.
+    fn regain(&mut self, node: usize, records: Vec<LogRecord>) -> Result<(), Violation> {
         let start = self.nodes[node].disk.chain.start();
+        let step = Resume::decide(&ledger::chain_ref(), &start, &records);
+        if step == Resume::Consensus {
+            return self.replay(node, start, records);
+        }
+        if let Some(running) = self.nodes[node].running.as_mut() {
+            running.unreplayed = Some(records);
+        }
+        let Resume::Store { certificate, bytes } = step else {
+            self.count("lost block awaited");
+            return Ok(());
+        };
+        self.count("block regained from the log");
+        self.perform(node, vec![Effect::Commit { certificate, bytes }])
+    }
+
+    fn replay(
+        &mut self,
+        node: usize,
+        start: HeightStart,
+        records: Vec<LogRecord>,
+    ) -> Result<(), Violation> {
         self.begins(node, &start)?;
         let now = self.clock(node);
         let Some(running) = self.nodes[node].running.as_mut() else {
@@ -78,6 +104,10 @@ impl World {
             self.count("stopped before a fork");
             self.crash(node);
             return Ok(());
+        }
+        let running = self.nodes[node].running.as_mut();
+        if let Some(records) = running.and_then(|running| running.unreplayed.take()) {
+            return self.regain(node, records);
         }
         let start = self.nodes[node].disk.chain.start();
         self.begins(node, &start)?;

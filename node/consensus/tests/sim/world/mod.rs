@@ -179,6 +179,7 @@ enum Event {
         from: usize,
         to: usize,
         vote: Option<SignedVote>,
+        is_unfit: bool,
         seal: Option<SealNote>,
     },
     /// A registry checks the world.
@@ -603,12 +604,17 @@ impl World {
             Event::VotesAsked { from, to } => {
                 let asker = self.nodes[from].key.public();
                 if let Some(running) = &self.nodes[to].running {
-                    let vote = running.validator.driver().highest_vote_of(&asker).copied();
+                    let vote = match &running.unreplayed {
+                        Some(records) => axolotl_consensus::highest_votes(records).remove(&asker),
+                        None => running.validator.driver().highest_vote_of(&asker).copied(),
+                    };
+                    let is_unfit = self.nodes[to].is_unfit();
                     let seal = self.seal_held(to, &asker);
                     self.send_own(to, from, |from, to| Event::VotesAnswered {
                         from,
                         to,
                         vote,
+                        is_unfit,
                         seal,
                     });
                 }
@@ -618,13 +624,15 @@ impl World {
                 from,
                 to,
                 vote,
+                is_unfit,
                 seal,
             } => {
                 let from = self.nodes[from].key.public();
                 if let Some(seal) = seal {
                     self.step(to, Input::SealSeen(seal))?;
                 }
-                self.step(to, Input::HighestVoteSeen { from, vote })
+                let answer = Input::from_peer_status(from, vote, is_unfit);
+                answer.map_or(Ok(()), |answer| self.step(to, answer))
             }
             Event::Fault(fault) => self.fault(fault),
             Event::Heal => self.heal(),

@@ -7,7 +7,7 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_common::{Height, PublicKey, Round, crypto::random_bytes, membership::MAX_MEMBERS};
-use axolotl_consensus::{Effect, LastVote, LogEntry, Message, message::Payload};
+use axolotl_consensus::{Effect, LastVote, LogEntry, Message, SignedVote, message::Payload};
 use axolotl_ledger::block::encode_record;
 
 use super::Runner;
@@ -222,8 +222,7 @@ impl Runner {
                 .validator
                 .driver()
                 .highest_vote_of(&member.public_key)?;
-            let bytes = borsh::to_vec(vote).expect("writing to a Vec does not fail");
-            Some((member.public_key, Bytes::from(bytes)))
+            Some((member.public_key, encode_vote(vote)))
         });
         self.facts(|facts| facts.votes = known.collect());
     }
@@ -234,8 +233,8 @@ impl Runner {
         let Some(vote) = self.validator.driver().highest_vote_of(validator) else {
             return;
         };
-        let bytes = borsh::to_vec(vote).expect("writing to a Vec does not fail");
-        self.facts(|facts| facts.votes.insert(*validator, bytes.into()));
+        let bytes = encode_vote(vote);
+        self.facts(|facts| facts.votes.insert(*validator, bytes));
     }
 
     /// Records whose votes arrive.
@@ -270,4 +269,10 @@ impl Runner {
             &mut self.book.lock().unwrap_or_else(PoisonError::into_inner),
         ));
     }
+}
+
+/// Returns a vote as the status exchange carries it.
+pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
+    let bytes = borsh::to_vec(vote).expect("writing to a Vec does not fail");
+    bytes.into()
 }

@@ -8,7 +8,7 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart},
     registry_api::Directive,
 };
-use axolotl_consensus::{Input, agent::Unfitness};
+use axolotl_consensus::{Input, LogEntry, LogRecord, agent::Unfitness};
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 
 use self::bench::{Bench, ballot, key, other_start, start, wait};
@@ -478,21 +478,42 @@ async fn two_records_of_one_number_are_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn consensus_does_not_start_at_a_height_whose_votes_were_dropped() {
     let mut bench = Bench::new().await;
-    let block = vec![7; 300 << 10];
-    for height in 1..=70 {
-        bench
-            .runner
-            .log
-            .append(OLD, Height(height), &block)
-            .unwrap();
+    for height in (1..=70).map(Height) {
+        let (block, bytes) = (Hash([7; 32]), vec![7; 300 << 10].into());
+        let (epoch, entry) = (OLD, LogEntry::Block { block, bytes });
+        let record = LogRecord {
+            epoch,
+            height,
+            entry,
+        }
+        .encode();
+        bench.runner.log.append(epoch, height, &record).unwrap();
     }
     bench.runner.log.sync().unwrap();
+    let records = bench.runner.read_log().unwrap();
     let (_introduce, mut introductions) = tokio::sync::mpsc::channel(1);
     let (_done, mut answers) = tokio::sync::mpsc::channel(1);
     let shutdown = tokio_util::sync::CancellationToken::new();
     tokio::select! {
         biased;
-        _ = bench.runner.regain(&mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
+        _ = bench.runner.regain(&records, &mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
         () = std::future::ready(()) => {}
     }
+    assert_eq!(bench.runner.status.borrow().regains, Some(Height(69)));
+    shutdown.cancel();
+    let regained = bench
+        .runner
+        .regain(&records, &mut introductions, &mut answers, &shutdown);
+    assert!(regained.await.unwrap().is_break(), "a shutdown starts it");
+}
+
+#[tokio::test]
+async fn a_restarted_node_answers_the_amnesia_check_from_its_log() {
+    let mut bench = Bench::new().await;
+    bench.decide().await;
+    let before = bench.book().votes.clone();
+    assert!(before.contains_key(&key(2).public()));
+    bench = Box::pin(bench.restarted()).await;
+    assert_eq!(bench.book().votes, before);
+    assert!(!bench.book().unfit);
 }

@@ -237,7 +237,9 @@ impl Bench {
             timers: false,
         };
         bench.settle();
-        bench.runner.replay().await.unwrap();
+        assert!(bench.book().unfit, "peers would count a blank answer");
+        let records = bench.runner.read_log().unwrap();
+        bench.runner.replay(records).await.unwrap();
         bench
     }
 

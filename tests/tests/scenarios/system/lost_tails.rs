@@ -1,0 +1,73 @@
+//! After a power cut, block logs have lost blocks that were synced. The consensus logs are intact.
+
+use std::{fs::OpenOptions, os::unix::fs::FileExt};
+
+use anyhow::ensure;
+use axolotl_tests::{Dice, Hands, checks, cluster::START, load, processes, wait};
+
+/// Bytes that read as zeros, at least and at most: from a few small blocks to a dozen.
+const LOST_BYTES: (u64, u64) = (4 << 10, 8 << 10);
+/// Each gets a block, so that they fill more than that.
+const TRANSFERS: usize = 20;
+
+/// The first `damaged` of `validators` lose their tails; the first one leads.
+async fn lose_tails(validators: usize, damaged: usize) -> anyhow::Result<()> {
+    let mut dice = Dice::new("lose_tails");
+    let mut hands = Hands::start(validators).await?;
+    let (labels, nodes) = (hands.cluster.labels()?, hands.cluster.rpcs()?);
+    let mut acknowledged = Vec::new();
+    for _ in 0..TRANSFERS {
+        acknowledged.push(load::transact(&nodes[0], 0, START).await?);
+    }
+    checks::all_present(&nodes, &acknowledged).await?;
+    let last = nodes[0].latest_block().await?;
+    for label in &labels {
+        hands.cluster.pause(label)?;
+    }
+    for label in &labels {
+        processes::kill(hands.cluster.pid(label)?).await?;
+    }
+    for label in &labels[..damaged] {
+        let path = hands.data(label).join(format!("blocks/{:020}.log", 0));
+        let log = OpenOptions::new().write(true).open(path)?;
+        let lost = LOST_BYTES.0 + dice.below(LOST_BYTES.1 - LOST_BYTES.0);
+        let zeros = vec![0; usize::try_from(lost)?];
+        log.write_all_at(&zeros, log.metadata()?.len() - lost)?;
+    }
+    for label in &labels {
+        hands.run(label)?;
+    }
+
+    // Another sender, so that a block that was decided again could not be the same.
+    for node in &nodes {
+        checks::reach(node, last.number).await?;
+        acknowledged.push(load::transact(node, 1, START).await?);
+        let block = node.block(last.number).await?;
+        ensure!(block.as_ref() == Some(&last), "{last:?} became {block:?}");
+    }
+    checks::all_present(&nodes, &acknowledged).await?;
+    checks::same_chain(&nodes).await?;
+    for label in &labels {
+        let key = hands.cluster.key_of(label)?;
+        let what = format!("{label} to vote again");
+        wait::until(&what, START, || hands.cluster.votes(&key, 2)).await?;
+    }
+    hands.cluster.stop().await?;
+    checks::never_signed_twice(hands.cluster.home())?;
+    hands.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_validator_regains_its_lost_blocks() -> anyhow::Result<()> {
+    lose_tails(1, 1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_lost_blocks_signs_nothing_twice() -> anyhow::Result<()> {
+    lose_tails(4, 1).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_that_every_validator_lost_are_regained() -> anyhow::Result<()> {
+    lose_tails(4, 4).await
+}
