@@ -48,7 +48,7 @@ impl Resume {
     }
 }
 
-/// Returns the highest epoch and height that this node has begun to decide.
+/// Returns the highest epoch and height at which this node has logged anything.
 pub fn last_position(records: &[LogRecord]) -> Option<(Epoch, Height)> {
     // A seal may name an epoch that never took force.
     let of_heights = records.iter().filter(|r| r.entry != LogEntry::Seal);
