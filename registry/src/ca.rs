@@ -14,7 +14,7 @@ use axolotl_common::{
     tokens::{CaHash, TokenKey},
 };
 use axolotl_service::{http_client::REGISTRY_NAME, tls};
-use p256::{SecretKey, elliptic_curve::sec1::ToEncodedPoint};
+use p256::{SecretKey, elliptic_curve::sec1::ToSec1Point};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -56,7 +56,7 @@ impl CertificateAuthority {
     pub fn derive(signature: &[u8; 64]) -> Self {
         let secret = secret(signature);
         let number = Zeroizing::new(<[u8; 32]>::from(secret.to_bytes()));
-        let public = secret.public_key().to_encoded_point(false);
+        let public = secret.public_key().to_sec1_point(false);
         let parts = [
             SECRET.as_slice(),
             number.as_slice(),

@@ -48,6 +48,10 @@ const PLAIN_ANSWER: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain
     plain HTTP: this port speaks TLS; call it with https://\n";
 
 /// Returns the cryptography of all TLS in this program.
+#[allow(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange; see decision 21"
+)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -225,6 +225,10 @@ impl Engine {
             return Docker::connect_with_http(host, timeout, version);
         };
         // rustls chooses by itself only where one provider is linked. An error means that one is installed already.
+        #[allow(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange; see decision 21"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let [key, own, authority] =
             ["key.pem", "cert.pem", "ca.pem"].map(|name| directory.join(name));

@@ -219,6 +219,10 @@ impl Cluster {
         namespace: Option<&str>,
     ) -> Result<Self, ClusterError> {
         // rustls chooses by itself only where one provider is linked. An error means that one is installed already.
+        #[allow(
+            deprecated,
+            reason = "ring lacks post-quantum key exchange; see decision 21"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let no_account = |cause: String| ClusterError::NoAccount { cause };
         let mut config = match api {
