@@ -9,6 +9,7 @@ use crate::{
     crypto::{PublicKey, Signature, domain, sign_bytes},
     ids::{ChainRef, Epoch, Hash, Height, Round},
     membership::ValidatorSet,
+    votes::{SignedVote, Vote},
 };
 
 /// The two votes of a round.
@@ -108,6 +109,35 @@ pub enum CertificateError {
 }
 
 impl CommitCertificate {
+    /// Returns the precommits that it is made of. Each can be verified without knowing the validator set.
+    pub fn precommits(&self) -> impl Iterator<Item = SignedVote> {
+        self.signatures
+            .iter()
+            .map(|(validator, signature)| SignedVote {
+                vote: Vote {
+                    epoch: self.epoch,
+                    height: self.height,
+                    round: self.round,
+                    kind: VoteKind::Precommit,
+                    block: Some(self.block),
+                    validator: *validator,
+                },
+                signature: *signature,
+            })
+    }
+
+    /// Returns the precommit of one signer.
+    pub fn precommit_of(&self, key: &PublicKey) -> Option<SignedVote> {
+        self.precommits()
+            .find(|signed| signed.vote.validator == *key)
+    }
+
+    /// Whether a chain that has come to this epoch and height lacks the block. The epoch ranks first, since an accepted loss
+    /// continues from a lower block.
+    pub fn is_beyond(&self, epoch: Epoch, height: Height) -> bool {
+        (self.epoch, self.height) > (epoch, height)
+    }
+
     /// Checks that a quorum of `validators` signed this block. Cheap checks come first.
     ///
     /// # Errors

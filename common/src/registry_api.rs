@@ -9,8 +9,8 @@ use utoipa::ToSchema;
 
 pub use self::{
     backups::{
-        ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH, BackupFailure,
-        BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
+        ArchiveEnd, ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH,
+        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
         DEFAULT_CPU_PERCENT, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
         SnapshotTicket,
     },
@@ -57,6 +57,7 @@ pub use self::{
 };
 use crate::fault_model::FaultModel;
 use crate::{
+    certificate::CommitCertificate,
     crypto::PublicKey,
     evidence::Evidence,
     forks::ForkSchedule,
@@ -210,6 +211,12 @@ pub struct RegisterResponse {
     /// The registry's newest epoch in force: a node that joins takes over no state of an older one.
     #[serde(default)]
     pub epoch: Epoch,
+    /// The highest certificate that the registry knows. A signer whose log lacks its precommit has an old copy of its disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<Box<CommitCertificate>>,
+    /// Whether the registry has just started, and may yet find a higher one in its archive.
+    #[serde(default)]
+    pub reads_archive: bool,
 }
 
 /// One node in `GET /discover`.
@@ -333,7 +340,26 @@ pub struct Heartbeat {
     /// Which historical state the node has; absent from nodes of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<StateReport>,
+    /// Certificate of the head, if votes decided it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<Box<CommitCertificate>>,
+    /// Timestamp of the head, seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timestamp: Option<u64>,
+    /// Present while a stored block is damaged or lost, and for an hour after one was found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damage: Option<DamageReport>,
 }
+
+/// Damage to the blocks of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DamageReport {
+    /// The lowest block that is not repaired yet.
+    pub block: Option<Height>,
+}
+
+/// Code of the warning that a node lacks a good copy of a block.
+pub const BLOCKS_DAMAGED: &str = "blocks_damaged";
 
 /// Answer to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -355,6 +381,9 @@ pub struct HealthResponse {
     /// 0: at the node's own interval.
     #[serde(default)]
     pub heartbeat_interval_ms: u64,
+    /// The highest certificate that the registry knows, if the node signed it and lacks its block.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<Box<CommitCertificate>>,
 }
 
 /// One node in `GET /status`. The first eight fields keep the names that scripts of the original system read.

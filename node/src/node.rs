@@ -10,7 +10,9 @@ use axolotl_common::proposal::Motion;
 use axolotl_common::registry_api::ProposalReport;
 use axolotl_common::{
     Epoch, Hash, Height, NodeId, PublicKey, VolumeId,
-    registry_api::{CatchUp, ChangeReport, LatencyReport, NodeSelfStatus, Notice, VoteReport},
+    registry_api::{
+        CatchUp, ChangeReport, DamageReport, LatencyReport, NodeSelfStatus, Notice, VoteReport,
+    },
 };
 use axolotl_engine::{
     engine::{self, CommitMeter, Engine, WaitingChange},
@@ -29,6 +31,9 @@ use crate::{
     release::VERSIONS,
     resources::ResourceMeter,
 };
+
+/// How long repaired damage is reported. A repair takes moments, and the disk still needs attention.
+const DAMAGE_TTL: Duration = Duration::from_secs(3_600);
 
 /// The parts of a running node whose state is reported.
 pub(crate) struct Node {
@@ -81,6 +86,7 @@ impl Node {
         // Not in the literal, which would keep these locks to its end: `readiness` takes the second one again, and
         // would wait for ever behind a writer that waits for its release.
         let damaged_blocks = self.chain.damaged().borrow().len();
+        let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
         let syncing = self.sync.status().borrow().syncing;
         NodeSelfStatus {
             node_id: Some(self.label()),
@@ -124,6 +130,26 @@ impl Node {
             votes: self.vote_reports(),
             latencies: self.latency_reports(),
         }
+    }
+
+    /// Returns the next block, if this node once had it and waits for it.
+    pub(crate) fn lost_block(&self) -> Option<Height> {
+        let (next, regains) = (
+            self.chain.head().height().next(),
+            self.engine.status().borrow().regains,
+        );
+        (regains >= Some(next) && !self.chain.lacks_state()).then_some(next)
+    }
+
+    /// Returns the damage to this node's blocks, unless there was none lately.
+    pub(crate) fn damage(&self) -> Option<DamageReport> {
+        let damaged = self.chain.damaged().borrow().first().copied();
+        let block = damaged.or(self.lost_block());
+        let is_recent = self
+            .chain
+            .damage_found()
+            .is_some_and(|at| at.elapsed() < DAMAGE_TTL);
+        (block.is_some() || is_recent).then_some(DamageReport { block })
     }
 
     /// Returns the planned records that wait for a block.
@@ -251,6 +277,15 @@ impl Node {
         while !self.txpool.own_before(u64::MAX, 1).is_empty() && engine.changed().await.is_ok() {}
     }
 
+    /// Returns the height that the node must reach before it may answer that a transaction has no receipt.
+    fn awaited_height(&self, head: Height) -> Option<Height> {
+        let status = self.engine.status();
+        let status = status.borrow();
+        status
+            .regains
+            .or(status.forgotten.filter(|height| *height > head))
+    }
+
     /// Returns whether a transaction that is sent to this node now would be included in a block.
     pub(crate) fn readiness(&self) -> Readiness {
         let head = self.chain.head();
@@ -277,7 +312,7 @@ impl Node {
             })
         } else if self.pool_epoch.borrow().is_none() {
             Readiness::Starting(Starting::SyncingPool)
-        } else if let Some(target) = self.engine.status().borrow().regains {
+        } else if let Some(target) = self.awaited_height(head.height()) {
             let height = head.height();
             Readiness::Starting(Starting::FetchingBlocks { height, target })
         } else {

@@ -5,7 +5,7 @@
 //! A pass runs once per `SCRUB_INTERVAL`, slowly, and at once and at full speed when a damaged block was met, which a
 //! client or a peer had asked for.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use axolotl_chain::{Chain, Replacement, Scrub, ScrubCursor, Scrubbed, StorageError};
@@ -13,7 +13,7 @@ use axolotl_common::{Height, PublicKey};
 use axolotl_engine::sync::add_failures;
 use axolotl_network::{Fault, Network};
 use axolotl_storage::DataDir;
-use backon::{BackoffBuilder, ExponentialBuilder};
+use tokio::time::Instant;
 
 /// The first pass begins this long after the start, if the interval is longer: a node that is restarted every day is
 /// checked, too.
@@ -26,6 +26,12 @@ const PAUSE: Duration = Duration::from_millis(250);
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 /// How long a node may run on after a reader has met damage in the state store.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Blocks that no peer has, at which a pass gives up. The next one begins when they are repaired.
+const MAX_UNREPAIRED: usize = 64;
+
+/// Blocks that no peer gave, each with a scrub that stands before it.
+type Unrepaired = BTreeMap<Height, Scrub>;
 
 /// Fails once a reader has met damage in the state store. From then on the store serves only what it has cached, and a
 /// quiet chain may need nothing else for a long time: the node would look healthy while calls fail.
@@ -44,19 +50,33 @@ pub(crate) async fn run(
     data: Arc<DataDir>,
     interval: Duration,
 ) -> anyhow::Result<()> {
-    let mut damaged = chain.damaged();
-    let mut wait = interval.min(FIRST);
+    let (mut damaged, mut unrepaired) = (chain.damaged(), Unrepaired::new());
+    let (mut due, mut pause) = (Instant::now() + interval.min(FIRST), RETRY.0);
     loop {
+        let known = damaged.borrow().clone();
         let noticed = async {
-            let noticed = damaged.wait_for(|known| !known.is_empty()).await;
+            let noticed = damaged
+                .wait_for(|now| {
+                    if unrepaired.is_empty() {
+                        !now.is_empty()
+                    } else {
+                        !now.is_subset(&known)
+                    }
+                })
+                .await;
             noticed.map(|_| ())
         };
         tokio::select! {
-            () = tokio::time::sleep(wait) => read_genesis(Arc::clone(&data)).await?,
+            () = tokio::time::sleep_until(due) => read_genesis(Arc::clone(&data)).await?,
             noticed = noticed => noticed.context("the chain is gone")?,
+            () = tokio::time::sleep(pause), if !unrepaired.is_empty() => {
+                unrepaired = retry(unrepaired, &network).await?;
+                pause = (2 * pause).min(RETRY.1);
+                continue;
+            }
         }
-        pass(&chain, &network).await?;
-        wait = interval;
+        unrepaired = pass(&chain, &network).await?;
+        (due, pause) = (Instant::now() + interval, RETRY.0);
     }
 }
 
@@ -70,8 +90,9 @@ async fn read_genesis(data: Arc<DataDir>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads every block once, and repairs what is damaged.
-async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<()> {
+/// Reads every block once, and repairs what a peer has.
+async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<Unrepaired> {
+    let mut unrepaired = Unrepaired::new();
     let (damaged, mut scrub) = (chain.damaged(), Scrub::new(chain.clone()));
     loop {
         let (back, read) = blocking(scrub, read_batch).await?;
@@ -79,11 +100,34 @@ async fn pass(chain: &Chain, network: &Network) -> anyhow::Result<()> {
         match read? {
             Scrubbed::Whole(_) if damaged.borrow().is_empty() => tokio::time::sleep(PAUSE).await,
             Scrubbed::Whole(_) => {}
-            Scrubbed::Damaged(height) => scrub = repair(scrub, network, height).await?,
+            Scrubbed::Damaged(height) => {
+                tracing::error!(%height, "a block is damaged in the block log; fetching it from peers");
+                if !repair(&scrub, network, height).await? {
+                    unrepaired.insert(height, scrub.clone());
+                    let (back, skipped) = blocking(scrub, Scrub::skip).await?;
+                    scrub = back;
+                    if !skipped? || unrepaired.len() >= MAX_UNREPAIRED {
+                        break;
+                    }
+                }
+            }
             Scrubbed::End => break,
         }
     }
-    read_store(chain).await
+    read_store(chain).await?;
+    Ok(unrepaired)
+}
+
+/// Asks the peers again; returns the blocks that are still damaged, and not pruned.
+async fn retry(unrepaired: Unrepaired, network: &Network) -> anyhow::Result<Unrepaired> {
+    let mut left = Unrepaired::new();
+    for (height, scrub) in unrepaired {
+        let (scrub, read) = blocking(scrub, Scrub::step).await?;
+        if read? == Scrubbed::Damaged(height) && !repair(&scrub, network, height).await? {
+            left.insert(height, scrub);
+        }
+    }
+    Ok(left)
 }
 
 /// Reads the state store once, at the pace of the blocks. That can take hours, so it gives way to the repair of a block.
@@ -124,48 +168,28 @@ async fn blocking<T: Send + 'static>(
     done.await.context("checking the block log panicked")
 }
 
-/// Asks the peers for a block until one of them has it, or this node has pruned it.
-async fn repair(mut scrub: Scrub, network: &Network, height: Height) -> anyhow::Result<Scrub> {
-    tracing::error!(%height, "a block is damaged in the block log; fetching it from peers");
-    let mut pauses = ExponentialBuilder::default()
-        .with_min_delay(RETRY.0)
-        .with_max_delay(RETRY.1)
-        .without_max_times()
-        .build();
-    loop {
-        let mut without_receipts = None;
-        for peer in network.connected() {
-            let Some(found) = fetch(scrub.chain(), network, peer, height).await else {
-                continue;
-            };
-            if found.receipts.is_none() {
-                without_receipts.get_or_insert((peer, found));
-                continue;
-            }
-            let (back, repaired) = offer(scrub, network, peer, found).await?;
-            scrub = back;
-            if repaired {
-                tracing::info!(%height, %peer, "a damaged block was replaced");
-                return Ok(scrub);
-            }
-        }
-        if let Some((peer, found)) = without_receipts {
-            let (back, repaired) = offer(scrub, network, peer, found).await?;
-            scrub = back;
-            if repaired {
-                tracing::warn!(%height, %peer, "a damaged block was replaced, but no peer has its receipts");
-                return Ok(scrub);
-            }
-        }
-        let pause = pauses.next().unwrap_or(RETRY.1);
-        tracing::warn!(%height, ?pause, "no peer provided the damaged block; retrying");
-        tokio::time::sleep(pause).await;
-        let (back, read) = blocking(scrub, Scrub::step).await?;
-        scrub = back;
-        if read? != Scrubbed::Damaged(height) {
-            return Ok(scrub);
+/// Asks each peer for a block; returns whether it was replaced.
+async fn repair(scrub: &Scrub, network: &Network, height: Height) -> anyhow::Result<bool> {
+    let mut without_receipts = None;
+    for peer in network.connected() {
+        let Some(found) = fetch(scrub.chain(), network, peer, height).await else {
+            continue;
+        };
+        if found.receipts.is_none() {
+            without_receipts.get_or_insert((peer, found));
+        } else if offer(scrub, network, peer, found).await? {
+            tracing::info!(%height, %peer, "a damaged block was replaced");
+            return Ok(true);
         }
     }
+    if let Some((peer, found)) = without_receipts
+        && offer(scrub, network, peer, found).await?
+    {
+        tracing::warn!(%height, %peer, "a damaged block was replaced, but no peer has its receipts");
+        return Ok(true);
+    }
+    tracing::warn!(%height, "no peer provided the damaged block; retrying");
+    Ok(false)
 }
 
 async fn fetch(
@@ -191,18 +215,18 @@ async fn fetch(
 
 /// Replaces the damaged block, unless the peer gave another one.
 async fn offer(
-    scrub: Scrub,
+    scrub: &Scrub,
     network: &Network,
     peer: PublicKey,
     found: Replacement,
-) -> anyhow::Result<(Scrub, bool)> {
-    let (scrub, outcome) = blocking(scrub, move |scrub| scrub.repair(&found)).await?;
+) -> anyhow::Result<bool> {
+    let (_, outcome) = blocking(scrub.clone(), move |scrub| scrub.repair(&found)).await?;
     match outcome {
-        Ok(()) => Ok((scrub, true)),
+        Ok(()) => Ok(true),
         Err(error @ StorageError::Repair { .. }) => {
             tracing::warn!(%peer, %error, "a peer sent an invalid replacement for a damaged block");
             network.report(peer, Fault::InvalidBlock);
-            Ok((scrub, false))
+            Ok(false)
         }
         Err(error) => Err(error.into()),
     }

@@ -28,7 +28,7 @@ use axolotl_common::{
     tokens::{Token, TokenId},
 };
 use axolotl_registry_core::{
-    failover::Witness,
+    failover::{Witness, fence_lost_writes},
     instance::ManagedRecord,
     stored::{StartRecord, Stored, StoredGenesis, Write},
     types::{
@@ -41,6 +41,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 mod backend;
 mod copy;
+mod counter;
 mod durability;
 mod embedded;
 mod error;
@@ -117,7 +118,20 @@ impl Store {
 
     /// Opens an embedded store of any format.
     pub fn open_any(dir: &Path) -> Result<Self, StoreError> {
-        Ok(Self::on(Embedded::open(dir)?))
+        let embedded = Embedded::open(dir)?;
+        let (found, witnessed) = embedded.counts();
+        let mut store = Self::on(embedded);
+        // Before any other write, which would make the counts agree.
+        if found < witnessed {
+            tracing::warn!(store = %dir.display(), found, witnessed, "the registry's store has lost writes: it is damaged, an older copy, or was deleted");
+            let ledger = store.get_meta(LEDGER)?.unwrap_or_default();
+            if let Some(fence) = fence_lost_writes(&ledger, found, witnessed)
+                && !store.is_vacant()?
+            {
+                store.write(&fence)?;
+            }
+        }
+        Ok(store)
     }
 
     /// Returns the store in etcd, of any format.
@@ -292,6 +306,7 @@ impl Store {
             endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,
             maintenance: self.get_meta("maintenance")?,
+            certified: self.get_meta("certified")?,
         })
     }
 

@@ -17,7 +17,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_chain::{
-    Chain, ExportProgress, GenesisState, SnapshotContents, StateHistory, StorageOptions,
+    Chain, ExportProgress, GenesisState, RawBlock, SnapshotContents, StateHistory, StorageOptions,
     verify_epochs,
 };
 use axolotl_client::{
@@ -28,9 +28,11 @@ use axolotl_client::{
 };
 use axolotl_common::SignedRecord;
 use axolotl_common::{Appointment, PublicKey};
+use axolotl_consensus::{Resume, Startup};
+use axolotl_engine::engine::PreviousRun;
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
 use axolotl_storage::{
-    DataDir, DataDirError,
+    ConsensusLog, DataDir, DataDirError,
     data_dir::VolumeIdentity,
     files::{At, FileError, sync_dir},
     genesis_file::{GenesisHead, read_genesis},
@@ -251,7 +253,21 @@ pub(crate) fn open_stopped(
     data_dir: &Path,
     password: &KeyPasswordArgs,
 ) -> anyhow::Result<(DataDir, Chain)> {
-    let dir = password.open(data_dir);
+    let dir = password
+        .open(data_dir)
+        .or_else(|error| match error.downcast_ref() {
+            Some(DataDirError::Damaged { path, why, advice }) => {
+                // The key of a replaced validator is destroyed on purpose.
+                let remedy = if DataDir::identity(data_dir).is_ok() {
+                    advice
+                } else {
+                    "only the blocks of this node are used"
+                };
+                output::note(&format!("warning: {}: {why}; {remedy}", path.display()));
+                Ok(DataDir::open_without_key(data_dir)?)
+            }
+            _ => Err(error),
+        });
     if let Err(error) = &dir
         && let Some(DataDirError::Locked { pid, .. }) = error.downcast_ref()
     {
@@ -267,7 +283,8 @@ pub(crate) fn open_stopped(
     })?;
     let accounts = GenesisState::File(dir.genesis_path());
     let chain = open_chain(data_dir, parameters_of(&head)?, accounts)?;
-    let (head, logged) = (chain.head().height(), chain.logged_height());
+    let logged = regain_stopped(&dir, &chain)?.1.reached;
+    let head = chain.head().height();
     if head < logged {
         output::note(&format!(
             "warning: the blocks above {head} are damaged on this node, which had {logged}; its chain ends at block {head}"
@@ -279,6 +296,30 @@ pub(crate) fn open_stopped(
         dir.mark_stopped()?;
     }
     Ok((dir, chain))
+}
+
+/// Takes lost blocks from the consensus log, as the node would at its start, and returns what it would decide then.
+pub(crate) fn regain_stopped(
+    dir: &DataDir,
+    chain: &Chain,
+) -> anyhow::Result<(PreviousRun, Startup)> {
+    let previous = PreviousRun::read(dir, &ConsensusLog::open(&dir.consensus_dir())?.0, chain)?;
+    loop {
+        match previous.decide(chain) {
+            Startup {
+                resume: Resume::Store { certificate, bytes },
+                ..
+            } if !chain.lacks_state() => {
+                chain.replay(&[RawBlock {
+                    records: Vec::new(),
+                    block: bytes.into(),
+                    proof: certificate.into(),
+                }])?;
+                chain.resume_replay()?;
+            }
+            startup => return Ok((previous, startup)),
+        }
+    }
 }
 
 fn export(args: &ExportArgs) -> anyhow::Result<()> {

@@ -219,6 +219,8 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
         }
     };
     Json(RegisterResponse {
+        certificate: None,
+        reads_archive: false,
         node_id,
         role: request.role,
         genesis: Some(genesis),

@@ -7,8 +7,9 @@ use utoipa::ToSchema;
 
 use crate::{
     authority::Appointment,
+    certificate::CommitCertificate,
     crypto::{PublicKey, Signature, domain, sign_bytes},
-    ids::{Hash, Height, NodeId},
+    ids::{Epoch, Hash, Height, NodeId},
 };
 
 /// Path on a node's JSON-RPC port at which it streams a snapshot.
@@ -134,6 +135,18 @@ pub struct ArchiveProgress {
         deserialize_with = "crate::text::read_option"
     )]
     pub failure: Option<String>,
+    /// What the archive held when the archiver started; sent once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<ArchiveEnd>,
+}
+
+/// The end of one timeline in an archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveEnd {
+    /// The epoch with which the timeline begins.
+    pub timeline: Epoch,
+    /// The last certificate up to the registry's epoch, or else the first after it; null if there is none.
+    pub certificate: Option<CommitCertificate>,
 }
 
 /// Answer to `POST /backup/progress`.

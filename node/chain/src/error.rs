@@ -32,7 +32,7 @@ pub enum StorageError {
     /// The data directory holds another chain.
     #[error(
         "the data directory holds the chain with genesis block {found}, not {expected}: use another \
-         data directory, or wipe this one"
+         data directory"
     )]
     OtherChain {
         /// Hash of block 0 on disk.
@@ -51,7 +51,7 @@ pub enum StorageError {
     /// Re-executing a block of the log does not reproduce its header.
     #[error(
         "block {height} of the block log cannot be replayed: {why}; it was written by a different release, or the disk is \
-         faulty: roll back to the previous release, or wipe the data directory so that the node syncs from its peers"
+         faulty: roll back to the previous release, or, if the chain runs without this node, give it a new data directory"
     )]
     Replay {
         /// Height of the block.
@@ -117,8 +117,7 @@ pub enum FatalFault {
     Rebuilt(Unusable),
     /// A file with what this node has acknowledged is damaged.
     #[error(
-        "{path} is damaged: {source}; this node has acknowledged its contents: restore it, or wipe the data directory so that \
-         the node joins as a new one"
+        "{path} is damaged: {source}; this node has acknowledged its contents: keep the directory, and give the node a new one"
     )]
     Staged {
         /// The file.

@@ -12,7 +12,7 @@
 //!
 //! A damaged block after the checkpoint ends the replay: the head stands before it, the block log
 //! says how high it reaches ([`Chain::logged_height`]), and the node fetches what is missing from its
-//! peers and must not vote until it stands at that height again. A damaged block before the
+//! peers, resumes the replay, and must not vote until it stands at that height again. A damaged block before the
 //! checkpoint is noticed when it is read, at the latest by the next [`Scrub`], and replaced by what a peer holds.
 //!
 //! A node that is far behind takes over the state of its peers ([`StateCopy`]), and then fetches the blocks below
@@ -74,10 +74,11 @@ use std::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Instant,
 };
 
 use alloy_primitives::{B256, Bytes};
-use axolotl_common::{ChainParams, CommitCertificate, ForkSchedule, Height, ParamsSchedule};
+use axolotl_common::{ChainParams, CommitCertificate, Epoch, ForkSchedule, Height, ParamsSchedule};
 use axolotl_ledger::permissions::administrators_are_replaceable;
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, Cores, ExecutedBlock, ExecutionError, FlatState, StateError,
@@ -161,6 +162,10 @@ struct Inner {
     genesis: Arc<StoredBlock>,
     /// Height and scan start of the block log when it was opened.
     logged: (Height, u64),
+    /// See [`records::reached`].
+    reached: (Epoch, Height),
+    /// When a damaged or lost block was last found.
+    damage_found: Mutex<Option<Instant>>,
 }
 
 impl Inner {
@@ -234,10 +239,35 @@ impl Chain {
         self.inner.tip().head
     }
 
-    /// How high the block log reached when it was opened. Above the head when a block in between
-    /// was damaged: the node must not vote before its head is there again.
+    /// How high the block log or a checkpoint reached when the chain was opened. Above the head when a block
+    /// was damaged or lost: the node must not vote before its head is there again.
     pub fn logged_height(&self) -> Height {
-        self.inner.logged.0
+        let (logged, (epoch, reached)) = (self.inner.logged.0, self.inner.reached);
+        // A later epoch has passed that checkpoint, or has given it up.
+        if self.head().validators.epoch() > epoch {
+            logged
+        } else {
+            logged.max(reached)
+        }
+    }
+
+    /// Executes the blocks that the log holds above a repaired one. Returns whether the head has moved. Called on the thread that
+    /// appends, after [`Chain::publish`].
+    ///
+    /// # Errors
+    /// Every error is final: the process must end.
+    pub fn resume_replay(&self) -> Result<bool, StorageError> {
+        self.inner.keep_failure(open::resume_replay(&self.inner))
+    }
+
+    /// Notes that a block was found damaged or lost.
+    pub fn note_damage_found(&self) {
+        self.inner.note_damage_found();
+    }
+
+    /// Returns when that last happened in this process, even if the block is repaired by now.
+    pub fn damage_found(&self) -> Option<Instant> {
+        *lock(&self.inner.damage_found)
     }
 
     /// Returns whether the chain has no state yet, not even that of block 0. No block can be built or executed then, and none may
@@ -510,11 +540,16 @@ impl Chain {
         max_count: usize,
         max_bytes: usize,
     ) -> Result<Vec<RawBlock>, StorageError> {
+        // Blocks behind a damaged one are final too, and may be the last copies.
         let head = self.head().height();
+        let last = head.max(self.inner.logged.0);
         let (mut blocks, mut bytes): (Vec<RawBlock>, _) = (Vec::new(), 0);
         let mut height = from.max(Height(1));
-        while height <= head && blocks.len() < max_count {
+        while height <= last && blocks.len() < max_count {
             let raw = self.inner.raw_block(height);
+            if height > head && raw.is_err() {
+                break;
+            }
             let raw = match self.inner.note_damage(raw) {
                 Ok(Some(raw)) => raw,
                 Ok(None) => break,
@@ -531,17 +566,18 @@ impl Chain {
         Ok(blocks)
     }
 
-    /// The receipts of a block at or below the head as they lie in the log, for a peer whose own are damaged; `None`
+    /// The receipts of a durable block as they lie in the log, for a peer whose own are damaged; `None`
     /// when this node has lost them, too.
     ///
     /// # Errors
     /// When the record is damaged or the log fails.
     pub fn raw_receipts(&self, height: Height) -> Result<Option<Bytes>, StorageError> {
-        if height > self.head().height() {
-            return Ok(None);
-        }
-        let read = self.inner.blocks.read(height).map_err(Into::into);
-        let record = self.inner.note_damage(read)?;
+        let read = || self.inner.blocks.read(height).map_err(Into::into);
+        let record = match height {
+            _ if height <= self.head().height() => self.inner.note_damage(read())?,
+            _ if height <= self.inner.logged.0 => read().ok().flatten(),
+            _ => None,
+        };
         let receipts = record.as_ref().and_then(BlockRecord::encoded_receipts);
         Ok(receipts.map(Bytes::copy_from_slice))
     }

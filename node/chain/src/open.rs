@@ -36,7 +36,7 @@ use super::{
     layers::{Layers, StateAt},
     lock,
     metrics::ChainMetrics,
-    records::{RecordStore, Staging},
+    records::{RecordStore, Staging, keep_reached, reached},
     write::damaged,
 };
 
@@ -178,6 +178,8 @@ fn open_over(
     .map_err(StorageError::from)?;
     log_findings(&report);
     if blocks.end() < checkpoint.log_position || blocks.top() < height {
+        let epoch = Tip::at(&checkpoint, None)?.head.validators.epoch();
+        keep_reached(dir, (epoch, height))?;
         return Err(Failure::Rebuild(Unusable::Ahead(height)));
     }
 
@@ -210,6 +212,8 @@ fn open_over(
         layers,
         lacks_state: AtomicBool::new(lacks_state),
         logged: (blocks.top(), checkpoint.log_position),
+        reached: reached(dir)?,
+        damage_found: Mutex::default(),
         blocks: Arc::new(blocks),
         tip_lock: RwLock::default(),
         head: watch::Sender::new(Arc::clone(&tip.head)),
@@ -341,7 +345,7 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
                 tracing::error!(
                     %height, %oldest,
                     "the state store was lost and older blocks were pruned: fetching all blocks from peers that have them; if \
-                     none does, wipe the data directory and let the node rejoin"
+                     none does, set SYNC=auto to take their state, or see `axolotl restore --dry-run`"
                 );
                 break;
             }
@@ -403,6 +407,24 @@ fn replay(inner: &Inner, progress: &mut dyn FnMut(Replay)) -> Result<(), Storage
         total,
     });
     Ok(())
+}
+
+/// Continues a replay that had stopped at a damaged block: see [`Chain::resume_replay`](super::Chain::resume_replay).
+pub(super) fn resume_replay(inner: &Inner) -> Result<bool, StorageError> {
+    let tip = inner.tip().head;
+    if tip.height() >= inner.logged.0 || inner.lacks_state() {
+        return Ok(false);
+    }
+    // After an accepted loss, the rest of the log may belong to an abandoned timeline.
+    let next = inner.blocks.read(tip.height().next()).ok().flatten();
+    if next.is_some_and(|next| {
+        next.header()
+            .is_ok_and(|header| header.parent_hash == tip.hash)
+    }) {
+        replay(inner, &mut |_| {})?;
+        drop_staged(inner)?;
+    }
+    Ok(inner.tip().head.height() > tip.height())
 }
 
 /// Activates the stored records whose base is the tip, and publishes the tip.

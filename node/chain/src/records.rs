@@ -3,6 +3,7 @@
 //! ```text
 //! epochs/<number, 20 digits>   magic 8 | crc32c 4 | borsh of the signed record
 //! staged                       magic 8 | crc32c 4 | borsh of ballot, draft, block
+//! reached                      magic 8 | crc32c 4 | epoch and height of a checkpoint that was ahead of the block log
 //! ```
 //!
 //! Each file is replaced as a whole, and durable when the call returns. A record that cannot be read any
@@ -31,6 +32,8 @@ use super::{StorageError, error::FatalFault, recovery::Staged};
 
 const RECORD_MAGIC: &[u8; 8] = b"AXEPOCH1";
 const STAGED_MAGIC: &[u8; 8] = b"AXSTAGE1";
+const REACHED_MAGIC: &[u8; 8] = b"AXREACH1";
+const REACHED_FILE: &str = "reached";
 const FRAME_BYTES: usize = 12;
 /// Largest staging record: a block, a draft, and their frame.
 const MAX_STAGED_BYTES: usize = MAX_ENCODED_BYTES + MAX_RECORD_BYTES + (1 << 10);
@@ -66,6 +69,26 @@ fn read<T>(
 
 fn invalid(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
+/// Returns the highest checkpoint that was discarded because the block log had lost its blocks.
+pub(super) fn reached(dir: &Path) -> Result<(Epoch, Height), StorageError> {
+    let found = read(
+        &dir.join(REACHED_FILE),
+        REACHED_MAGIC,
+        16,
+        borsh::from_slice,
+    )?;
+    Ok(found.and_then(Result::ok).unwrap_or_default())
+}
+
+/// Keeps the position of a checkpoint that is about to be discarded. It may be the only evidence of its block.
+pub(super) fn keep_reached(dir: &Path, position: (Epoch, Height)) -> Result<(), StorageError> {
+    Ok(write(
+        &dir.join(REACHED_FILE),
+        REACHED_MAGIC,
+        &position.max(reached(dir)?),
+    )?)
 }
 
 /// All recovery and forced records of the chain, one for each recovery. Only their positions and the

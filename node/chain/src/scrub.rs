@@ -143,6 +143,22 @@ impl Scrub {
         }
     }
 
+    /// Passes over a damaged block that nobody has, unless it begins an epoch: later proofs could not be verified then. Returns
+    /// whether it did.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn skip(&mut self) -> Result<bool, StorageError> {
+        let is_plain = !self
+            .chain
+            .epoch_blocks_below(self.next.next())?
+            .contains(&self.next);
+        if is_plain {
+            self.next = self.next.next();
+        }
+        Ok(is_plain)
+    }
+
     /// Replaces the damaged record of the next block.
     ///
     /// # Errors

@@ -206,6 +206,49 @@ fn a_damaged_block_after_the_checkpoint_ends_the_replay() {
 }
 
 #[test]
+fn copies_with_different_damaged_blocks_repair_each_other() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [low, high] = [(&dirs[0], 4), (&dirs[1], 9)].map(|(dir, height)| {
+        let chain = open(dir.path(), options(NEVER));
+        grow(&chain, 12);
+        damage(dir.path(), &chain, height);
+        drop(chain);
+        open(dir.path(), options(NEVER))
+    });
+    // The first copy serves a block above its own head.
+    for (chain, peer) in [(&high, &low), (&low, &high)] {
+        assert!(!chain.resume_replay().unwrap());
+        chain
+            .replay(
+                &peer
+                    .raw_blocks(chain.head().height().next(), 1, 1 << 20)
+                    .unwrap(),
+            )
+            .unwrap();
+        assert!(chain.resume_replay().unwrap());
+        assert_eq!(chain.head().height(), Height(12));
+    }
+    assert_eq!(view(&low), view(&high));
+}
+
+#[test]
+fn a_discarded_checkpoint_still_shows_how_far_the_chain_had_come() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = open(dir.path(), options(NEVER));
+    grow(&chain, 5);
+    chain.close().unwrap();
+    drop(chain);
+    fs::remove_dir_all(dir.path().join("blocks")).unwrap();
+    for _ in 0..2 {
+        let chain = open(dir.path(), options(NEVER));
+        assert_eq!(
+            (chain.head().height(), chain.logged_height()),
+            (Height(0), Height(5))
+        );
+    }
+}
+
+#[test]
 fn the_state_store_is_derived() {
     let garbage: [&dyn Fn(&Path); 4] = [
         &|path| fs::remove_file(path).unwrap(),

@@ -1,6 +1,9 @@
 //! Writing: applies, logs, publishes and repairs blocks.
 
-use std::sync::{Arc, PoisonError};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Instant,
+};
 
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockProof, Hash, Height, limits::MAX_RECORDS_AHEAD_BYTES};
@@ -256,9 +259,14 @@ impl Inner {
         Ok(())
     }
 
+    pub(super) fn note_damage_found(&self) {
+        *lock(&self.damage_found) = Some(Instant::now());
+    }
+
     /// Notes the height of a damaged block that somebody came upon.
     pub(super) fn note_damage<T>(&self, read: Result<T, StorageError>) -> Result<T, StorageError> {
         if let Err(StorageError::Damaged { height, .. }) = &read {
+            self.note_damage_found();
             self.damaged
                 .send_if_modified(|known| known.len() < MAX_NOTED && known.insert(*height));
         }

@@ -5,123 +5,256 @@
 //! deadlock. An unfit node may have lost votes: what it holds is evidence, but its answer does not count. The required
 //! number of answers, min(n-1, n-q+1), intersects every quorum that may have included the lost votes. The check is best
 //! effort: a rollback that nobody can detect counts as one byzantine validator.
+//!
+//! A loss is kept on disk as [`Amnesia`]. Once the node holds a final block above it, the check runs again, and the node is fit if
+//! nobody has a vote of its key for that block or a later one. A key that still signs elsewhere never passes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use axolotl_common::{Epoch, Height, PublicKey, QuorumRule, Round, ValidatorSet, VoteKind};
+use axolotl_common::{
+    CommitCertificate, Epoch, Height, PublicKey, QuorumRule, Round, ValidatorSet, VoteKind,
+};
+use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::{
-    input::Now,
+    input::{HeightStart, Now},
     log_record::{LogEntry, LogRecord},
     message::SignedVote,
+    mutant,
 };
 
 /// Time after which the check stops waiting with `quorum: majority`.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// State of the check.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fitness {
-    /// Answers are missing.
-    Unknown,
-    /// The validator may sign.
-    Fit,
-    /// The validator signed this vote, which its log lacks.
-    Unfit,
+/// What a node knows that its log has lost. It outlasts a restart, after which the witnesses may be gone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Amnesia {
+    /// Votes that the log lacks, or may lack.
+    pub votes: Option<LostVotes>,
+    /// The highest epoch whose seal the log lacks.
+    pub seal: Option<Epoch>,
 }
 
-/// The check.
-#[derive(Debug)]
-pub(crate) struct AmnesiaCheck {
-    since: Now,
-    base: (Height, Epoch),
-    own: Option<SignedVote>,
-    answered: BTreeSet<PublicKey>,
-    fitness: Fitness,
+/// Votes that a log lacks, or may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct LostVotes {
+    /// The highest position that is known to be affected.
+    pub up_to: (Epoch, Height),
+    /// How the loss became known.
+    pub sign: LossSign,
 }
 
-impl AmnesiaCheck {
-    /// Creates the check. `base` is the epoch and height being decided when the process started, `own` the highest
-    /// vote of this node in its log at that height.
-    pub(crate) fn new(now: Now, base: (Height, Epoch), own: Option<SignedVote>) -> Self {
+/// Evidence of a loss, the weakest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
+pub enum LossSign {
+    /// The log ends before the node's precommit for its head. What is left replays correctly, so the node is also fit again if
+    /// every other validator answers, and none holds a later vote.
+    ShortLog,
+    /// Records of an undecided height are unreadable.
+    Hole,
+    /// Somebody holds a vote that the log lacks.
+    Vote,
+}
+
+impl LostVotes {
+    /// Returns the loss that a vote proves.
+    pub(crate) fn of(signed: &SignedVote) -> Self {
         Self {
-            since: now,
-            base,
-            own,
-            answered: BTreeSet::new(),
-            fitness: Fitness::Unknown,
+            up_to: (signed.vote.epoch, signed.vote.height),
+            sign: LossSign::Vote,
         }
     }
 
-    pub(crate) fn fitness(&self) -> &Fitness {
-        &self.fitness
-    }
-
-    pub(crate) fn set_unfit(&mut self) {
-        self.fitness = Fitness::Unfit;
-    }
-
-    /// Processes an answer, whose vote, if any, was signed by this node. It counts only with a `witness`. Returns `true` when
-    /// the log should contain that vote and lacks it.
-    pub(crate) fn answer(&mut self, witness: Option<PublicKey>, vote: Option<&SignedVote>) -> bool {
-        if self.fitness != Fitness::Unknown {
-            return false;
+    /// Returns the loss that covers both.
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self {
+            up_to: self.up_to.max(other.up_to),
+            sign: self.sign.max(other.sign),
         }
-        if vote.is_some_and(|vote| self.is_above_log(vote)) {
-            self.fitness = Fitness::Unfit;
-            return true;
-        }
-        self.answered.extend(witness);
-        false
     }
+}
 
-    /// Returns whether the log should contain a vote of this node and lacks it.
-    pub(crate) fn is_above_log(&self, vote: &SignedVote) -> bool {
-        self.is_above(self.own.as_ref(), vote)
-    }
+/// A peer's answer to the check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Testimony {
+    /// The peer, authenticated by its connection.
+    pub from: PublicKey,
+    /// The highest vote of this node that it holds.
+    pub vote: Option<SignedVote>,
+    /// Its head. After a restart it knows no votes below, so the answer counts only for later heights.
+    pub head: Height,
+    /// Whether it may have lost votes itself.
+    pub is_unfit: bool,
+}
 
-    /// Returns whether a vote of this node's key follows or contradicts `last`, the highest that it knows of. Votes
-    /// below the height or epoch at which the process started do not count.
-    pub(crate) fn is_above(&self, last: Option<&SignedVote>, vote: &SignedVote) -> bool {
+/// How far a log reaches, for one key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The lowest height that is not decided, and its epoch. Votes below cannot matter.
+    pub base: (Height, Epoch),
+    /// The key's highest vote in the log.
+    pub own: Option<SignedVote>,
+}
+
+impl LogEnd {
+    /// Whether the log should contain this vote of its key, and lacks it.
+    pub fn lacks(&self, vote: &SignedVote) -> bool {
         let vote = &vote.vote;
         let (height, epoch) = self.base;
         if vote.epoch < epoch || (vote.height, vote.epoch) < (height, epoch) {
             return false;
         }
-        match last {
+        match self.own {
             Some(own) if own.vote.position() == vote.position() => own.vote != *vote,
             Some(own) => vote.position() > own.vote.position(),
             None => true,
         }
     }
+}
 
-    /// Returns whether this validator of `set` may sign now.
-    pub(crate) fn may_sign(&mut self, now: Now, me: &PublicKey, set: &ValidatorSet) -> bool {
-        if self.fitness == Fitness::Unknown {
-            let (n, q) = (set.len(), set.quorum());
-            let wanted = (n - 1).min(n - q + 1);
-            let answers = self
-                .answered
-                .iter()
-                .filter(|key| *key != me && set.contains(key))
+/// State of the check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// It waits for the answers of fit validators.
+    #[default]
+    Asking,
+    /// It waits for the answers of all: see [`LossSign::ShortLog`].
+    AskingAll,
+    /// It waits for a final block above the loss.
+    Following,
+    /// The validator may sign.
+    Passed,
+    /// A foreign vote appeared after the check had passed. Two processes with one key would recover together, so this lasts until
+    /// a restart.
+    Barred,
+}
+
+/// The check.
+#[derive(Debug, Default)]
+pub(crate) struct AmnesiaCheck {
+    since: Now,
+    end: LogEnd,
+    /// The lowest head that each peer named, by peer and whether it was unfit then.
+    answered: BTreeMap<(PublicKey, bool), Height>,
+    stage: Stage,
+    lost: Option<LostVotes>,
+}
+
+impl AmnesiaCheck {
+    /// Creates the check of a process that has just started.
+    pub(crate) fn new(now: Now, end: LogEnd, lost: Option<LostVotes>) -> Self {
+        let stage = match lost.map(|lost| lost.sign) {
+            None => Stage::Asking,
+            Some(LossSign::ShortLog) => Stage::AskingAll,
+            Some(LossSign::Hole | LossSign::Vote) => Stage::Following,
+        };
+        Self {
+            since: now,
+            end,
+            answered: BTreeMap::new(),
+            stage,
+            lost,
+        }
+    }
+
+    /// Returns the loss for which the node is unfit.
+    pub(crate) fn lost(&self) -> Option<LostVotes> {
+        self.lost
+    }
+
+    /// Whether answers can make the node fit now.
+    pub(crate) fn is_asking(&self) -> bool {
+        matches!(self.stage, Stage::Asking | Stage::AskingAll)
+    }
+
+    /// Notes a verified vote of this node that its log lacks.
+    pub(crate) fn note_lost(&mut self, vote: &SignedVote) {
+        let more = LostVotes::of(vote);
+        self.lost = Some(self.lost.map_or(more, |lost| lost.and(more)));
+        self.stage = match self.stage {
+            Stage::Passed | Stage::Barred => Stage::Barred,
+            _ => Stage::Following,
+        };
+    }
+
+    /// Starts the check again if the head lies above the loss.
+    pub(crate) fn note_head(&mut self, now: Now, head: &CommitCertificate) {
+        let is_above = |LostVotes {
+                            up_to: (epoch, height),
+                            ..
+                        }| head.is_beyond(epoch, height);
+        if matches!(self.stage, Stage::Following | Stage::AskingAll)
+            && self.lost.is_some_and(is_above)
+            && !mutant!(UnfitForGood)
+        {
+            let end = LogEnd {
+                base: (head.height, head.epoch),
+                own: None,
+            };
+            *self = Self {
+                lost: self.lost,
+                ..Self::new(now, end, None)
+            };
+        }
+    }
+
+    /// Counts an answer that exposes nothing.
+    pub(crate) fn answer(&mut self, testimony: &Testimony) {
+        if self.is_asking() {
+            let is_unfit = testimony.is_unfit && !mutant!(UnfitAnswerCounted);
+            let head = self.answered.entry((testimony.from, is_unfit));
+            let head = head.or_insert(testimony.head);
+            *head = testimony.head.min(*head);
+        }
+    }
+
+    /// Returns whether the log should contain a vote of this node and lacks it. `last` is the highest that it has logged by now.
+    pub(crate) fn is_above_log(&self, last: Option<SignedVote>, vote: &SignedVote) -> bool {
+        let own = match self.stage {
+            Stage::Passed | Stage::Barred => last,
+            _ => self.end.own,
+        };
+        LogEnd { own, ..self.end }.lacks(vote)
+    }
+
+    /// Returns whether this validator may sign at a height now.
+    pub(crate) fn may_sign(&mut self, now: Now, me: &PublicKey, start: &HeightStart) -> bool {
+        if self.is_asking() {
+            let set = &start.validators;
+            let (n, asks_all) = (set.len(), self.stage == Stage::AskingAll);
+            let wanted = if asks_all {
+                n - 1
+            } else {
+                (n - 1).min(n - set.quorum() + 1)
+            };
+            let covers = |key: PublicKey, is_unfit| {
+                let head = self.answered.get(&(key, is_unfit));
+                head.is_some_and(|head| *head < start.height || mutant!(AnswerFromAheadCounted))
+            };
+            let keys = set.members().iter().map(|member| member.public_key);
+            let answers = keys
+                .filter(|key| {
+                    key != me && (covers(*key, false) || (asks_all && covers(*key, true)))
+                })
                 .count();
-            let patience_over = set.rule() == QuorumRule::Majority
+            let has_timed_out = set.rule() == QuorumRule::Majority
+                && self.lost.is_none()
                 && now.saturating_sub(self.since) >= MAJORITY_TIMEOUT;
-            if answers < wanted && patience_over {
+            if answers < wanted && has_timed_out {
                 tracing::warn!(
                     answers,
                     wanted,
                     "amnesia check abandoned after 5 s, as the majority rule allows; voting based on the local log"
                 );
             }
-            if answers >= wanted || patience_over {
-                self.fitness = Fitness::Fit;
+            if answers >= wanted || has_timed_out {
+                (self.stage, self.lost) = (Stage::Passed, None);
             }
         }
-        self.fitness == Fitness::Fit
+        self.stage == Stage::Passed
     }
 }
 
@@ -179,88 +312,4 @@ pub fn highest_votes(records: &[LogRecord]) -> BTreeMap<PublicKey, SignedVote> {
 }
 
 #[cfg(test)]
-mod tests {
-    use axolotl_common::{Hash, Signature};
-
-    use super::*;
-    use crate::{
-        message::Vote,
-        test_support::{key, set},
-    };
-
-    fn vote(epoch: u64, height: u64, round: u32, kind: VoteKind, block: u8) -> SignedVote {
-        SignedVote {
-            vote: Vote {
-                epoch: Epoch(epoch),
-                height: Height(height),
-                round: Round(round),
-                kind,
-                block: Some(Hash([block; 32])),
-                validator: key(1).public(),
-            },
-            signature: Signature([0; 64]),
-        }
-    }
-
-    #[test]
-    fn a_vote_above_the_log_is_noticed() {
-        use VoteKind::{Precommit, Prevote};
-        let own = vote(1, 10, 2, Prevote, 1);
-        let table = [
-            (Some(own), vote(1, 10, 2, Prevote, 1), false),
-            (Some(own), vote(1, 10, 2, Prevote, 2), true),
-            (Some(own), vote(1, 10, 2, Precommit, 1), true),
-            (Some(own), vote(1, 10, 1, Precommit, 1), false),
-            (Some(own), vote(1, 11, 0, Prevote, 1), true),
-            (Some(own), vote(2, 10, 0, Prevote, 1), true),
-            (Some(own), vote(0, 12, 0, Prevote, 1), false),
-            (Some(own), vote(1, 9, 7, Precommit, 1), false),
-            (None, vote(1, 10, 0, Prevote, 1), true),
-            (None, vote(1, 9, 0, Precommit, 1), false),
-        ];
-        for (own, seen, expected) in table {
-            let base = (Height(10), Epoch(1));
-            let mut check = AmnesiaCheck::new(Duration::ZERO, base, own);
-            assert_eq!(
-                check.answer(Some(key(2).public()), Some(&seen)),
-                expected,
-                "{own:?} against {seen:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn votes_of_replaced_validators_are_kept_for_one_epoch() {
-        let mut highest = HighestVotes::default();
-        let seen = vote(0, 2, 0, VoteKind::Prevote, 1);
-        highest.note(&seen);
-        highest.retain(&set(1, &[2, 3, 4, 5]), Some(&set(0, &[1, 2, 3, 4])));
-        highest.retain(&set(1, &[2, 3, 4, 5]), None);
-        assert_eq!(highest.of(&key(1).public()), Some(&seen));
-        highest.retain(&set(2, &[3, 4, 5, 6]), Some(&set(1, &[2, 3, 4, 5])));
-        assert_eq!(highest.of(&key(1).public()), None);
-    }
-
-    #[test]
-    fn as_many_answers_as_needed() {
-        // (members, answers that suffice)
-        for (n, wanted) in [(1u8, 0u8), (2, 1), (3, 1), (4, 2), (5, 2), (7, 3), (10, 4)] {
-            let members: Vec<u8> = (1..=n).collect();
-            let set = set(0, &members);
-            let me = key(1).public();
-            let base = (Height(1), Epoch(0));
-            let mut check = AmnesiaCheck::new(Duration::ZERO, base, None);
-            check.answer(Some(me), None);
-            check.answer(Some(key(200).public()), None);
-            for other in 0..wanted {
-                assert!(
-                    !check.may_sign(Duration::from_secs(60), &me, &set),
-                    "n = {n}"
-                );
-                check.answer(Some(key(other + 2).public()), None);
-                check.answer(Some(key(other + 2).public()), None);
-            }
-            assert!(check.may_sign(Duration::ZERO, &me, &set), "n = {n}");
-        }
-    }
-}
+mod tests;

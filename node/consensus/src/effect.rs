@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::{
     agent::AgentEffect,
+    amnesia::Amnesia,
     heartbeats::SignedHeartbeat,
     input::TimerId,
     log_record::LogRecord,
@@ -176,12 +177,14 @@ pub enum Effect {
     /// The amnesia check needs answers: ask every validator for the highest vote of this node that it holds. Repeated
     /// until enough have answered.
     AskHighestVotes,
-    /// This node signed a vote that its log lacks: the log was rolled back, or the key is used twice. The node signs
-    /// nothing more in this process and must be replaced.
+    /// This node signed a vote that its log lacks: the log was rolled back, or the key is used twice. The node stops
+    /// signing.
     Unfit {
         /// The vote.
         vote: SignedVote,
     },
+    /// Replace the stored [`Amnesia`], durably.
+    Remember(Amnesia),
     /// The seal of this epoch and all before it is durable: now the node may report it.
     Sealed {
         /// The epoch.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::{
     agent::AgentInput,
+    amnesia::Testimony,
     message::{Message, SignedVote},
     proposer::Terms,
 };
@@ -172,14 +173,9 @@ pub enum Input {
     Work(bool),
     /// Number of executable transactions that the last block left in the pool. Precedes [`Input::Begin`].
     Backlog(usize),
-    /// Answer to [`crate::Effect::AskHighestVotes`], or at any later time: the highest vote of this node that `from` holds.
-    HighestVoteSeen {
-        /// The peer that answered, authenticated by its connection.
-        from: PublicKey,
-        /// The vote; `None` when the peer holds none.
-        vote: Option<SignedVote>,
-    },
-    /// A vote of this node that an unfit peer holds. It may expose a lost vote, but answers nothing.
+    /// Answer to [`crate::Effect::AskHighestVotes`], or at any later time.
+    HighestVoteSeen(Testimony),
+    /// A vote of this node from a certificate. It may expose a lost vote, but answers nothing.
     OwnVoteSeen(SignedVote),
     /// Answer to [`crate::Effect::AskHighestVotes`], or at any other time: a peer holds this node's signed statement
     /// that it is sealed.
@@ -193,19 +189,4 @@ pub enum Input {
     /// An event for the [agent](crate::agent). Only a [`Validator`](crate::Validator) has an agent; the driver alone
     /// ignores this input.
     Agent(Box<AgentInput>),
-}
-
-impl Input {
-    /// Returns what a peer's status means for the amnesia check. `vote` is the highest vote of this node that the peer holds.
-    pub fn from_peer_status(
-        from: PublicKey,
-        vote: Option<SignedVote>,
-        is_unfit: bool,
-    ) -> Option<Self> {
-        if is_unfit && !crate::mutant!(UnfitAnswerCounted) {
-            vote.map(Self::OwnVoteSeen)
-        } else {
-            Some(Self::HighestVoteSeen { from, vote })
-        }
-    }
 }

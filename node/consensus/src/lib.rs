@@ -45,7 +45,7 @@
 //! 10. The quorum is that of [`axolotl_common::QuorumRule`], here and everywhere.
 //!
 //! # Crash and replay
-//! [`Resume`] says whether the chain must first regain lost blocks. Then [`Driver::replay`] is the first call: it takes
+//! [`Startup`] says which blocks the chain must regain first, and what the log has lost. Then [`Driver::replay`] takes
 //! the height to decide and the records of the log, drops those of other heights and epochs, and restores locks, votes
 //! and blocks. Votes are sent again, with other [`Message::copy`] numbers. Nothing of a sealed epoch is replayed: its
 //! lock is read directly from the log.
@@ -85,6 +85,7 @@ mod resume;
 pub mod seats;
 mod signatures;
 mod summaries;
+pub mod timestamps;
 mod validator;
 mod validators;
 
@@ -93,7 +94,7 @@ mod test_support;
 
 use axolotl_common::mutant;
 
-pub use amnesia::highest_votes;
+pub use amnesia::{Amnesia, LogEnd, LossSign, LostVotes, Testimony, highest_votes};
 pub use attendance::{LastSigned, LastVote};
 pub use budget::build_budget;
 pub use deferred_relays::DeferredRelays;
@@ -111,6 +112,6 @@ pub use pending::NotKept;
 pub use proposer::{Terms, proposer_order};
 pub use pruning::prunable_below;
 pub use relays::Relays;
-pub use resume::{Resume, last_position};
+pub use resume::{DiskEvidence, Resume, Startup};
 pub use signatures::Contradiction;
 pub use validator::Validator;

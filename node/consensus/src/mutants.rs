@@ -11,6 +11,31 @@ axolotl_common::mutants! {
     LogNotFlushed,
     /// The node starts consensus at its head, although its log reaches above.
     ResumedBelowLog,
+    /// The same, and the signer does not know how far its key has signed.
+    SignedBelowLog,
+    /// The node starts consensus below a block that only its checkpoint or its block log shows.
+    CheckpointIgnored,
+    /// The node votes although records of the undecided height are unreadable.
+    HoleIgnored,
+    /// An unreadable record of a decided height makes the node unfit.
+    EveryHoleMatters,
+    /// The node does not notice that its log lacks its precommit for its head.
+    ShortLogIgnored,
+
+    /// A node whose log was cut short proposes where it may have proposed before.
+    LostProposalRepeated,
+    /// The node does not compare its log with the registry's certificate.
+    CertificateIgnored,
+    /// A restart makes an unfit node fit.
+    UnfitnessForgotten,
+    /// A node that has lost a vote never votes again.
+    UnfitForGood,
+    /// The answer of a peer counts for heights of which it no longer knows the votes.
+    AnswerFromAheadCounted,
+    /// After a restart, a node answers the amnesia check without the votes in its log.
+    AnswersNotReplayed,
+    /// The node refuses the timestamp of a parent that is ahead of its clock.
+    FutureParentRefused,
     /// The node takes a lost block from its log with any precommits.
     RegainedWithoutQuorum,
     /// The answer of a peer that may have lost votes counts in the amnesia check.

@@ -1,13 +1,19 @@
 //! Signing and verifying.
 //!
 //! [`SigningGuard`] is a second line of defence behind the core: whatever the core asks for, this key never signs two
-//! different statements for one place in the protocol.
+//! different statements for one place in the protocol, and nothing new below the highest place at which it has signed.
 
 use std::collections::BTreeMap;
 
-use axolotl_common::{ChainRef, Hash, KeyPair, PublicKey, Round, VoteKind};
+use axolotl_common::{
+    ChainRef, Epoch, Hash, Height, KeyPair, PublicKey, Round, Signature, VoteKind,
+};
 
-use crate::message::{Proposal, SignedProposal, SignedVote, Vote};
+use crate::{
+    log_record::LogEntry,
+    message::{Proposal, SignedProposal, SignedVote, Vote},
+    mutant,
+};
 
 /// Rounds of one height for which own statements are remembered; for older rounds nothing is signed.
 const MAX_GUARDED_ROUNDS: usize = 1_024;
@@ -27,6 +33,22 @@ impl From<VoteKind> for Place {
             VoteKind::Precommit => Self::Precommit,
         }
     }
+}
+
+/// Orders the statements of one key.
+type Position = (Epoch, Height, Round, Place);
+
+fn of_vote(vote: &Vote) -> Position {
+    (vote.epoch, vote.height, vote.round, vote.kind.into())
+}
+
+fn of_proposal(proposal: &Proposal) -> Position {
+    (
+        proposal.epoch,
+        proposal.height,
+        proposal.round,
+        Place::Proposal,
+    )
 }
 
 /// Statements that this node has signed at the present height and epoch.
@@ -49,6 +71,12 @@ impl SigningGuard {
             self.rounds.pop_first();
         }
         good
+    }
+
+    fn has(&self, round: Round, place: Place) -> bool {
+        self.rounds
+            .get(&round)
+            .is_some_and(|places| places.contains_key(&place))
     }
 
     fn knows(&self, round: Round, place: Place, message: &[u8]) -> bool {
@@ -75,6 +103,8 @@ pub(crate) struct Signer {
     key: KeyPair,
     me: PublicKey,
     guard: SigningGuard,
+    /// The highest statement of this key, in this process or in its log.
+    highest: Option<Position>,
 }
 
 impl Signer {
@@ -85,6 +115,7 @@ impl Signer {
             key,
             me,
             guard: SigningGuard::default(),
+            highest: None,
         }
     }
 
@@ -115,36 +146,68 @@ impl Signer {
         self.guard.knows(vote.round, vote.kind.into(), &message)
     }
 
-    pub(crate) fn sign_vote(&mut self, vote: Vote) -> Result<SignedVote, Contradiction> {
-        let message = vote.sign_bytes(&self.chain);
-        if !self.guard.admit(vote.round, vote.kind.into(), &message) {
+    /// Notes an entry of the log, of any height.
+    pub(crate) fn note_logged(&mut self, entry: &LogEntry) {
+        let position = match entry {
+            LogEntry::Vote(signed) if signed.vote.validator == self.me => of_vote(&signed.vote),
+            LogEntry::Proposal(signed) if signed.proposal.proposer == self.me => {
+                of_proposal(&signed.proposal)
+            }
+            _ => return,
+        };
+        self.highest = self.highest.max(Some(position));
+    }
+
+    /// Assumes that this key has proposed in the first round of a height.
+    pub(crate) fn forgo_first_proposal(&mut self, (epoch, height): (Epoch, Height)) {
+        self.highest = self
+            .highest
+            .max(Some((epoch, height, Round(0), Place::Proposal)));
+    }
+
+    /// The only place that signs. Returns `None` for a statement that comes too late.
+    fn sign(
+        &mut self,
+        position: Position,
+        message: &[u8],
+    ) -> Result<Option<Signature>, Contradiction> {
+        let (_, height, round, place) = position;
+        if Some(position) <= self.highest
+            && !self.guard.has(round, place)
+            && !mutant!(SignedBelowLog)
+        {
+            return Ok(None);
+        }
+        if !self.guard.admit(round, place, message) {
+            let what = if place == Place::Proposal {
+                "proposal"
+            } else {
+                "vote"
+            };
             return Err(Contradiction {
-                what: "vote",
-                height: vote.height.0,
-                round: vote.round,
+                what,
+                height: height.0,
+                round,
             });
         }
-        let signature = self.key.sign(&message);
-        Ok(SignedVote { vote, signature })
+        self.highest = self.highest.max(Some(position));
+        Ok(Some(self.key.sign(message)))
+    }
+
+    pub(crate) fn sign_vote(&mut self, vote: Vote) -> Result<Option<SignedVote>, Contradiction> {
+        let signature = self.sign(of_vote(&vote), &vote.sign_bytes(&self.chain))?;
+        Ok(signature.map(|signature| SignedVote { vote, signature }))
     }
 
     pub(crate) fn sign_proposal(
         &mut self,
         proposal: Proposal,
-    ) -> Result<SignedProposal, Contradiction> {
-        let message = proposal.sign_bytes(&self.chain);
-        if !self.guard.admit(proposal.round, Place::Proposal, &message) {
-            return Err(Contradiction {
-                what: "proposal",
-                height: proposal.height.0,
-                round: proposal.round,
-            });
-        }
-        let signature = self.key.sign(&message);
-        Ok(SignedProposal {
+    ) -> Result<Option<SignedProposal>, Contradiction> {
+        let signature = self.sign(of_proposal(&proposal), &proposal.sign_bytes(&self.chain))?;
+        Ok(signature.map(|signature| SignedProposal {
             proposal,
             signature,
-        })
+        }))
     }
 
     pub(crate) fn verify_vote(&self, vote: &SignedVote) -> bool {
@@ -161,8 +224,6 @@ impl Signer {
 
 #[cfg(test)]
 mod tests {
-    use axolotl_common::{Epoch, Height};
-
     use super::*;
     use crate::test_support::{chain, key};
 
@@ -189,7 +250,10 @@ mod tests {
         );
         assert!(signer.sign_vote(vote(0, b)).is_err(), "another block");
         assert!(signer.sign_vote(vote(0, None)).is_err(), "nil");
-        assert!(signer.sign_vote(vote(1, b)).is_ok(), "another round");
+        assert!(
+            signer.sign_vote(vote(1, b)).unwrap().is_some(),
+            "another round"
+        );
         assert!(signer.signed_vote(&vote(0, a)) && !signer.signed_vote(&vote(0, b)));
         signer.next_height();
         assert!(signer.restore_vote(&vote(0, b)));
@@ -200,12 +264,41 @@ mod tests {
     fn the_guard_is_bounded() {
         let mut signer = Signer::new(chain(), key(1));
         for round in 0..2 * u32::try_from(MAX_GUARDED_ROUNDS).unwrap() {
-            assert!(signer.sign_vote(vote(round, None)).is_ok());
+            assert!(signer.sign_vote(vote(round, None)).unwrap().is_some());
         }
         assert_eq!(signer.guard.rounds.len(), MAX_GUARDED_ROUNDS);
-        assert!(
-            signer.sign_vote(vote(3, None)).is_err(),
+        assert_eq!(
+            signer.sign_vote(vote(3, None)),
+            Ok(None),
             "a forgotten round"
         );
+    }
+
+    #[test]
+    fn nothing_new_is_signed_at_or_below_the_log() {
+        let logged = Signer::new(chain(), key(1))
+            .sign_vote(vote(2, None))
+            .unwrap()
+            .unwrap();
+        for (epoch, height, round, is_signed) in [
+            (0, 4, 9, false),
+            (0, 5, 1, false),
+            (0, 5, 2, false),
+            (0, 5, 3, true),
+            (1, 2, 0, true),
+        ] {
+            let mut signer = Signer::new(chain(), key(1));
+            signer.note_logged(&LogEntry::Vote(logged));
+            let next = Vote {
+                epoch: Epoch(epoch),
+                height: Height(height),
+                ..vote(round, Some(Hash([1; 32])))
+            };
+            assert_eq!(
+                signer.sign_vote(next).unwrap().is_some(),
+                is_signed,
+                "{next:?}"
+            );
+        }
     }
 }

@@ -1,9 +1,11 @@
 //! Keys and sets for unit tests.
 
 use axolotl_common::{
-    ChainId, ChainRef, Epoch, EpochRecord, Hash, Height, KeyPair, Member, NodeId, QuorumRule,
-    ValidatorSet, VolumeId, membership::RecordKind,
+    ChainId, ChainRef, Epoch, EpochRecord, Hash, Height, KeyPair, Member, NodeId, PublicKey,
+    QuorumRule, ValidatorSet, VolumeId, membership::RecordKind,
 };
+
+use crate::{Input, SignedVote, Testimony};
 
 pub(crate) fn key(number: u8) -> KeyPair {
     KeyPair::from_seed(&[number; 32])
@@ -36,4 +38,14 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
         ownership: None,
     };
     ValidatorSet::new(&chain(), &record, QuorumRule::Byzantine)
+}
+
+/// Returns a fit peer's answer to the amnesia check.
+pub(crate) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
+    Input::HighestVoteSeen(Testimony {
+        from,
+        vote,
+        head: Height(0),
+        is_unfit: false,
+    })
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::{
     agent::{self, Agent, AgentConfig, AgentInput, Notice, SealVeto, Situation, Unfitness},
+    amnesia::Amnesia,
     driver::{Admission, Driver},
     effect::Effect,
     heartbeats::{Heartbeats, SignedHeartbeat},
@@ -62,6 +63,11 @@ impl Validator {
     /// Returns the configuration of the agent.
     pub fn agent_config(&self) -> &AgentConfig {
         self.agent.config()
+    }
+
+    /// See [`Driver::recall`].
+    pub fn recall(&mut self, amnesia: Amnesia) {
+        self.driver.recall(amnesia);
     }
 
     /// See [`Driver::replay`].

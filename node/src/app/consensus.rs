@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use anyhow::Context;
 use axolotl_common::Mandate;
 use axolotl_engine::{
-    engine::{Engine, EngineError, EngineParts, StatusBook},
+    engine::{Engine, EngineError, EngineParts, StatusBook, StatusFacts},
     sync::{self, Copier, SyncHandle, Trust},
     transactions::{self, Readmission, Transactions},
 };
@@ -53,7 +53,8 @@ impl Consensus {
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Self> {
         let Storage { data, chain, .. } = storage;
-        let (mut tasks, book) = (Tasks::default(), StatusBook::default());
+        let mut tasks = Tasks::default();
+        let book = StatusBook::new(StatusFacts::of(&recovered.previous, chain).into());
         let mut metrics = prometheus_client::registry::Registry::default();
         let status = events::status_source(chain.clone(), Arc::clone(&book));
         let (network, network_events, network_task) =
@@ -75,7 +76,7 @@ impl Consensus {
             log: recovered.log,
             network: network.clone(),
             incarnation: data.incarnation(),
-            unfit: recovered.unfit,
+            previous: recovered.previous,
             volume: data.volume_id(),
             book,
             data: Arc::clone(data),

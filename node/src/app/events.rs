@@ -6,7 +6,7 @@ use alloy_primitives::Bytes;
 use anyhow::bail;
 use axolotl_chain::Chain;
 use axolotl_common::{Hash, Height, recovery::SealNote};
-use axolotl_consensus::SignedVote;
+use axolotl_consensus::{SignedVote, Testimony};
 use axolotl_network::{Network, NetworkEvent, NetworkEvents, PeerStatus, StatusSource, SyncBlock};
 use axolotl_service::telemetry::LogThrottle;
 use borsh::BorshDeserialize;
@@ -72,8 +72,13 @@ impl Dispatch {
                 let vote = vote.and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status.seal_of_you.as_ref();
                 let seal = seal.and_then(|bytes| SealNote::try_from_slice(bytes).ok());
-                self.engine
-                    .highest_vote_seen(peer, vote, status.unfit, seal);
+                let testimony = Testimony {
+                    from: peer,
+                    vote,
+                    head: status.height,
+                    is_unfit: status.unfit,
+                };
+                self.engine.highest_vote_seen(testimony, seal);
                 self.sync.peer_height(peer, status.height, status.oldest);
             }
             NetworkEvent::BlocksWanted {

@@ -260,8 +260,8 @@ pub(super) fn check_trusted(chain: &Chain, trusted: Option<TrustedBlock>) -> any
     match found {
         None => Ok(()),
         Some(found) => bail!(
-            "TRUSTED_BLOCK={height}:{hash}: this node's chain has block {found} at that height; correct the setting, or wipe \
-             the data directory to let the node rejoin"
+            "TRUSTED_BLOCK={height}:{hash}: this node's chain has block {found} at that height; correct the setting, or give \
+         the node a new data directory"
         ),
     }
 }

@@ -1,15 +1,35 @@
 //! Tells `axolotl restore` which blocks a running node holds, since that cannot open the node's directory.
 
-use axolotl_chain::Chain;
+use std::sync::Arc;
+
+use axolotl_chain::Holdings;
 use axolotl_service::control_socket::HOLDINGS;
 use axum::{Json, Router, http::StatusCode, routing::get};
+use serde::Serialize;
 
-/// Returns the route for the control socket. `chain` returns `None` while the node starts.
-pub(super) fn route(chain: impl Fn() -> Option<Chain> + Clone + Send + Sync + 'static) -> Router {
+use crate::node::Node;
+
+#[derive(Serialize)]
+struct Answer {
+    #[serde(flatten)]
+    holdings: Holdings,
+    is_unfit: bool,
+}
+
+/// Returns the route for the control socket. `node` returns `None` while the node starts.
+pub(super) fn route(
+    node: impl Fn() -> Option<Arc<Node>> + Clone + Send + Sync + 'static,
+) -> Router {
     let answer = move || {
-        let chain = chain();
+        let node = node();
         async move {
-            let read = tokio::task::spawn_blocking(move || chain?.holdings().ok());
+            let read = tokio::task::spawn_blocking(move || {
+                let node = node?;
+                Some(Answer {
+                    holdings: node.chain.holdings().ok()?,
+                    is_unfit: node.status().unfit.is_some(),
+                })
+            });
             read.await
                 .ok()
                 .flatten()

@@ -123,7 +123,7 @@ impl Listeners {
         // The user of the control socket needs no token.
         let (own, public) = (routes(None), routes(config.read_token.clone()));
         let own = own.merge(drain::route(self.registry.as_ref(), status));
-        let own = own.merge(holdings::route(move || Some(chain()?.node.chain.clone())));
+        let own = own.merge(holdings::route(move || Some(Arc::clone(&chain()?.node))));
         let control = control_socket::serve(data.path().to_owned(), own, shutdown.clone());
         self.tasks.spawn(async {
             control.await;

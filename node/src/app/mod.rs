@@ -77,20 +77,23 @@ async fn start(config: Config, shutdown: CancellationToken) -> anyhow::Result<()
         return mark_stopped(&data);
     };
     let data = Arc::new(data);
-    let Some((storage, logs)) =
+    let Some((storage, mut logs)) =
         Storage::open(&config, &data, genesis, readiness, &shutdown).await?
     else {
         return mark_stopped(&data);
     };
     if let Some(registry) = registry {
-        let (genesis, authority) = (&storage.chain.spec().genesis, storage.authority.as_ref());
-        let has_key = registry
-            .await_own_key(&storage.label, genesis, authority, (readiness, &shutdown))
-            .await;
-        if !matches!(has_key, Ok(true)) {
-            close(listeners.stop(), storage).await;
-            has_key?;
-            return mark_stopped(&data);
+        let (chain, authority) = (&storage.chain, storage.authority.as_ref());
+        match registry
+            .await_own_key(&storage.label, chain, authority, (readiness, &shutdown))
+            .await
+        {
+            Ok(Some(clearance)) => logs.previous.certified = clearance.certificate,
+            stopped => {
+                close(listeners.stop(), storage).await;
+                stopped?;
+                return mark_stopped(&data);
+            }
         }
     }
     let mut consensus = Consensus::start(&config, &listeners, &storage, logs, &shutdown).await?;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use axolotl_chain::Chain;
 use axolotl_common::NodeId;
-use axolotl_consensus::agent::Unfitness;
-use axolotl_engine::transactions::Readmission;
+
+use axolotl_engine::{engine::PreviousRun, transactions::Readmission};
 use axolotl_ledger::ChainSpec;
-use axolotl_storage::{ConsensusLog, DataDir, data_dir::CONFLICT_RECORD, record_log::OpenReport};
+use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::{JournalOptions, TxPool, TxPoolLimits};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ pub(super) struct Storage {
 /// What consensus takes over from the previous run.
 pub(super) struct Recovered {
     pub(super) log: ConsensusLog,
-    pub(super) unfit: Option<Unfitness>,
+    pub(super) previous: PreviousRun,
     pub(super) readmission: Readmission,
 }
 
@@ -65,9 +65,12 @@ impl Storage {
         genesis::check_trusted(&chain, config.trusted_block)?;
 
         let (log, report) = ConsensusLog::open(&data.consensus_dir())?;
-        let unfit = fitness(data, &report)?;
-        if let Some(reason) = &unfit {
-            tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting; wipe its data directory to let it rejoin");
+        for stretch in &report.damage {
+            tracing::warn!(path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes, "the consensus log has unreadable records; check the disk");
+        }
+        let previous = PreviousRun::read(data, &log, &chain)?;
+        if let Some(reason) = &previous.unfit {
+            tracing::error!(%reason, code = reason.code(), "this node follows the chain without voting, and must be replaced; keep its data until the chain runs without it");
         }
         readiness.send_replace(Readiness::Starting(Starting::ReadingJournal));
         let (txpool, readmission) = open_pool(config, data, &chain).await?;
@@ -84,7 +87,7 @@ impl Storage {
             storage,
             Recovered {
                 log,
-                unfit,
+                previous,
                 readmission,
             },
         )))
@@ -125,20 +128,4 @@ async fn open_pool(
         (txpool, readmission)
     });
     opened.await.context("the pool cannot be opened")
-}
-
-/// Why this node must not vote in any epoch: its log is not the one that belongs to its key, or lost
-/// records, or its chain contradicts a record of the authority. Whether an epoch names this volume is for
-/// consensus to see, epoch by epoch.
-fn fitness(data: &DataDir, report: &OpenReport) -> anyhow::Result<Option<Unfitness>> {
-    Ok(if !data.log_matches_volume() {
-        Some(Unfitness::MissingLog)
-    } else if !report.damage.is_empty() {
-        Some(Unfitness::DamagedLog)
-    } else {
-        let conflict = data.record(CONFLICT_RECORD)?;
-        conflict.map(|why| Unfitness::Conflict {
-            detail: String::from_utf8_lossy(&why).into_owned(),
-        })
-    })
 }

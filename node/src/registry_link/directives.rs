@@ -213,7 +213,7 @@ pub(crate) fn last_directive(data: &DataDir) -> anyhow::Result<LastDirective> {
     match borsh::from_slice(&bytes) {
         Ok(last) => Ok(last),
         Err(_) => bail!(
-            "record `{DIRECTIVE_RECORD}` of the data directory: not readable; wipe the directory to let the node rejoin"
+            "record `{DIRECTIVE_RECORD}` of the data directory: not readable; keep the directory, and let the node rejoin with a new one"
         ),
     }
 }

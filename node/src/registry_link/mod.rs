@@ -36,7 +36,7 @@ pub use client::{CallError, ClientError, RegistryClient};
 pub(crate) use download::DownloadError;
 pub use end::is_final;
 pub use presence::{
-    Backoff, Presence, PresenceUpdate, RegisterOutcome, register_until_alone,
+    Backoff, Clearance, Presence, PresenceUpdate, RegisterOutcome, register_until_alone,
     register_until_genesis,
 };
 pub(crate) use registration::{Identity, RegistryLink};

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
-    Epoch, NodeId,
+    CommitCertificate, Epoch, NodeId,
     genesis::GenesisDocument,
     registry_api::{Heartbeat, RegisterRequest, RegisterResponse},
 };
@@ -156,11 +156,27 @@ pub async fn register_until_genesis(
     }
 }
 
+/// How long a starting validator waits for a registry that does not accept it.
+const REGISTRY_START_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a registry that is reading its archive.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which it asks meanwhile.
+const CERTIFICATE_INTERVAL: Duration = Duration::from_millis(300);
+
+/// A node may act under its key.
+#[derive(Debug, Default)]
+pub struct Clearance {
+    /// The highest certificate that the registry knows, if it has answered.
+    pub certificate: Option<CommitCertificate>,
+}
+
 /// Registers until no other process has this node's key, before the node does anything in its name.
 ///
-/// `progress` receives a text about the reason for waiting. Returns `false` when `shutdown` came first. Only a
+/// `progress` receives a text about the reason for waiting. Returns `None` when `shutdown` came first. Only a
 /// refusal signed by the authority starts the wait, no other answer and no silence: a node that knows its
 /// chain needs no registry. After such a refusal, only an accepted registration ends the wait.
+///
+/// A validator also waits a few seconds for the highest certificate, since the registry may be starting with the same machine.
 ///
 /// # Errors
 /// The refusal, after [`OTHER_PROCESS_TIMEOUT`].
@@ -168,35 +184,41 @@ pub async fn register_until_alone(
     client: &RegistryClient,
     authority: &ObeyedAuthority,
     request: &RegisterRequest,
+    is_validator: bool,
     progress: impl Fn(&CallError) + Send,
     shutdown: &CancellationToken,
-) -> Result<bool, CallError> {
+) -> Result<Option<Clearance>, CallError> {
     let mut backoff = Backoff::new();
     let begun = Instant::now();
-    let mut refusal: Option<CallError> = None;
+    let (mut refusal, mut certificate) = (None::<CallError>, None);
     loop {
-        let answer = tokio::select! {
-            biased;
-            () = shutdown.cancelled() => return Ok(false),
-            answer = client.register(request) => answer,
+        let Some(answer) = shutdown.run_until_cancelled(client.register(request)).await else {
+            return Ok(None);
         };
+        let mut limit = Duration::ZERO;
         match answer {
-            Ok(_) => return Ok(true),
+            Ok(response) => {
+                (refusal, certificate) = (None, response.certificate.map(|boxed| *boxed));
+                if response.reads_archive {
+                    limit = ARCHIVE_TIMEOUT;
+                }
+            }
             Err(error) if authority.refuses(client.public_key(), request, &error) => {
                 progress(&error);
                 refusal = Some(error);
             }
-            Err(_) => {}
+            Err(_) => limit = REGISTRY_START_TIMEOUT,
         }
-        match &refusal {
-            None => return Ok(true),
+        let pause = match &refusal {
+            None if is_validator && begun.elapsed() < limit => CERTIFICATE_INTERVAL,
+            None => return Ok(Some(Clearance { certificate })),
             Some(error) if begun.elapsed() >= OTHER_PROCESS_TIMEOUT => return Err(error.clone()),
-            Some(_) => {}
-        }
+            Some(_) => backoff.next_delay(),
+        };
         tokio::select! {
             biased;
-            () = shutdown.cancelled() => return Ok(false),
-            () = sleep(backoff.next_delay()) => {}
+            () = shutdown.cancelled() => return Ok(None),
+            () = sleep(pause) => {}
         }
     }
 }
@@ -208,6 +230,8 @@ pub enum PresenceUpdate {
     Registered(Box<RegisterResponse>),
     /// The registry's newest epoch is above the node's: it missed a record.
     NewerEpoch(Epoch),
+    /// The node has signed this certificate, and lacked its block.
+    Certified(Box<CommitCertificate>),
     /// The registry refuses the node permanently.
     Refused(CallError),
 }
@@ -327,6 +351,9 @@ where
                         tracing::info!("heartbeats reach the registry again");
                     }
                     backoff.reset();
+                    if let Some(certificate) = health.certificate {
+                        self.tell(PresenceUpdate::Certified(certificate));
+                    }
                     if health.epoch > beat.epoch {
                         self.tell(PresenceUpdate::NewerEpoch(health.epoch));
                     }

@@ -2,6 +2,7 @@
 //! while another process has this node's key.
 
 use anyhow::Context;
+use axolotl_chain::Chain;
 use axolotl_common::{
     KeyPair, NodeId, ProcessId, VolumeId, Zone,
     genesis::GenesisDocument,
@@ -12,7 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CallError, ObeyedAuthority, RegistryClient, control::DirectiveContext,
+    CallError, Clearance, ObeyedAuthority, RegistryClient, control::DirectiveContext,
     directives::last_directive, register_until_alone, register_until_genesis,
 };
 use crate::{
@@ -134,19 +135,20 @@ impl RegistryLink {
         Ok(outcome.map(|outcome| (outcome.genesis, outcome.response.node_id)))
     }
 
-    /// Waits while another process has this node's key; returns `false` when the node is stopped
+    /// Waits while another process has this node's key; returns `None` when the node is stopped
     /// before.
     pub(crate) async fn await_own_key(
         &self,
         label: &NodeId,
-        genesis: &GenesisDocument,
+        chain: &Chain,
         authority: Option<&ObeyedAuthority>,
         (readiness, shutdown): (&watch::Sender<Readiness>, &CancellationToken),
-    ) -> anyhow::Result<bool> {
+    ) -> anyhow::Result<Option<Clearance>> {
         let Some(authority) = authority else {
-            return Ok(true);
+            return Ok(Some(Clearance::default()));
         };
-        let request = self.request(Some(label.clone()), Some(genesis));
+        let request = self.request(Some(label.clone()), Some(&chain.spec().genesis));
+        let is_validator = chain.head().validators.contains(&self.me.key.public());
         let progress = |error: &CallError| {
             let why = Starting::KeyInUse {
                 registry: error.to_string(),
@@ -154,9 +156,16 @@ impl RegistryLink {
             tracing::warn!("{why}");
             readiness.send_replace(Readiness::Starting(why));
         };
-        register_until_alone(&self.client, authority, &request, progress, shutdown)
-            .await
-            .with_context(|| self.not_taken())
+        register_until_alone(
+            &self.client,
+            authority,
+            &request,
+            is_validator,
+            progress,
+            shutdown,
+        )
+        .await
+        .with_context(|| self.not_taken())
     }
 
     pub(super) fn not_taken(&self) -> String {

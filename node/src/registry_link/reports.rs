@@ -7,7 +7,7 @@ use axolotl_common::{
     Epoch, Height, PublicKey,
     registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateReport},
 };
-use axolotl_engine::sync::Trust;
+
 use axolotl_storage::DataDir;
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -87,7 +87,7 @@ impl RegistryLink {
             let outcome = presence.run(shutdown).await;
             outcome.with_context(|| registry.not_taken())
         });
-        tasks.spawn(listen(received, report.node.trust.clone()));
+        tasks.spawn(listen(received, Arc::clone(&report.node)));
         let peers = report.peers;
         if this.settings.auto_discover {
             tasks.spawn(discover(this.client.clone(), Arc::clone(&peers)));
@@ -140,9 +140,11 @@ impl RegistryLink {
 /// occasionally a block behind its peers.
 const CAUGHT_UP_BLOCKS: u64 = 5;
 
-/// Returns whether the node has no state yet, or is catching up by more than the usual block or two.
+/// Returns whether the node has no state yet, has lost blocks, or is catching up by more than the usual block or two.
 fn is_behind(node: &Node, syncing: bool, height: Height) -> bool {
-    node.chain.lacks_state() || (syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS)
+    node.chain.lacks_state()
+        || node.lost_block().is_some()
+        || (syncing && node.highest_known().0 > height.0 + CAUGHT_UP_BLOCKS)
 }
 
 fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
@@ -158,6 +160,9 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         params: params.map(Box::new),
         proposal: node.proposal().map(Box::new),
         base_fee: head.header.base_fee_per_gas,
+        certificate: head.certificate.clone().map(Box::new),
+        timestamp: Some(head.header.timestamp),
+        damage: node.damage(),
         pool_epoch: Some(pool_epoch),
         state: Some(StateReport {
             oldest: status.oldest_state,
@@ -199,6 +204,7 @@ struct Reported {
     epoch: Epoch,
     voting: bool,
     unfit: bool,
+    is_damaged: bool,
     sealed: Option<Epoch>,
     syncing: bool,
     reachable: Vec<PublicKey>,
@@ -219,6 +225,7 @@ impl Reported {
             epoch: status.epoch,
             voting: status.voting,
             unfit: status.unfit.is_some(),
+            is_damaged: status.damaged_blocks > 0,
             sealed: status.sealed,
             syncing: is_behind(node, status.syncing, status.height),
             reachable: status.reachable,
@@ -270,17 +277,24 @@ async fn watch_changes(node: Arc<Node>, prompt: Arc<Notify>) -> anyhow::Result<(
 }
 
 /// Logs the registry's news about this node, and notes which epoch is in force.
-async fn listen(mut received: mpsc::Receiver<PresenceUpdate>, trust: Trust) -> anyhow::Result<()> {
+async fn listen(
+    mut received: mpsc::Receiver<PresenceUpdate>,
+    node: Arc<Node>,
+) -> anyhow::Result<()> {
     while let Some(update) = received.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
-                trust.reported(response.epoch);
+                node.trust.reported(response.epoch);
                 tracing::debug!(role = ?response.role, "registered");
+                if let Some(certificate) = response.certificate {
+                    node.engine.certificate_seen(*certificate);
+                }
             }
             PresenceUpdate::NewerEpoch(epoch) => {
-                trust.reported(epoch);
+                node.trust.reported(epoch);
                 tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
             }
+            PresenceUpdate::Certified(certificate) => node.engine.certificate_seen(*certificate),
             PresenceUpdate::Refused(error) => tracing::debug!(%error, "refused"),
         }
     }

@@ -102,8 +102,7 @@ pub struct ConsensusLog {
 
 impl ConsensusLog {
     /// Opens or creates the log. Only the newest segment is verified here; the others when they are
-    /// read. A report with damage means that the validator may have forgotten a vote: it must not
-    /// sign.
+    /// read.
     ///
     /// # Errors
     /// When a file operation fails.
@@ -179,6 +178,11 @@ impl ConsensusLog {
         self.kept.as_ref()
     }
 
+    /// Whether that record was written, and cannot be read.
+    pub fn has_lost_kept(&self) -> bool {
+        self.kept.is_none() && self.kept_path.exists()
+    }
+
     /// Makes everything appended so far durable.
     ///
     /// # Errors
@@ -200,12 +204,12 @@ impl ConsensusLog {
         Ok(())
     }
 
-    /// Returns the records of `height` and above, in order: what a restart reads.
+    /// Returns the records of `height` and above, in order: what a restart reads. `None` stands for an unreadable stretch that may
+    /// have held such records.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] when a part that may hold such records is unreadable: the validator
-    /// must not sign.
-    pub fn records_from(&self, height: Height) -> Result<Vec<ConsensusRecord>, LogError> {
+    /// When a file operation fails.
+    pub fn records_from(&self, height: Height) -> Result<Vec<Option<ConsensusRecord>>, LogError> {
         // Heights only grow along the log, so the first segment of interest is the last one that
         // begins below `height`.
         let from = self
@@ -215,9 +219,23 @@ impl ConsensusLog {
             .map(|(segment, _)| *segment)
             .next_back()
             .unwrap_or(0);
-        ConsensusRecords(self.log.reader().records(from))
-            .filter(|record| !matches!(record, Ok(record) if record.height < height))
-            .collect()
+        let reader = self.log.reader();
+        let mut found = Vec::new();
+        // The first segments were dropped, or deleted.
+        if reader.bounds().0.first().is_some_and(|first| *first > from) {
+            found.push(None);
+        }
+        for record in ConsensusRecords(reader.records(from)) {
+            match record {
+                Ok(record) if record.height < height => {
+                    while found.pop_if(|last| last.is_none()).is_some() {}
+                }
+                Ok(record) => found.push(Some(record)),
+                Err(LogError::Damaged { .. }) => found.push(None),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
     }
 
     /// All records that are still kept, oldest first.
@@ -303,8 +321,7 @@ fn damaged(stretch: Stretch) -> LogError {
         path: stretch.path,
         position: stretch.position,
         offset: 0,
-        why: "records are unreadable, so this validator may have forgotten a vote; wipe the data directory so that the node \
-              joins as a new one",
+        why: "records are unreadable",
     }
 }
 
@@ -348,7 +365,7 @@ mod tests {
 
     impl ConsensusLog {
         fn records_of(&self, epoch: Epoch, height: Height) -> Result<Vec<Vec<u8>>, LogError> {
-            let records = self.records_from(height)?.into_iter();
+            let records = self.records_from(height)?.into_iter().map(Option::unwrap);
             let wanted = records.filter(|record| (record.epoch, record.height) == (epoch, height));
             Ok(wanted.map(|record| record.bytes).collect())
         }
@@ -425,6 +442,8 @@ mod tests {
             }
             // A chain that lost more than the log keeps still learns how far it had come.
             let from = log.records_from(Height(3)).unwrap();
+            assert_eq!(from[0], None);
+            let from: Vec<_> = from.into_iter().flatten().collect();
             assert!(from[0].height > Height(3));
             assert_eq!(from.last().unwrap().height, Height(heights));
         }
@@ -482,6 +501,7 @@ mod tests {
         let (log, report) = ConsensusLog::open_with(dir.path(), SMALL).unwrap();
         assert_eq!(log.kept(), None);
         assert_eq!(report.damage.len(), 1, "and so the node does not vote");
+        assert!(log.has_lost_kept());
     }
 
     #[test]
@@ -500,9 +520,10 @@ mod tests {
         let (log, report) = ConsensusLog::open_with(dir.path(), SMALL).unwrap();
         assert_eq!(report.damage.len(), 1);
         assert!(matches!(
-            log.records_of(Epoch(0), Height(3)),
-            Err(LogError::Damaged { .. })
+            log.records_from(Height(3)).unwrap()[..],
+            [None, Some(_)]
         ));
+        assert_eq!(log.records_from(Height(4)).unwrap(), []);
         assert_eq!(log.all().filter(Result::is_err).count(), 1);
     }
 }

@@ -179,6 +179,18 @@ impl Witness {
     }
 }
 
+/// Returns the first write to an embedded store that has `found` writes, if a counter outside it has `witnessed` more. A lost write
+/// may have been a revocation or a signed record, so the store counts as restored.
+pub fn fence_lost_writes(ledger: &Ledger, found: u64, witnessed: u64) -> Option<Write> {
+    (found < witnessed && !mutant!(LostWritesIgnored)).then(|| {
+        Write::Ledger(Ledger {
+            provenance: Provenance::Restored,
+            lost_writes: true,
+            ..ledger.clone()
+        })
+    })
+}
+
 fn check(seen: StorePosition, found: StorePosition) -> Result<(), Rollback> {
     if seen.has_chain && !found.has_chain {
         Err(Rollback::ChainMissing)

@@ -79,6 +79,12 @@ axolotl_common::mutants! {
     DeposedLeaderWrites,
     /// A replica uses a shared store that lacks writes which it has seen.
     RollbackIgnored,
+    /// A store that is behind its write counter acts as if it were current.
+    LostWritesIgnored,
+    /// A recovery continues below a block whose certificate the registry holds.
+    RecoveredBelowCertificate,
+    /// The highest certificate is kept in memory only.
+    CertificateNotStored,
     /// A replica relies on the lease of a shared store that it has never seen written.
     UnwitnessedLeaseTrusted,
     /// A replica relies on the lease although the store was written while it was away.

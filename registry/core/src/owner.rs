@@ -59,8 +59,8 @@ use crate::{
         upgrade::UpgradeChange,
     },
     views::{
-        backup_sources, discovery, disks, maintenance as maintenance_view, readiness, status,
-        status::Overview, warnings,
+        backup_sources, damage, discovery, disks, maintenance as maintenance_view, readiness,
+        status, status::Overview, warnings,
     },
 };
 
@@ -549,6 +549,11 @@ impl Core {
                     .then(|| Notice::from(&Fence::TakeOverNeeded)),
             );
             warnings.extend(warnings::warnings(&core.state).iter().map(Notice::from));
+            warnings.extend(
+                damage::warnings(&core.state, &core.recovery, at)
+                    .iter()
+                    .map(Notice::from),
+            );
             let spares = warnings::spare_warning(&core.state, at.now);
             let found = spares.into_iter().chain(core.reports.warnings());
             warnings.extend(core.unexplained(found, at.now));
@@ -1119,11 +1124,17 @@ impl Core {
     }
 
     /// `POST /backup/progress`. Before the genesis there is nothing to lag behind.
-    pub fn archive_progressed(&mut self, at: Moment, progress: ArchiveProgress) {
-        if self.state.membership.chain().is_some() {
-            let head = self.state.head(at.now);
-            self.state.archive_lag.report(at, head, progress);
-        }
+    pub fn archive_progressed(&mut self, at: Moment, progress: ArchiveProgress) -> Outcome<()> {
+        self.turn(at, |Self { state, .. }, out| {
+            match (state.membership.chain(), progress.found.clone()) {
+                (Some(chain), Some(end)) => state.finality.archived(chain, end, out),
+                (Some(_), None) => {
+                    let head = state.head(at.now);
+                    state.archive_lag.report(at, head, progress);
+                }
+                (None, _) => {}
+            }
+        })
     }
 
     /// Returns the newest backup of each kind.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use axolotl_common::{
-    Height, Member, NodeId, ParamsSchedule, PublicKey, Zone,
+    CommitCertificate, Height, Member, NodeId, ParamsSchedule, PublicKey, Zone,
     genesis::GenesisError,
     registry_api::{NodeState, Role},
 };
@@ -16,7 +16,9 @@ use crate::{
         Fleet, lifecycle::Managed, maintenance::Maintenance, retention::Retention,
         scaling::Scaling, spares::Spares,
     },
-    membership::{Membership, chain::Chain, conduct::Conduct, disruption::Disruption},
+    membership::{
+        Membership, chain::Chain, conduct::Conduct, disruption::Disruption, finality::Finality,
+    },
     mutant,
     nodes::{
         Node, Nodes, liveness,
@@ -56,6 +58,7 @@ pub struct State {
     /// Settings.
     pub rules: Rules,
     pub(crate) disruption: Disruption,
+    pub(crate) finality: Finality,
     pub(crate) retention: Retention,
     pub(crate) backups: Backups,
     pub(crate) archive_lag: ArchiveLag,
@@ -96,6 +99,10 @@ impl State {
             maintenance: Maintenance::restored(stored.maintenance),
             backups: Backups::restored(stored.backup),
             archive_lag: ArchiveLag::default(),
+            finality: Finality::restored(
+                stored.certified,
+                rules.backups.is_continuous && stored.genesis.is_some(),
+            ),
             retention: Retention::restored(stored.kept.into_values(), rules.keep_replaced, wall_ms),
             scaling: Scaling::restored(stored.observers, observers, &rules.observers),
             spares: Spares::default(),
@@ -108,6 +115,11 @@ impl State {
             provenance: stored.ledger.provenance,
             leased_until: Now::ZERO,
         })
+    }
+
+    /// Returns the certificate of the highest block that is known to be final.
+    pub fn certified(&self) -> Option<&CommitCertificate> {
+        self.finality.highest(self.membership.chain()?)
     }
 
     /// Returns the space that the settings allow for a node's data, if the registry runs the node.

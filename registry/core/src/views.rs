@@ -1,6 +1,7 @@
 //! What the HTTP API shows of the state.
 
 pub(crate) mod backup_sources;
+pub(crate) mod damage;
 pub(crate) mod discovery;
 pub(crate) mod disks;
 pub(crate) mod maintenance;

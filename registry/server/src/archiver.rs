@@ -72,6 +72,7 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
         }
         tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
         let progress = ArchiveProgress {
+            found: None,
             archived: None,
             failure: Some(cause),
         };

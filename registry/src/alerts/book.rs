@@ -8,8 +8,8 @@ use std::{
 use axolotl_common::{
     NodeId, Zone,
     registry_api::{
-        Coded, Event, EventKind, MAINTENANCE_EXPIRED, NodeState, NodeStatus, Role, STORE_DEGRADED,
-        StatusResponse, SymptomCode, ZONE_AT_RISK,
+        BLOCKS_DAMAGED, Coded, Event, EventKind, MAINTENANCE_EXPIRED, NodeState, NodeStatus, Role,
+        STORE_DEGRADED, StatusResponse, SymptomCode, ZONE_AT_RISK,
     },
 };
 use axolotl_registry_core::{Now, Warning, reason::Fence};
@@ -29,7 +29,12 @@ const REPEAT_AFTER: Duration = Duration::from_secs(600);
 /// not sent, since so many alerts help nobody.
 pub(super) const REMEMBERED: usize = 2_048;
 /// Warnings under which the next failure or restart may halt the chain for good.
-const CRITICAL_WARNINGS: [&str; 2] = ["cannot_heal", "data_lost"];
+const CRITICAL_WARNINGS: [&str; 4] = [
+    "cannot_heal",
+    "data_lost",
+    BLOCKS_DAMAGED,
+    "store_lost_writes",
+];
 /// The warning about the receiver itself. It is never sent: each failure to send it would raise it again.
 const UNDELIVERED_WARNING: &str = "alerts_undelivered";
 /// The warning that the next replacement has to wait for a state sync.
@@ -259,6 +264,8 @@ fn severity_of_warning(code: &str) -> Severity {
         STORE_DEGRADED,
         ZONE_AT_RISK,
         Warning::NoStandby.code(),
+        "blocks_repaired",
+        "head_in_future",
     ]
     .contains(&code)
     {

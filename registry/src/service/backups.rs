@@ -79,7 +79,8 @@ impl Registry {
     /// `POST /backup/progress`. Returns the revision of the store.
     pub async fn archive_progressed(&self, progress: ArchiveProgress) -> Result<u64, ServiceError> {
         self.run(move |owned, outside| {
-            owned.core.archive_progressed(outside.at(), progress);
+            let outcome = owned.core.archive_progressed(outside.at(), progress);
+            owned.settle(outside, outcome)?;
             Ok(owned.store.revision())
         })
         .await

@@ -17,9 +17,12 @@ use strum::VariantArray;
 use super::{
     StoreError,
     backend::{Backend, Batch, Durability, Entries, Table},
+    counter::Counter,
     durability::{self, Syncer},
 };
 
+/// Tree and key of the number of durable writes. It is no table, so backups and moves leave it behind.
+const WRITES: &str = "writes";
 /// Memory that sled may use for its cache, bytes.
 const CACHE_BYTES: u64 = 2 << 20;
 /// How long a closed database may still be locked: sled's worker threads hold its file until they have finished.
@@ -30,8 +33,11 @@ const UNLOCK_POLL: Duration = Duration::from_millis(5);
 pub(super) struct Embedded {
     path: PathBuf,
     syncer: Syncer,
-    /// Indexed by [`Table`].
+    /// Indexed by [`Table`]; then [`WRITES`].
     trees: Vec<Tree>,
+    counter: Counter,
+    /// Durable writes, by the database and by the counter.
+    counts: (u64, u64),
     /// Last, so that it is dropped after the database.
     _closing: Closing,
 }
@@ -60,16 +66,30 @@ impl Embedded {
             .map_err(db_error)?;
         let trees = Table::VARIANTS
             .iter()
-            .map(|table| db.open_tree(table.name()));
-        let trees = trees.collect::<Result<_, _>>().map_err(db_error)?;
+            .map(|table| table.name())
+            .chain([WRITES])
+            .map(|name| db.open_tree(name));
+        let trees: Vec<Tree> = trees.collect::<Result<_, _>>().map_err(db_error)?;
+        let found = trees[Table::VARIANTS.len()].get(WRITES).map_err(db_error)?;
+        let found = found
+            .and_then(|bytes| bytes.as_ref().try_into().ok())
+            .map_or(0, u64::from_le_bytes);
+        let counter = Counter::open(dir).map_err(io_error)?;
         let syncer = Syncer::start(db, dir).map_err(io_error)?;
         sync_name(dir).map_err(io_error)?;
         Ok(Self {
             path: dir.to_owned(),
             syncer,
             trees,
+            counts: (found, counter.get().map_err(io_error)?),
+            counter,
             _closing: Closing(File::open(dir.join("db")).map_err(io_error)?),
         })
+    }
+
+    /// Returns how many durable writes the database holds, and how many it should.
+    pub(super) fn counts(&self) -> (u64, u64) {
+        self.counts
     }
 
     fn error(&self, source: sled::Error) -> StoreError {
@@ -132,7 +152,11 @@ impl Backend for Embedded {
     }
 
     fn apply(&mut self, batch: Batch, durability: Durability) -> Result<(), StoreError> {
+        let count = self.counts.0.max(self.counts.1) + 1;
         let applied = self.trees.as_slice().transaction(|trees| {
+            if durability == Durability::Now {
+                trees[Table::VARIANTS.len()].insert(WRITES, &count.to_le_bytes())?;
+            }
             for ((table, key), value) in &batch.0 {
                 let tree = &trees[*table as usize];
                 match value {
@@ -146,7 +170,12 @@ impl Backend for Embedded {
             (Err(TransactionError::Abort(error) | TransactionError::Storage(error)), _) => {
                 Err(error)
             }
-            (Ok(()), Durability::Now) => self.syncer.sync(),
+            (Ok(()), Durability::Now) => {
+                self.counts = (count, count);
+                self.syncer
+                    .sync()
+                    .and_then(|()| Ok(self.counter.set(count)?))
+            }
             (Ok(()), Durability::Soon) => self.syncer.sync_soon(),
         };
         synced.map_err(|e| self.error(e))

@@ -60,6 +60,7 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
         Write::Target(target) => batch.put_meta("target", target),
         Write::Observers(requested) => batch.put_meta("observers", requested),
         Write::Endorsements(all) => batch.put_meta("endorsements", all),
+        Write::Certified(highest) => batch.put_meta("certified", highest),
         Write::Backup(backup) => batch.put_meta("backup", backup),
         Write::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
         Write::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
@@ -103,8 +104,8 @@ pub(super) fn batch_for(write: &Write, store: &Store) -> Result<Batch, StoreErro
     Ok(batch)
 }
 
-/// Whether a restore would miss a write that is about to be made. Reports of backups and measurements of disks go on for ever on
-/// an idle chain, and are made again.
+/// Whether a restore would miss a write that is about to be made. Certificates, reports of backups and measurements of disks go
+/// on for ever on an idle chain, and are made again.
 pub(super) fn matters_to_restore(write: &Write, store: &Store) -> bool {
     let is_news = |new: &NodeRecord| {
         let bytes = store
@@ -124,7 +125,7 @@ pub(super) fn matters_to_restore(write: &Write, store: &Store) -> bool {
         })
     };
     match write {
-        Write::Backup(_) => false,
+        Write::Backup(_) | Write::Certified(_) => false,
         Write::Nodes(records) => records.iter().any(is_news),
         _ => true,
     }

@@ -261,6 +261,15 @@ pub(crate) fn warnings() -> Vec<Notice> {
         Warning::DataLost {
             nodes: vec![node(3)],
         },
+        Warning::BlocksDamaged {
+            nodes: vec![node(3)],
+            block: Height(12),
+        },
+        Warning::BlocksRepaired {
+            nodes: vec![node(3)],
+        },
+        Warning::HeadInFuture { seconds: 3_600 },
+        Warning::StoreLostWrites,
         Warning::AlertsUndelivered {
             cause: "connection refused".to_owned(),
         },

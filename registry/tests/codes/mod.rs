@@ -324,6 +324,7 @@ fn tables() -> Vec<Table> {
                 Advice::AddNodes,
                 Advice::OneRegistry,
                 Advice::KeepEvidence,
+                Advice::Restore,
             ]),
         ),
         Table {

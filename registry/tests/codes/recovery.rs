@@ -72,6 +72,10 @@ pub(crate) fn summaries() -> Vec<Notice> {
         },
         Summary::NewerStore { ballot: ballot() },
         Summary::NobodyAnswers,
+        Summary::UnfitDisks {
+            nodes: vec![node(1), node(2)],
+            certified: Some(Height(25)),
+        },
         Summary::TooFew {
             missing: 1,
             absent: vec![node(2), node(3), node(4)],
@@ -111,6 +115,10 @@ pub(crate) fn summaries() -> Vec<Notice> {
 pub(crate) fn lacks() -> Vec<Notice> {
     notices([
         Lack::from(Obstacle::Nobody),
+        Lack::FinalBlocks {
+            certified: Height(25),
+            base: Height(5),
+        },
         Lack::EpochUnsealed { epoch: Epoch(2) },
         Lack::UnknownRecord {
             node: node(3),

@@ -247,6 +247,8 @@ const PACKAGES: [(&str, &[&str]); 37] = [
             "chain",
             "client",
             "common",
+            "consensus",
+            "engine",
             "genesis",
             "jsonrpc",
             "ledger",

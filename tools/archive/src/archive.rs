@@ -13,7 +13,9 @@ use axolotl_chain::{
     Holdings, Position, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError, Timeline,
     Timelines, verify_history,
 };
-use axolotl_common::{Hash, Height, crypto::random_bytes};
+use axolotl_common::{
+    CommitCertificate, Epoch, Hash, Height, crypto::random_bytes, registry_api::ArchiveEnd,
+};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
@@ -388,6 +390,67 @@ impl Archive {
             })?;
         }
         Ok(catalog)
+    }
+
+    /// Returns the certificate that best exposes an old copy of a chain in this epoch: the last that its validators signed, or else
+    /// the first of their successors. Unless the chain is such a copy, the work does not grow with it.
+    pub fn end(&self, epoch: Epoch) -> Result<ArchiveEnd, ArchiveError> {
+        let bases = self.bases(&mut Vec::new())?.bases;
+        let bases = bases.iter().filter(|base| base.timeline().epoch <= epoch);
+        let Some(base) = bases.max_by_key(|base| (base.timeline(), base.height())) else {
+            return Ok(ArchiveEnd::default());
+        };
+        let position = &base.holdings.position;
+        let catalog = match position.epoch > epoch {
+            true => self.catalog(&mut Vec::new())?,
+            false => self.recent(&position.timelines)?,
+        };
+        let mut segments = catalog.segments;
+        let timelines = segments.iter().map(|segment| segment.timeline.epoch);
+        let timeline = timelines
+            .filter(|timeline| *timeline <= epoch)
+            .max()
+            .unwrap_or_default();
+        segments.retain(|segment| segment.timeline.epoch == timeline);
+        segments.sort_by_key(|segment| segment.last);
+        // A binary search that looks at the end first.
+        let (mut own, mut later, mut place) = (None, None, segments.len().saturating_sub(1));
+        while let Some(segment) = segments.get(place) {
+            let (ours, theirs): (Vec<_>, Vec<_>) = self
+                .certificates(segment)?
+                .into_iter()
+                .partition(|one| one.epoch <= epoch);
+            if let Some(last) = ours.into_iter().next_back() {
+                own = Some(last);
+                segments.drain(..=place);
+            } else if let Some(first) = theirs.into_iter().next() {
+                later = Some(first);
+                segments.truncate(place);
+            } else {
+                segments.remove(place);
+            }
+            place = segments.len() / 2;
+        }
+        Ok(ArchiveEnd {
+            timeline,
+            certificate: own.or(later),
+        })
+    }
+
+    /// Returns the certificates in a segment; none if it is damaged.
+    fn certificates(&self, segment: &Segment) -> Result<Vec<CommitCertificate>, ArchiveError> {
+        match self
+            .store
+            .download(&segment.name())
+            .and_then(|download| self.read_segment(download))
+        {
+            Err(error) if error.lost_object().is_some() => Ok(Vec::new()),
+            read => Ok(read?
+                .1
+                .iter()
+                .filter_map(|block| block.proof.certificate().cloned())
+                .collect()),
+        }
     }
 
     /// Returns the latest timeline that has a backup of the registry.

@@ -91,6 +91,8 @@ pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
 struct Tail {
     session: Option<Arc<Session>>,
     writer: Option<SegmentWriter>,
+    /// Whether the registry knows how far the archive reaches.
+    is_end_reported: bool,
     /// When this session last needed a base in order to continue.
     last_base: Option<Instant>,
     /// Attempts since the last progress, which picks the next node.
@@ -136,8 +138,18 @@ impl Archiver {
     async fn stream(&self, tail: &mut Tail) -> anyhow::Result<()> {
         let session = match &tail.session {
             Some(session) => Arc::clone(session),
-            None => Arc::clone(tail.session.insert(self.job.session().await?.into())),
+            None => {
+                tail.is_end_reported = false;
+                Arc::clone(tail.session.insert(self.job.session().await?.into()))
+            }
         };
+        if !tail.is_end_reported {
+            session
+                .report_end()
+                .await
+                .inspect_err(|_| tail.session = None)?;
+            tail.is_end_reported = true;
+        }
         // The registry may be back with another address or token.
         let mut nodes = source::nodes(&session.registry, &session.options)
             .await
@@ -398,7 +410,16 @@ impl Archiver {
             };
             let reported = async {
                 let client = registry.take().map_or_else(|| self.job.registry(), Ok)?;
-                Box::pin(report(&client, ArchiveProgress { archived, failure }, save)).await?;
+                Box::pin(report(
+                    &client,
+                    ArchiveProgress {
+                        found: None,
+                        archived,
+                        failure,
+                    },
+                    save,
+                ))
+                .await?;
                 registry = Some(client);
                 anyhow::Ok(())
             };

@@ -8,7 +8,7 @@ use axolotl_chain::{SnapshotContents, Timeline};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Hash,
-    registry_api::{BackupSummary, MembershipResponse},
+    registry_api::{ArchiveProgress, BackupSummary, MembershipResponse},
     registry_backup,
 };
 use axolotl_ledger::ChainSpec;
@@ -61,6 +61,20 @@ impl Session {
             options,
             password,
         })
+    }
+
+    /// Reports how far the archive reaches. If the whole site is an old copy, this is the only evidence against it.
+    pub(super) async fn report_end(&self) -> anyhow::Result<()> {
+        let chain: MembershipResponse = self.registry.read("/membership").await?;
+        let found = Some(self.archive.end(chain.epoch.unwrap_or_default())?);
+        let progress = ArchiveProgress {
+            found,
+            ..Default::default()
+        };
+        self.registry
+            .whole(self.registry.post("/backup/progress", &progress).await?)
+            .await?;
+        Ok(())
     }
 
     /// Stores the registry's backup; returns whether it has the authority key.

@@ -244,6 +244,9 @@ fn judge_ports(ports: &PortFacts) -> Finding {
     fail("ports", found, advice)
 }
 
+const UNFIT_ADVICE: &str = "Keep the data directory, which may hold the last blocks. If blocks continue and the node stays unfit, \
+    start it with a new one. If the chain is halted, follow `axolotl status`";
+
 fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
     let path = disk.path.display();
     let free = match &disk.free_bytes {
@@ -275,7 +278,7 @@ fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
     if damaged_blocks > 0 {
         let found = format!("{found}; {damaged_blocks} stored blocks are damaged");
         let advice = "The node fetches them from its peers automatically. Check the disk: it is corrupting data";
-        return warn("disk", found, advice);
+        return fail("disk", found, advice);
     }
     ok("disk", found)
 }
@@ -345,15 +348,8 @@ fn judge_vote(facts: &Facts) -> Finding {
         _ => "this node".to_owned(),
     };
     if let Some(why) = own.and_then(|own| own.unfit.as_ref()) {
-        let found = format!("{node} is unfit, it follows and never votes: {why}");
-        let advice = match status {
-            Some(_) => "Stop it, remove its data directory and restart it: it joins as a new node",
-            None => {
-                "Stop it and keep its directory. Where a registry names validators, remove the \
-                 directory and let the node join as a new one"
-            }
-        };
-        return fail("vote", found, advice);
+        let found = format!("{node} is unfit, it follows without voting: {why}");
+        return fail("vote", found, UNFIT_ADVICE);
     }
     if let Some(Ok(status)) = status {
         let unfit = status
@@ -366,9 +362,8 @@ fn judge_vote(facts: &Facts) -> Finding {
             });
         let unfit: Vec<String> = unfit.collect();
         if !unfit.is_empty() {
-            let found = format!("unfit, and never voting again: {}", unfit.join(", "));
-            let advice = "On their machines: stop the node, remove its data directory, start it";
-            return warn("vote", found, advice);
+            let found = format!("unfit to vote: {}", unfit.join(", "));
+            return warn("vote", found, UNFIT_ADVICE);
         }
         let equivocates = |node: &&NodeStatus| {
             let symptom = node.symptom.as_ref();
@@ -376,7 +371,7 @@ fn judge_vote(facts: &Facts) -> Finding {
         };
         if let Some(node) = status.nodes.values().find(equivocates) {
             let found = format!("{} signed two conflicting messages", node.id);
-            let advice = "Its key is stolen or runs twice: stop it and every copy of its data directory, and wipe them";
+            let advice = "Its key is stolen or runs twice: stop it and every copy of its data directory; let it rejoin with a new one";
             return warn("vote", found, advice);
         }
         let silent = status.nodes.values().filter_map(|node| {
@@ -435,7 +430,7 @@ fn unknown(check: &'static str, facts: &Facts) -> Finding {
 }
 
 fn judge_genesis(facts: &Facts) -> Finding {
-    let other = "This data directory belongs to another chain: use another one, or wipe it";
+    let other = "This data directory belongs to another chain: use another one";
     let mut named = Vec::new();
     match &facts.node {
         Some((own, _)) => named.extend(own.genesis_hash.map(|hash| ("the node", hash))),
@@ -448,7 +443,7 @@ fn judge_genesis(facts: &Facts) -> Finding {
             return fail(
                 "genesis",
                 why.to_string(),
-                "Restore the file, or wipe the directory",
+                "Restore the file, or keep the directory and give the node a new one",
             );
         }
         None => {}

@@ -4,8 +4,8 @@ use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
     registry_api::{
-        MAINTENANCE_EXPIRED, MaintenancePhase, Notice, STORE_DEGRADED, StatusResponse,
-        ZONE_AT_RISK, ZoneLoss,
+        BLOCKS_DAMAGED, MAINTENANCE_EXPIRED, MaintenancePhase, Notice, STORE_DEGRADED,
+        StatusResponse, ZONE_AT_RISK, ZoneLoss,
     },
 };
 
@@ -46,7 +46,9 @@ pub(super) fn faults(status: &StatusResponse, strict: bool) -> Vec<String> {
             .map(|why| format!("healing is blocked: {why}")),
     );
     let is_risk = |warning: &&Notice| {
-        strict && [STORE_DEGRADED, ZONE_AT_RISK, "no_standby"].contains(&warning.code.as_str())
+        warning.code == BLOCKS_DAMAGED
+            || (strict
+                && [STORE_DEGRADED, ZONE_AT_RISK, "no_standby"].contains(&warning.code.as_str()))
     };
     faults.extend(
         status

@@ -191,7 +191,7 @@ impl Home {
             .flatten()
             .flatten();
         let mut labels: Vec<NodeId> = nodes
-            .filter(|node| DataDir::has_genesis_in(&node.path().join("data")))
+            .filter(|node| DataDir::has_chain_in(&node.path().join("data")))
             .filter_map(|node| node.file_name().to_str()?.parse().ok())
             .collect();
         labels.sort();

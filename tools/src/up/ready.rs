@@ -28,6 +28,8 @@ const POLL: Duration = Duration::from_millis(25);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Problems are reported only after this long: an ordinary start passes through some.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
+/// Time after which unfit disks end the wait.
+const UNFIT_GRACE: Duration = Duration::from_secs(20);
 /// Exits of services after which waiting is pointless. One may be the supervisor's cure for a hang.
 const MAX_EXITS: usize = 3;
 /// Code of the warning that a restored registry does not heal yet.
@@ -65,6 +67,22 @@ pub(super) async fn wait(
                 if let Some(remedy) = advice::for_obstacle(home, warning) {
                     bail!("{} ({}).\n{remedy}", warning.message, warning.code);
                 }
+            }
+            // Validators with short logs clear each other as soon as all are up.
+            if let Some(recovery) = status
+                .recovery
+                .as_ref()
+                .filter(|_| !args.is_restore && started.elapsed() >= UNFIT_GRACE)
+                && let Some(advice) = recovery
+                    .advice
+                    .as_ref()
+                    .filter(|advice| advice.code == "restore")
+            {
+                bail!(
+                    "the chain is halted: {}.\nTo continue, {advice}:\n  axolotl restore --home {}",
+                    recovery.summary,
+                    home.quoted()
+                );
             }
             problems = problems_of(status);
             let is_whole = match needs_take_over(status) {

@@ -126,10 +126,14 @@ fn the_log_comes_first() {
 
 #[test]
 fn consensus_does_not_start_below_its_log() {
-    finds(Mutant::ResumedBelowLog, "double_sign", 100, |seed| {
+    // The signer alone turns the fork into a halt.
+    finds(Mutant::ResumedBelowLog, "progress", 100, |seed| {
         but(&["fitness"], disk_faults::lost_tails(seed))
     });
-    finds(Mutant::ResumedBelowLog, "agreement", 100, |seed| {
+    finds(Mutant::SignedBelowLog, "double_sign", 100, |seed| {
+        but(&["fitness"], disk_faults::lost_tails(seed))
+    });
+    finds(Mutant::SignedBelowLog, "agreement", 100, |seed| {
         but(&["fitness", "double_sign"], disk_faults::lost_tails(seed))
     });
 }
@@ -141,6 +145,78 @@ fn a_regained_block_needs_a_quorum() {
         "certificates",
         300,
         disk_faults::lost_tails,
+    );
+}
+
+#[test]
+fn the_files_of_a_node_witness_each_other() {
+    for mutant in [
+        Mutant::CheckpointIgnored,
+        Mutant::HoleIgnored,
+        Mutant::ShortLogIgnored,
+        Mutant::LostProposalRepeated,
+    ] {
+        finds(mutant, "double_sign", 1_000, disk_faults::damaged_disks);
+    }
+}
+
+#[test]
+fn answers_cover_the_votes_from_before_a_restart() {
+    for mutant in [Mutant::AnswersNotReplayed, Mutant::AnswerFromAheadCounted] {
+        finds(mutant, "double_sign", 1_000, disk_faults::damaged_disks);
+    }
+}
+
+#[test]
+fn damage_costs_no_seat_that_it_need_not() {
+    finds(
+        Mutant::EveryHoleMatters,
+        "fitness",
+        100,
+        disk_faults::damaged_disks,
+    );
+    finds(
+        Mutant::UnfitForGood,
+        "progress",
+        100,
+        disk_faults::damaged_disks,
+    );
+}
+
+#[test]
+fn an_old_copy_is_exposed_for_good() {
+    for mutant in [Mutant::CertificateIgnored, Mutant::UnfitnessForgotten] {
+        finds(mutant, "agreement", 200, disk_faults::old_copies);
+    }
+}
+
+#[test]
+fn the_registry_believes_its_highest_certificate() {
+    for mutant in [
+        OfRegistry::RecoveredBelowCertificate,
+        OfRegistry::CertificateNotStored,
+    ] {
+        finds(mutant, "agreement", 200, disk_faults::old_copies);
+    }
+}
+
+#[test]
+fn a_store_that_lost_writes_needs_a_take_over() {
+    finds(
+        OfRegistry::LostWritesIgnored,
+        "lost_writes",
+        200,
+        disk_faults::old_copies,
+    );
+}
+
+#[test]
+fn a_head_in_the_future_halts_nothing() {
+    finds(
+        Mutant::FutureParentRefused,
+        "progress",
+        100,
+        disk_faults::clock_jumps,
     );
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axolotl_common::{
-    Epoch, Hash, VolumeId,
+    Epoch, Hash, Height, VolumeId,
     recovery::{Misplaced, PromiseRefusal, Veto},
     registry_api::RecoveryAnswer,
 };
@@ -185,7 +185,9 @@ impl DirectiveError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfitness {
     /// The log is missing, so that the statements signed by this node are unknown.
-    #[error("the consensus log is missing or belongs to another volume")]
+    #[error(
+        "the consensus log, its seal or the promises to the registry are missing, or belong to another volume"
+    )]
     MissingLog,
     /// The log is damaged, so that some statements signed by this node may be unknown.
     #[error("the consensus log is damaged")]
@@ -202,6 +204,9 @@ pub enum Unfitness {
     /// Others hold a vote of this node that its log lacks.
     #[error("the log lacks a vote that this node signed")]
     LostVote,
+    /// The node once had this block, and no peer provides it.
+    #[error("block {0} is lost on its disk, and no peer provides it")]
+    LostBlock(Height),
     /// The epoch in force names another data directory for this key.
     #[error("the epoch names volume {0} for this key, and this is another one")]
     OtherVolume(VolumeId),
@@ -216,6 +221,7 @@ impl Unfitness {
             Self::Conflict { .. } => "unfit_conflict",
             Self::LostSeal(_) => "unfit_lost_seal",
             Self::LostVote => "unfit_lost_vote",
+            Self::LostBlock(_) => "unfit_lost_block",
             Self::OtherVolume(_) => "unfit_other_volume",
         }
     }

@@ -13,13 +13,16 @@ use super::{
     input::Situation,
     outcome::{DirectiveError, Unfitness},
 };
-use crate::{driver::Driver, effect::Effect, mutant};
+use crate::{amnesia::LossSign, driver::Driver, effect::Effect, mutant};
 
 /// Why the log of this node, or its volume, keeps it from voting.
 pub(crate) fn unfitness(driver: &Driver) -> Option<Unfitness> {
     if driver.is_unfit() {
         let lost = driver.lost_seal().map(Unfitness::LostSeal);
-        return Some(lost.unwrap_or(Unfitness::LostVote));
+        return lost.or(driver.amnesia().votes.map(|votes| match votes.sign {
+            LossSign::ShortLog | LossSign::Hole => Unfitness::DamagedLog,
+            LossSign::Vote => Unfitness::LostVote,
+        }));
     }
     driver.other_volume().map(Unfitness::OtherVolume)
 }

@@ -1,7 +1,7 @@
 //! One height of Tendermint: inputs in, events out.
 
 use axolotl_common::{
-    CommitCertificate, Evidence, Hash, Height, Round, VoteKind,
+    CommitCertificate, Evidence, Hash, Height, Round, Signature, VoteKind,
     certificate::CertificateError as OurCertificateError,
 };
 use bft::{
@@ -17,7 +17,7 @@ use crate::{
     log_record::LogEntry,
     message::{PolkaCertificate, RoundCertificate, SignedProposal, SignedVote},
     mutant,
-    signatures::Signer,
+    signatures::{Contradiction, Signer},
     validators::Committee,
 };
 
@@ -230,6 +230,11 @@ impl Core {
             metrics: &(),
             with: effect => handler.perform(effect)
         );
+        handler.events.retain(|event| match event {
+            CoreEvent::PublishVote(signed) => !signed.signature.is_missing(),
+            CoreEvent::PublishProposal(signed) => !signed.signature.is_missing(),
+            _ => true,
+        });
         match (result, handler.error) {
             (Ok(()), None) => Ok(handler.events),
             (_, Some(error)) => Err(error),
@@ -283,6 +288,14 @@ struct Handler<'a> {
 }
 
 impl Handler<'_> {
+    /// Returns what the signer has signed. Otherwise the core gets a message without a signature, which fails its verification.
+    fn unless_refused<T>(&mut self, signed: Result<Option<T>, Contradiction>) -> Option<T> {
+        signed.unwrap_or_else(|contradiction| {
+            self.error = Some(contradiction.into());
+            None
+        })
+    }
+
     /// Never fails: an error that the macro saw would be logged and then resumed from. This node's error is kept in
     /// `error` and ends the turn.
     #[allow(
@@ -351,27 +364,12 @@ impl Handler<'_> {
                 if vote.kind == VoteKind::Prevote {
                     vote.block = vote.block.or(self.instead_of_nil);
                 }
-                let signed = self.signer.sign_vote(vote).unwrap_or_else(|contradiction| {
-                    self.error = Some(contradiction.into());
-                    SignedVote {
-                        vote,
-                        signature: axolotl_common::Signature([0; 64]),
-                    }
-                });
+                let signed = self.signer.sign_vote(vote); let signature = Signature::MISSING; let signed = self.unless_refused(signed).unwrap_or(SignedVote { vote, signature });
                 resume.resume_with(convert::vote_to_core(&signed))
             }
             CoreEffect::SignProposal(proposal, resume) => {
                 let proposal = convert::bare_proposal_from_core(&proposal);
-                let signed = self
-                    .signer
-                    .sign_proposal(proposal)
-                    .unwrap_or_else(|contradiction| {
-                        self.error = Some(contradiction.into());
-                        SignedProposal {
-                            proposal,
-                            signature: axolotl_common::Signature([0; 64]),
-                        }
-                    });
+                let signed = self.signer.sign_proposal(proposal); let signature = Signature::MISSING; let signed = self.unless_refused(signed).unwrap_or(SignedProposal { proposal, signature });
                 resume.resume_with(convert::proposal_to_core(&signed))
             }
             CoreEffect::VerifySignature(message, _, resume) => {

@@ -9,7 +9,7 @@ use axolotl_common::{
 use super::*;
 use crate::{
     proposer::Terms,
-    test_support::{chain, key, set},
+    test_support::{chain, key, set, testimony},
 };
 
 fn config(number: u8) -> Config {
@@ -47,7 +47,7 @@ fn start(
 
 fn answer(driver: &mut Driver, from: u8) -> Vec<Effect> {
     let from = key(from).public();
-    driver.step(Now::ZERO, Input::HighestVoteSeen { from, vote: None })
+    driver.step(Now::ZERO, testimony(from, None))
 }
 
 /// Returns whether any message of this node went to the log or to others.

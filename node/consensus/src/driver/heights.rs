@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use axolotl_common::{PublicKey, Round};
+use axolotl_common::Round;
 
 use super::{Current, Driver, Phase};
 use crate::{
-    amnesia::{AmnesiaCheck, Fitness},
+    amnesia::{AmnesiaCheck, LogEnd, LossSign, Testimony},
     bodies::{Bodies, BodyState, ProposedIn},
     context::core::{Core, CoreInput},
     effect::{Effect, FatalError},
@@ -27,9 +27,12 @@ impl Driver {
     ) -> Result<(), FatalError> {
         let place = (start.height, start.validators.epoch());
         for record in &records {
+            self.signer.note_logged(&record.entry);
             match &record.entry {
                 LogEntry::Vote(vote) => {
-                    self.highest.note(vote);
+                    if !mutant!(AnswersNotReplayed) {
+                        self.highest.note(vote);
+                    }
                     self.note_own(vote);
                 }
                 LogEntry::Seal => self.sealed = self.sealed.max(Some(record.epoch)),
@@ -45,9 +48,11 @@ impl Driver {
             })
             .filter(|vote| vote.vote.validator == me)
             .max_by_key(|vote| vote.vote.position());
-        self.amnesia = AmnesiaCheck::new(now, place, own);
+        let lost = self.remembered.votes;
+        self.amnesia = AmnesiaCheck::new(now, LogEnd { base: place, own }, lost);
+        let is_whole = lost.is_none_or(|lost| lost.sign == LossSign::ShortLog);
         records.retain(|record| {
-            (record.height, record.epoch) == place && record.entry != LogEntry::Seal
+            is_whole && (record.height, record.epoch) == place && record.entry != LogEntry::Seal
         });
         self.enter(now, start, records)
     }
@@ -78,6 +83,10 @@ impl Driver {
         {
             self.budget.decided(decided.round);
         }
+        let head = start.last_certificate.as_ref();
+        if let Some(vote) = head.and_then(|head| head.precommit_of(&self.signer.me())) {
+            self.own_vote_seen(vote);
+        }
         self.enter(now, start, Vec::new())
     }
 
@@ -106,6 +115,9 @@ impl Driver {
         }
         self.cancel_timers(|_| true);
         self.signer.next_height();
+        if let Some(head) = &start.last_certificate {
+            self.amnesia.note_head(now, head);
+        }
         self.highest
             .retain(&start.validators, start.previous_validators.as_deref());
         self.attendance.enter(now, start.height, &start.validators);
@@ -152,17 +164,27 @@ impl Driver {
             return Ok(());
         }
         let me = self.signer.me();
-        let (other_volume, unfit) = (self.other_volume().is_some(), self.is_unfit());
+        let is_excluded = self.other_volume().is_some() || self.lost_this_seal();
         let Some(current) = &mut self.current else {
             return Ok(());
         };
         let Phase::Held(records) = &mut current.phase else {
             return Ok(());
         };
-        let member = current.committee.contains(&me) && !other_volume;
-        let may_sign =
-            member && !unfit && self.amnesia.may_sign(now, &me, &current.start.validators);
-        if member && !may_sign && !unfit {
+        let member = current.committee.contains(&me) && !is_excluded;
+        let position = (current.start.validators.epoch(), current.start.height);
+        if self
+            .amnesia
+            .lost()
+            .is_some_and(|lost| lost.up_to == position)
+            && !mutant!(LostProposalRepeated)
+        {
+            // Peers answer with votes, and a proposal precedes the first one.
+            self.signer.forgo_first_proposal(position);
+        }
+
+        let may_sign = member && self.amnesia.may_sign(now, &me, &current.start);
+        if member && self.amnesia.is_asking() {
             // Asks once per interval, not again with every answer.
             let id = self.timer_id(TimerKind::Amnesia, Round(0));
             if !self.timers.contains(&id) {
@@ -363,40 +385,37 @@ impl Driver {
         }
     }
 
+    /// Handles a peer's status. It matters after the check too: two processes that start together both pass it, and are one peer
+    /// to gossip, so neither need ever receive a vote of the other.
     pub(super) fn highest_vote_seen(
         &mut self,
         now: Now,
-        witness: Option<PublicKey>,
-        vote: Option<SignedVote>,
+        testimony: &Testimony,
     ) -> Result<(), FatalError> {
         let me = self.signer.me();
-        if witness == Some(me) {
+        if testimony.from == me {
             return Ok(());
         }
-        if *self.amnesia.fitness() == Fitness::Fit {
-            // Two processes that start together both pass the check. They are one peer to gossip, which returns no
-            // message to its sender, so neither need ever receive a vote of the other.
-            let unknown = vote.filter(|vote| {
-                vote.vote.validator == me
-                    && self.amnesia.is_above(self.last_vote.as_ref(), vote)
-                    && self.signer.verify_vote(vote)
-            });
-            return unknown.map_or(Ok(()), |vote| self.found_unfit(vote));
+        if let Some(vote) = testimony.vote {
+            if self.amnesia.is_asking()
+                && (vote.vote.validator != me || !self.signer.verify_vote(&vote))
+            {
+                tracing::warn!(from = %testimony.from, "the response to the amnesia check has a vote that is not ours");
+                return Ok(());
+            }
+            self.own_vote_seen(vote);
         }
-        if let Some(vote) = &vote
-            && (vote.vote.validator != me || !self.signer.verify_vote(vote))
-        {
-            tracing::warn!(
-                from = witness.map(tracing::field::display),
-                "the response to the amnesia check has a vote that is not ours"
-            );
-            return Ok(());
-        }
-        if self.amnesia.answer(witness, vote.as_ref())
-            && let Some(vote) = vote
-        {
-            self.out.push(Effect::Unfit { vote });
-        }
+        self.amnesia.answer(testimony);
         self.release(now)
+    }
+
+    /// Stops signing if this is a genuine vote of this key that the log lacks.
+    pub(super) fn own_vote_seen(&mut self, vote: SignedVote) {
+        if vote.vote.validator == self.signer.me()
+            && self.amnesia.is_above_log(self.last_vote, &vote)
+            && self.signer.verify_vote(&vote)
+        {
+            self.found_unfit(vote);
+        }
     }
 }

@@ -35,8 +35,8 @@ impl Driver {
             block: Some(decided.block),
             validator: self.signer.me(),
         };
-        // The signer refuses only if it has signed another prevote of this round, and then none is missing.
-        if let Ok(signed) = self.signer.sign_vote(vote) {
+        // The signer refuses only if it has signed this or a later step, and then none is missing.
+        if let Ok(Some(signed)) = self.signer.sign_vote(vote) {
             self.append(LogEntry::Vote(signed));
             self.broadcast(Payload::Vote(signed));
         }

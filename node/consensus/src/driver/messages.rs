@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::{Admission, Driver, Phase, admission::is_authenticated, checks::MAX_SIGNED_PER_ROUND};
 use crate::{
+    amnesia::LossSign,
     bodies::{BodyState, ProposedIn},
     context::core::CoreInput,
     effect::{Effect, FatalError},
@@ -29,7 +30,8 @@ impl Driver {
             }
             self.note_heard(standing, &message);
             if message.author() == Some(&self.signer.me()) {
-                return self.own_message(standing, &message);
+                self.own_message(standing, &message);
+                return Ok(());
             }
         }
         match standing {
@@ -207,39 +209,39 @@ impl Driver {
 
     /// Handles a message with a valid signature of this node's key. The core has everything that this node sent; an
     /// unknown message shows that the log was rolled back or that the key is in use elsewhere.
-    fn own_message(&mut self, standing: Standing, message: &Message) -> Result<(), FatalError> {
+    fn own_message(&mut self, standing: Standing, message: &Message) {
         let Payload::Vote(vote) = &message.payload else {
-            return Ok(());
+            return;
         };
         let unknown = match standing {
             Standing::Future | Standing::FarFuture => true,
-            Standing::Current if self.is_held() => self.amnesia.is_above_log(vote),
+            Standing::Current if self.is_held() => self.amnesia.is_above_log(self.last_vote, vote),
             // The signing guard knows what this node signed since it started this height, and the log the rest.
             Standing::Current if self.is_sealed() => {
-                self.amnesia.is_above_log(vote) && !self.signer.signed_vote(&vote.vote)
+                self.amnesia.is_above_log(self.last_vote, vote)
+                    && !self.signer.signed_vote(&vote.vote)
             }
             Standing::Current => !self.signer.signed_vote(&vote.vote),
             _ => false,
         };
         if unknown {
-            self.found_unfit(*vote)
-        } else {
-            Ok(())
+            self.found_unfit(*vote);
         }
     }
 
     /// Stops signing: the log was rolled back or the key is in use elsewhere. The node follows from here on.
-    pub(super) fn found_unfit(&mut self, vote: SignedVote) -> Result<(), FatalError> {
-        if self.is_unfit() {
-            return Ok(());
+    pub(super) fn found_unfit(&mut self, vote: SignedVote) {
+        if self
+            .amnesia
+            .lost()
+            .is_none_or(|lost| lost.sign != LossSign::Vote)
+        {
+            self.out.push(Effect::Unfit { vote });
         }
-        self.amnesia.set_unfit();
-        self.out.push(Effect::Unfit { vote });
-        let Some(current) = &mut self.current else {
-            return Ok(());
-        };
-        current.core.silence();
-        current.building = None;
-        Ok(())
+        self.amnesia.note_lost(&vote);
+        if let Some(current) = &mut self.current {
+            current.core.silence();
+            current.building = None;
+        }
     }
 }

@@ -30,7 +30,7 @@ pub use self::{
     sealing::{LostLock, StatedHead},
 };
 use crate::{
-    amnesia::{AmnesiaCheck, Fitness, HighestVotes},
+    amnesia::{Amnesia, AmnesiaCheck, HighestVotes},
     attendance::{Attendance, LastSigned, LastVote},
     bodies::{Bodies, BodyState},
     budget::BuildBudget,
@@ -130,6 +130,8 @@ pub struct Driver {
     current: Option<Current>,
     future: FutureMessages,
     amnesia: AmnesiaCheck,
+    /// What the disk has of it.
+    remembered: Amnesia,
     highest: HighestVotes,
     /// Received votes of each validator.
     attendance: Attendance,
@@ -178,7 +180,8 @@ impl Driver {
             summaries: Summaries::new(config.summary),
             current: None,
             future: FutureMessages::default(),
-            amnesia: AmnesiaCheck::new(Now::ZERO, (Height(0), Epoch(0)), None),
+            amnesia: AmnesiaCheck::default(),
+            remembered: Amnesia::default(),
             highest: HighestVotes::default(),
             attendance: Attendance::new(config.key.public()),
             latencies: Latencies::new(config.key.public()),
@@ -203,6 +206,19 @@ impl Driver {
             dead: false,
             out: Vec::new(),
             config,
+        }
+    }
+
+    /// Takes over the stored result of [`Startup`](crate::Startup), before the replay.
+    pub fn recall(&mut self, amnesia: Amnesia) {
+        (self.remembered, self.lost_seal) = (amnesia, amnesia.seal);
+    }
+
+    /// Returns what the log is known to have lost.
+    pub fn amnesia(&self) -> Amnesia {
+        Amnesia {
+            votes: self.amnesia.lost(),
+            seal: self.lost_seal,
         }
     }
 
@@ -257,8 +273,11 @@ impl Driver {
                 Ok(())
             }
             Input::Leave => self.leave(),
-            Input::HighestVoteSeen { from, vote } => self.highest_vote_seen(now, Some(from), vote),
-            Input::OwnVoteSeen(vote) => self.highest_vote_seen(now, None, Some(vote)),
+            Input::HighestVoteSeen(testimony) => self.highest_vote_seen(now, &testimony),
+            Input::OwnVoteSeen(vote) => {
+                self.own_vote_seen(vote);
+                self.release(now)
+            }
             Input::SealSeen(note) => self.seal_seen(now, &note),
             Input::RoundTrips(found) => {
                 if let Some(current) = &self.current {
@@ -340,7 +359,7 @@ impl Driver {
     /// Returns whether the amnesia check found that the log lacks something that this node signed: a vote, or a seal
     /// of the epoch that governs the present height.
     pub fn is_unfit(&self) -> bool {
-        *self.amnesia.fitness() == Fitness::Unfit || self.lost_this_seal()
+        self.amnesia.lost().is_some() || self.lost_this_seal()
     }
 
     /// Returns whether this node waits for answers to [`Effect::AskHighestVotes`].
@@ -441,6 +460,10 @@ impl Driver {
 
     fn finish(&mut self, result: Result<(), FatalError>) -> Vec<Effect> {
         self.logged = None;
+        if self.amnesia() != self.remembered {
+            self.remembered = self.amnesia();
+            self.out.push(Effect::Remember(self.remembered));
+        }
         let effects = std::mem::take(&mut self.out);
         for effect in &effects {
             if let Effect::Misbehaviour(evidence) = effect {
@@ -502,6 +525,10 @@ impl Driver {
             return;
         }
         if let LogEntry::Vote(vote) = &entry {
+            // A round certificate can bring back a lost vote, without the lock that went with it.
+            if self.amnesia.lost().is_some() {
+                self.own_vote_seen(*vote);
+            }
             self.highest.note(vote);
             self.note_own(vote);
         }

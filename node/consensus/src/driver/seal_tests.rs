@@ -14,7 +14,7 @@ use self::bench::{
     signs, start, vote, vote_of,
 };
 use super::*;
-use crate::test_support::{chain, key, set};
+use crate::test_support::{chain, key, set, testimony};
 
 #[test]
 fn nothing_reaches_a_sealed_core() {
@@ -161,7 +161,7 @@ fn an_epoch_above_the_seal_is_voted_on() {
             assert!(bench.driver.awaits_answers());
             for from in [2, 5] {
                 let from = key(from).public();
-                bench.step(Input::HighestVoteSeen { from, vote: None });
+                bench.step(testimony(from, None));
             }
         } else {
             bench.step(Input::Begin(start(6, &new)));
@@ -206,7 +206,7 @@ fn a_learner_that_sealed_stays_silent_when_it_becomes_a_member() {
         }
         for from in [1, 2] {
             let from = key(from).public();
-            bench.step(Input::HighestVoteSeen { from, vote: None });
+            bench.step(testimony(from, None));
         }
         bench.step(Input::Work(true));
         assert!(bench.driver.is_validator());

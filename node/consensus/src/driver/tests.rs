@@ -12,7 +12,7 @@ use super::*;
 use crate::{
     input::{BlockSummary, Verdict},
     proposer::Terms,
-    test_support::{chain, key, set},
+    test_support::{chain, key, set, testimony},
 };
 
 /// A block consists of its height, its builder and padding.
@@ -154,8 +154,7 @@ impl Loopback {
                     for other in 0..self.drivers.len() {
                         let vote = self.drivers[other].highest_vote_of(&me).copied();
                         let from = key(u8::try_from(other).unwrap() + 1).public();
-                        self.queue
-                            .push_back((node, Input::HighestVoteSeen { from, vote }));
+                        self.queue.push_back((node, testimony(from, vote)));
                     }
                 }
                 Effect::Fatal(reason) => panic!("node {node}: {reason}"),
@@ -225,7 +224,7 @@ fn at_height_five() -> (Driver, Arc<ValidatorSet>) {
     driver.replay(Now::ZERO, start(5, &set, leader), Vec::new());
     for other in [2, 3] {
         let from = key(other).public();
-        driver.step(Now::ZERO, Input::HighestVoteSeen { from, vote: None });
+        driver.step(Now::ZERO, testimony(from, None));
     }
     assert!(!driver.awaits_answers());
     (driver, set)
@@ -241,7 +240,7 @@ fn vote(epoch: u64, height: u64, round: u32, validator: u8) -> Message {
         block: None,
         validator: key(validator).public(),
     };
-    let payload = Payload::Vote(signer.sign_vote(vote).unwrap());
+    let payload = Payload::Vote(signer.sign_vote(vote).unwrap().unwrap());
     Message { copy: 0, payload }
 }
 
@@ -257,7 +256,7 @@ fn proposal(round: u32, proposer: u8, builder: u8, height: u64) -> (Message, Has
         proposer: key(proposer).public(),
     };
     let payload = Payload::Proposal {
-        proposal: signer.sign_proposal(proposal).unwrap(),
+        proposal: signer.sign_proposal(proposal).unwrap().unwrap(),
         block: bytes.clone(),
     };
     (Message { copy: 0, payload }, hash, bytes)
@@ -365,7 +364,10 @@ fn a_height_brings_its_own_limits() {
         if let Payload::Proposal { proposal, block } = &mut message.payload {
             let mut moved = proposal.proposal;
             moved.height = Height(height);
-            *proposal = Signer::new(chain(), key(2)).sign_proposal(moved).unwrap();
+            *proposal = Signer::new(chain(), key(2))
+                .sign_proposal(moved)
+                .unwrap()
+                .unwrap();
             *block = vec![0; 1_001].into();
         }
         message
@@ -687,7 +689,7 @@ fn a_replay_sends_the_same_votes_in_other_copies() {
         assert!(sent(&effects).is_empty(), "signed before the amnesia check");
         for other in [2, 3] {
             let from = key(other).public();
-            effects.extend(driver.step(Now::ZERO, Input::HighestVoteSeen { from, vote: None }));
+            effects.extend(driver.step(Now::ZERO, testimony(from, None)));
         }
         for message in sent(&effects) {
             assert_eq!(message.payload, before[0].payload);
@@ -707,10 +709,7 @@ fn a_vote_above_the_log_makes_unfit() {
     let mut driver = Driver::new(config(1));
     driver.replay(Now::ZERO, start(5, &set, Some(key(1).public())), Vec::new());
     let from = key(2).public();
-    let shown = Input::HighestVoteSeen {
-        from,
-        vote: Some(own),
-    };
+    let shown = testimony(from, Some(own));
     let effects = driver.step(Now::ZERO, shown);
     assert!(effects.contains(&Effect::Unfit { vote: own }));
     assert!(driver.is_unfit());
@@ -740,7 +739,7 @@ fn a_log_that_contradicts_itself_is_fatal() {
         LogRecord {
             epoch: Epoch(3),
             height: Height(5),
-            entry: LogEntry::Vote(signer.sign_vote(vote).unwrap()),
+            entry: LogEntry::Vote(signer.sign_vote(vote).unwrap().unwrap()),
         }
     };
     let records = vec![record(None), record(Some(Hash([1; 32])))];

@@ -4,9 +4,9 @@ use axolotl_common::{Epoch, Height, VolumeId, genesis::Timing};
 
 use super::*;
 use crate::{
-    input::{HeightStart, Input},
+    input::HeightStart,
     proposer::Terms,
-    test_support::{chain, key, set},
+    test_support::{chain, key, set, testimony},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ fn idle_validator() -> (Heartbeats, Driver) {
     };
     driver.replay(Now::ZERO, start, Vec::new());
     for from in [2, 3, 4].map(|number| key(number).public()) {
-        driver.step(Now::ZERO, Input::HighestVoteSeen { from, vote: None });
+        driver.step(Now::ZERO, testimony(from, None));
     }
     assert!(driver.votes() && driver.is_resting());
     (heartbeats, driver)

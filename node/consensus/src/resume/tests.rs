@@ -10,9 +10,9 @@ use crate::{
 
 const BLOCK: Hash = Hash([1; 32]);
 
-/// Decides for a chain that is about to decide height 5 in epoch 1.
-fn decide(records: &[LogRecord]) -> Resume {
-    let next = HeightStart {
+/// Returns the start of height 5 in epoch 1.
+fn next() -> HeightStart {
+    HeightStart {
         height: Height(5),
         validators: Arc::new(set(1, &[1, 2, 3, 4])),
         limits: None,
@@ -20,8 +20,44 @@ fn decide(records: &[LogRecord]) -> Resume {
         successor: None,
         previous_validators: None,
         last_certificate: None,
-    };
-    Resume::decide(&chain(), &next, records)
+    }
+}
+
+/// Returns the disk of the first validator.
+fn disk(records: &[LogRecord]) -> DiskEvidence {
+    DiskEvidence {
+        key: key(1).public(),
+        volume: next().validators.members()[0].volume_id,
+        records: records.to_vec(),
+        holes: Vec::new(),
+        reached: Height(4),
+        amnesia: Amnesia::default(),
+    }
+}
+
+fn decide(records: &[LogRecord]) -> Resume {
+    Startup::decide(&chain(), &next(), &disk(records), None).resume
+}
+
+fn loss(
+    next: &HeightStart,
+    disk: &DiskEvidence,
+    certified: Option<&CommitCertificate>,
+) -> Option<LossSign> {
+    Some(
+        Startup::decide(&chain(), next, disk, certified)
+            .amnesia
+            .votes?
+            .sign,
+    )
+}
+
+/// Returns the certificate of height 5.
+fn certificate(signers: [u8; 3]) -> CommitCertificate {
+    match decide(&[&signers.map(precommit)[..], &[block(1, 5)]].concat()) {
+        Resume::Store { certificate, .. } => certificate,
+        other => panic!("{other:?}"),
+    }
 }
 
 fn record(epoch: u64, height: u64, entry: LogEntry) -> LogRecord {
@@ -91,5 +127,81 @@ fn a_block_is_regained_only_with_its_bytes_and_a_quorum_of_precommits() {
     ] {
         let found = with([third.clone(), block(1, 5)]);
         assert_eq!(found, Resume::Fetch, "{third:?}");
+    }
+}
+
+#[test]
+fn a_checkpoint_above_both_logs_holds_consensus_back() {
+    let disk = DiskEvidence {
+        reached: Height(5),
+        ..disk(&[])
+    };
+    let found = Startup::decide(&chain(), &next(), &disk, None);
+    assert_eq!((found.resume, found.reached), (Resume::Fetch, Height(5)));
+}
+
+#[test]
+fn a_hole_is_harmless_before_a_record_of_a_decided_height() {
+    let records = [
+        block(1, 3),
+        block(1, 4),
+        block(1, 5),
+        record(0, 2, LogEntry::Seal),
+    ];
+    for hole in 0..=records.len() {
+        let disk = DiskEvidence {
+            holes: vec![hole],
+            ..disk(&records)
+        };
+        assert_eq!(
+            loss(&next(), &disk, None),
+            (hole > 1).then_some(LossSign::Hole),
+            "{hole}"
+        );
+    }
+}
+
+#[test]
+fn the_certificate_of_the_head_exposes_a_short_log() {
+    let above = |signers| HeightStart {
+        height: Height(6),
+        last_certificate: Some(certificate(signers)),
+        ..next()
+    };
+    let short = disk(&[vote(1, 1, 0, VoteKind::Prevote)]);
+    assert_eq!(
+        loss(&above([1, 2, 3]), &short, None),
+        Some(LossSign::ShortLog)
+    );
+    assert_eq!(loss(&above([2, 3, 4]), &short, None), None);
+    assert_eq!(loss(&above([1, 2, 3]), &disk(&[precommit(1)]), None), None);
+}
+
+#[test]
+fn a_certificate_is_evidence_against_its_signers_only() {
+    let signed = certificate([1, 2, 3]);
+    assert_eq!(
+        loss(&next(), &disk(&[]), Some(&signed)),
+        Some(LossSign::Vote)
+    );
+    assert_eq!(loss(&next(), &disk(&[precommit(1)]), Some(&signed)), None);
+    let forged = CommitCertificate {
+        height: Height(9),
+        ..signed
+    };
+    for harmless in [forged, certificate([2, 3, 4])] {
+        assert_eq!(loss(&next(), &disk(&[]), Some(&harmless)), None);
+    }
+}
+
+#[test]
+fn a_stored_loss_counts_unless_the_node_has_voted_since() {
+    for (height, expected) in [(5, Some(LossSign::Vote)), (4, None)] {
+        let mut disk = disk(&[precommit(1)]);
+        disk.amnesia.votes = Some(LostVotes {
+            up_to: (Epoch(1), Height(height)),
+            sign: LossSign::Vote,
+        });
+        assert_eq!(loss(&next(), &disk, None), expected);
     }
 }

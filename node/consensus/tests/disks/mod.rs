@@ -3,8 +3,9 @@
 use crate::{
     SEEDS, outcome,
     sim::{
-        disk_faults::{lost_tails, unfit_witness},
-        seeds,
+        disk_faults::{clock_jumps, damaged_disks, lost_tails, old_copies, unfit_witness},
+        run, seeds,
+        world::{Setup, Tally},
     },
 };
 
@@ -30,4 +31,51 @@ fn an_unfit_peer_does_not_vouch_for_a_rolled_back_volume() {
         let unfit = outcome(unfit_witness(seed)).unfit;
         assert!(unfit.contains(&0), "seed {seed}: {unfit:?}");
     }
+}
+
+/// Runs the seeds of a schedule, and checks that they reach these events between them.
+fn reaches(count: u64, setup: fn(u64) -> Setup, expected: &[&str]) {
+    let (seeds, mut runs, mut failures) = (seeds(count), Tally::new(), Vec::new());
+    for seed in &seeds {
+        match run(setup(*seed)) {
+            Ok(outcome) => outcome
+                .tally
+                .into_keys()
+                .for_each(|event| *runs.entry(event).or_default() += 1),
+            Err((violation, trace)) if seeds.len() == 1 => panic!("{trace}\n{violation:?}"),
+            Err((violation, _)) => failures.push(format!("AXOLOTL_SIM_SEED={seed}: {violation:?}")),
+        }
+    }
+    println!("{} seeds: {runs:?}", seeds.len());
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(seeds.len() < 50 || expected.iter().all(|event| runs.contains_key(*event)));
+}
+
+#[test]
+fn damaged_disks_heal_or_halt() {
+    reaches(
+        SEEDS,
+        damaged_disks,
+        &[
+            "unfit: ShortLog",
+            "unfit: Hole",
+            "unfit: Vote",
+            "fit again",
+            "halted by damage",
+        ],
+    );
+}
+
+#[test]
+fn old_copies_lose_no_final_block() {
+    reaches(
+        100,
+        old_copies,
+        &["unfit: Vote", "recovery record", "halted by damage"],
+    );
+}
+
+#[test]
+fn blocks_continue_once_the_clocks_are_right_again() {
+    reaches(100, clock_jumps, &[]);
 }

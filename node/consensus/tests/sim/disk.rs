@@ -1,11 +1,14 @@
 //! The disk of a simulated node: a consensus log of which only the flushed part is guaranteed to survive a crash, and
 //! the durable block log.
 
+use std::collections::BTreeSet;
+
 use axolotl_common::Mandate;
 use axolotl_common::{
-    EpochRecord, VolumeId,
+    EpochRecord, Height, PublicKey, VolumeId,
     recovery::{Ballot, Promises},
 };
+use axolotl_consensus::{Amnesia, DiskEvidence, LogEntry, LogRecord};
 use bytes::Bytes;
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
@@ -28,6 +31,11 @@ pub(crate) struct Staged {
 pub(crate) struct Disk {
     log: Vec<u8>,
     flushed: usize,
+    /// Numbers of the records that cannot be read.
+    pub(crate) rotten: BTreeSet<usize>,
+    /// Height of a checkpoint that is ahead of the block log.
+    pub(crate) reached: Height,
+    pub(crate) amnesia: Amnesia,
     pub(crate) chain: Chain,
     pub(crate) volume: VolumeId,
     /// Promises to registries.
@@ -46,6 +54,9 @@ impl Disk {
         Self {
             log: Vec::new(),
             flushed: 0,
+            rotten: BTreeSet::new(),
+            reached: Height(0),
+            amnesia: Amnesia::default(),
             chain,
             volume,
             promises: Promises::default(),
@@ -72,6 +83,48 @@ impl Disk {
     pub(crate) fn crash(&mut self, rng: &mut ChaCha8Rng) {
         let survives = rng.random_range(self.flushed..=self.log.len());
         self.log.truncate(survives);
+    }
+
+    /// Keeps the first records of the log, although more were flushed.
+    pub(crate) fn cut_log(&mut self, kept: usize) {
+        let length = self
+            .open()
+            .iter()
+            .take(kept)
+            .map(|record| FRAME + record.len())
+            .sum();
+        self.log.truncate(length);
+        self.flushed = length;
+        self.rotten.retain(|number| *number < kept);
+    }
+
+    /// Returns every record that was written, readable or not.
+    pub(crate) fn written(&mut self) -> Vec<LogRecord> {
+        let decode =
+            |bytes: &Vec<u8>| LogRecord::decode(bytes).expect("a record that was written is read");
+        self.open().iter().map(decode).collect()
+    }
+
+    /// Reads what a starting node reads: the seals, and the log from the head's height on.
+    pub(crate) fn evidence(&mut self, key: PublicKey) -> DiskEvidence {
+        let (mut records, mut holes) = (Vec::new(), Vec::new());
+        for (number, record) in self.written().into_iter().enumerate() {
+            if self.rotten.contains(&number) {
+                holes.push(records.len());
+            } else if record.height >= self.chain.height() || record.entry == LogEntry::Seal {
+                records.push(record);
+            } else {
+                holes.retain(|hole| *hole < records.len());
+            }
+        }
+        DiskEvidence {
+            key,
+            volume: self.volume,
+            records,
+            holes,
+            reached: self.reached,
+            amnesia: self.amnesia,
+        }
     }
 
     /// Reads the records back and truncates a torn tail.

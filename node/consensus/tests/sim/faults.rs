@@ -7,7 +7,8 @@ use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    byzantine::ActorKind, losses::LossFault, machine::FleetFault, net::Micros, vetoes::Pacing,
+    byzantine::ActorKind, disk_faults::DiskFault, losses::LossFault, machine::FleetFault,
+    net::Micros, vetoes::Pacing,
 };
 
 /// One fault.
@@ -34,6 +35,10 @@ pub(crate) enum Fault {
     Import(usize),
     /// Power is lost, and the block log loses up to this many blocks that were synced.
     LoseBlocks(usize, u64),
+    /// Disks lose or alter what they had synced.
+    Disk(DiskFault),
+    /// The wall clock of a node is wrong by this many seconds.
+    Clock(usize, i64),
     /// Every node that runs drops the blocks that no validator needs. The last one keeps all.
     Prune,
     /// Nodes that are down are restarted.

@@ -33,6 +33,7 @@ pub(crate) struct Block {
     pub(crate) transactions: Vec<u64>,
     /// Additional execution cost, microseconds, the same on every node.
     pub(crate) extra: u64,
+    pub(crate) timestamp: u64,
     /// A planned record.
     pub(crate) record: Option<SignedRecord>,
     /// Hash of the recovery record that the first block of its epoch must carry. (The record itself precedes the
@@ -214,6 +215,10 @@ impl Chain {
         self.blocks.last()?.as_ref()
     }
 
+    pub(crate) fn timestamp(&self) -> u64 {
+        self.last().map_or(0, |last| last.block.timestamp)
+    }
+
     pub(crate) fn head(&self) -> Hash {
         self.last().map_or(Hash([0; 32]), |b| b.hash)
     }
@@ -268,11 +273,16 @@ impl Chain {
         self.find_oldest();
     }
 
-    /// Loses the last blocks of a chain that began with `n` validators, was never recovered and holds every block.
+    /// Loses the last blocks of a chain that began with `n` validators and holds every block.
     pub(crate) fn lose_tail(&mut self, n: usize, count: u64) {
         let kept = usize::try_from(self.height().0.saturating_sub(count)).unwrap();
         let whole = std::mem::replace(self, Self::new(n, self.rule));
         for stored in whole.above(Height(0), kept) {
+            for signed in &stored.ahead {
+                if signed.record.number > self.set.epoch() {
+                    self.enter(signed);
+                }
+            }
             self.append(stored.bytes, stored.proof).unwrap();
         }
     }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use axolotl_common::{Hash, Height, KeyPair, SignedRecord, genesis::Timing};
 use axolotl_consensus::{
-    Config, KnownHeads, LogRecord, Now, Terms, TimerId, Validator,
+    Config, DiskEvidence, KnownHeads, Now, Startup, Terms, TimerId, Validator,
     agent::{AgentConfig, Ticket},
     seats::SeatRules,
+    timestamps,
 };
 
 use super::{
@@ -16,6 +17,9 @@ use super::{
     net::Micros,
     world::executors::Executor,
 };
+
+/// The true time.
+pub(crate) const WALL_CLOCK: u64 = 1 << 30;
 
 /// Recipient of the answer to a directive: a registry, and the number of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +51,11 @@ pub(crate) struct Node {
     /// Whether the node is byzantine.
     pub(crate) liar: bool,
     pub(crate) drift: f64,
+    /// Seconds. It stands still between its jumps.
+    pub(crate) wall_clock: u64,
     /// A copy of the volume.
     pub(crate) snapshot: Option<Disk>,
-    /// Height of the copy that replaced the volume.
+    /// Height of the chain when the volume lost votes, or was replaced by a copy.
     pub(crate) rolled_back: Option<Height>,
     /// Number of starts of this node.
     pub(crate) boot: u64,
@@ -61,7 +67,7 @@ pub(crate) struct Node {
 pub(crate) struct Running {
     pub(crate) validator: Validator,
     /// The log, until the chain has regained its lost blocks and consensus starts.
-    pub(crate) unreplayed: Option<Vec<LogRecord>>,
+    pub(crate) unreplayed: Option<DiskEvidence>,
     /// Timers that are set, with the number of their latest setting.
     pub(crate) timers: BTreeMap<TimerId, u64>,
     pub(crate) mempool: BTreeSet<u64>,
@@ -99,6 +105,7 @@ impl Node {
             actor: kind.map(ActorKind::actor),
             liar: kind.is_some(),
             drift,
+            wall_clock: WALL_CLOCK,
             snapshot: None,
             rolled_back: None,
             boot: 0,
@@ -117,7 +124,7 @@ impl Node {
         terms: Terms,
         seats: SeatRules,
         now: Micros,
-    ) -> Vec<LogRecord> {
+    ) -> DiskEvidence {
         self.boot += 1;
         let config = Config {
             chain: ledger::chain_ref(),
@@ -154,11 +161,7 @@ impl Node {
             offers: BTreeMap::new(),
             heads: KnownHeads::new(Now::ZERO),
         });
-        let records = self.disk.open();
-        records
-            .iter()
-            .map(|bytes| LogRecord::decode(bytes).expect("a record that was written is read"))
-            .collect()
+        self.disk.evidence(self.key.public())
     }
 
     /// Returns whether there is something to put into a block, at this time of the node's clock.
@@ -189,6 +192,7 @@ impl Node {
                 .take(MAX_TRANSACTIONS.min(most))
                 .collect(),
             extra: 0,
+            timestamp: timestamps::proposed(self.wall_clock, chain.timestamp()),
             record: record.filter(|record| chain.may_carry(record)).cloned(),
             due: chain.due,
             successor: None,
@@ -197,7 +201,15 @@ impl Node {
 
     /// Returns why the node must not vote, and is no survivor.
     pub(crate) fn is_unfit(&self) -> bool {
-        let unfit = |running: &Running| running.validator.unfitness().is_some();
+        let unfit = |running: &Running| match &running.unreplayed {
+            Some(disk) => {
+                Startup::decide(&ledger::chain_ref(), &self.disk.chain.start(), disk, None)
+                    .amnesia
+                    .votes
+                    .is_some()
+            }
+            None => running.validator.unfitness().is_some(),
+        };
         self.disk.conflict || self.running.as_ref().is_some_and(unfit)
     }
 

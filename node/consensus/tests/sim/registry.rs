@@ -42,6 +42,8 @@ pub(crate) struct Store {
     pub(crate) stored: Stored,
     /// A copy: it must do nothing until a quorum has met it or an operator lets it take over.
     pub(crate) copied: bool,
+    /// Writes so far, as the counter outside the store has them.
+    pub(crate) writes: u64,
 }
 
 impl Store {
@@ -58,6 +60,7 @@ impl Store {
                 ..Stored::default()
             },
             copied: false,
+            writes: 0,
         }
     }
 }

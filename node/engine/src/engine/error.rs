@@ -7,7 +7,7 @@ use axolotl_chain::{StateUnavailable, StorageError};
 use axolotl_common::{Epoch, Hash, Height, recovery::Conflict};
 use axolotl_consensus::{DecodeError, FatalError};
 use axolotl_ledger::{BlockError, ExecutionError, InvalidBlock, StateError, UnknownFork};
-use axolotl_storage::record_log::LogError;
+use axolotl_storage::{data_dir::DataDirError, record_log::LogError};
 
 use super::promises::PromiseError;
 
@@ -29,6 +29,9 @@ pub enum EngineError {
     /// The promises to registries cannot be read or written.
     #[error(transparent)]
     Promises(#[from] PromiseError),
+    /// A small record cannot be read or written.
+    #[error(transparent)]
+    Data(#[from] DataDirError),
     /// The consensus log cannot be read or written.
     #[error("consensus log: {0}")]
     Log(#[from] LogError),
@@ -98,6 +101,16 @@ pub enum ChainConflict {
     /// The blocks contradict the record.
     #[error(transparent)]
     Blocks(#[from] Conflict),
+    /// The same validators have also finalised another block.
+    #[error(
+        "the registry holds a certificate for block {block} at height {height}, where this node has another: the chain has forked"
+    )]
+    Certified {
+        /// Hash of the other block.
+        block: Hash,
+        /// Its height.
+        height: Height,
+    },
     /// Votes of an epoch that a record has ended decided a block.
     #[error(
         "block {block} of height {height} was decided by epoch {decided_by}, but a record has put epoch \

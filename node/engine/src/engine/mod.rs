@@ -20,6 +20,7 @@
 //! anything that depends on it leaves it; a height begins only after the block before it is durable.
 
 mod commits;
+mod disk;
 mod error;
 mod finality;
 mod metrics;
@@ -44,13 +45,14 @@ use alloy_primitives::Bytes;
 use axolotl_chain::{Chain, StateCopy};
 use axolotl_common::Mandate;
 use axolotl_common::{
-    Approval, Epoch, Evidence, Hash, Height, KeyPair, PublicKey, Round, SignedRecord, VolumeId,
+    Approval, CommitCertificate, Epoch, Evidence, Hash, Height, KeyPair, PublicKey, Round,
+    SignedRecord, VolumeId,
     membership::MAX_MEMBERS,
     recovery::{RegistryStart, SealNote},
     registry_api::{Directive, ProposalFaultReport},
 };
 use axolotl_consensus::{
-    HeightStart, Input, ProposalFault, SignedVote,
+    HeightStart, ProposalFault, Testimony,
     agent::{DirectiveAnswer, DirectiveError, Repeat, Unfitness},
     seats::SeatFault,
 };
@@ -64,6 +66,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 pub use self::commits::CommitMeter;
+pub use self::disk::PreviousRun;
 pub use self::error::{ChainConflict, EngineError, Refusal};
 pub use self::finality::FinalityTimes;
 pub use self::metrics::EngineMetrics;
@@ -119,9 +122,11 @@ enum Inbound {
     /// From a peer's status: the highest vote of this node that the peer holds, and the signed note
     /// of its seal.
     HighestVote {
-        answer: Option<Box<Input>>,
+        testimony: Box<Testimony>,
         seal: Option<SealNote>,
     },
+    /// The highest certificate that the registry knows, unverified.
+    Certified(Box<CommitCertificate>),
     /// A directive about a recovery or a record; the reply is its result.
     Ordered {
         order: Box<Directive>,
@@ -168,6 +173,8 @@ pub struct EngineStatus {
     pub voting: bool,
     /// Until consensus has started: the height that the chain must reach first, because this node once had that block.
     pub regains: Option<Height>,
+    /// A block that this node once had, as a lost vote for the next one proves.
+    pub forgotten: Option<Height>,
     /// Epoch of the newest planned record that waits for a block.
     pub pending: Option<Epoch>,
     /// All planned records that wait, each with the reason for which this node does not vote for it yet.
@@ -256,8 +263,8 @@ pub struct EngineParts {
     pub txpool: TxPool,
     /// The consensus log.
     pub log: ConsensusLog,
-    /// Why this node must not vote although it may be a member; it follows then.
-    pub unfit: Option<Unfitness>,
+    /// What the previous run has left.
+    pub previous: PreviousRun,
     /// Data directory of this node.
     pub volume: VolumeId,
     /// The network.
@@ -312,6 +319,7 @@ impl Engine {
             done,
         )
         .measured_by(parts.metrics.clone());
+        let previous = parts.previous.clone();
         let (runner, status) = Runner::new(parts, jobs.clone())?;
         let behind = runner.behind.subscribe();
         spawn("worker", move || worker.run(job_queue))?;
@@ -324,7 +332,7 @@ impl Engine {
             {
                 Ok(runtime) => {
                     published.get_or_init(|| runtime.handle().clone());
-                    runtime.block_on(runner.run(inbound, introduced, answers, shutdown))
+                    runtime.block_on(runner.run(previous, inbound, introduced, answers, shutdown))
                 }
                 Err(source) => Err(EngineError::Thread {
                     name: "engine",
@@ -391,23 +399,28 @@ impl Engine {
 
     /// Queues a peer's report of this node's highest vote and seal. Statuses are repeated, so
     /// a dropped one does no harm.
-    pub fn highest_vote_seen(
-        &self,
-        from: PublicKey,
-        vote: Option<SignedVote>,
-        is_unfit: bool,
-        seal: Option<SealNote>,
-    ) {
+    pub fn highest_vote_seen(&self, testimony: Testimony, seal: Option<SealNote>) {
         let news = {
             let status = self.status.borrow();
             status.asks_for_votes
-                || (status.voting && vote.is_some())
+                || (status.is_validator && testimony.vote.is_some())
                 || seal.is_some_and(|seal| status.sealed < Some(seal.epoch))
         };
         if news {
-            let answer = Input::from_peer_status(from, vote, is_unfit).map(Box::new);
-            drop(self.inbox.try_send(Inbound::HighestVote { answer, seal }));
+            let testimony = Box::new(testimony);
+            drop(
+                self.inbox
+                    .try_send(Inbound::HighestVote { testimony, seal }),
+            );
         }
+    }
+
+    /// Queues the registry's highest certificate, which may expose this node's disk as an old copy.
+    pub fn certificate_seen(&self, certificate: CommitCertificate) {
+        drop(
+            self.inbox
+                .try_send(Inbound::Certified(Box::new(certificate))),
+        );
     }
 
     /// Executes a directive about a recovery, or accepts a record: a planned one waits for a block, others

@@ -49,6 +49,7 @@ impl Kept {
     pub(super) fn keep(&mut self, data: &DataDir, promises: Promises) -> Result<(), PromiseError> {
         let bytes = borsh::to_vec(&promises).expect("writing to a Vec does not fail");
         data.write_record(RECORD, &bytes)?;
+        data.note_commitments()?;
         self.promises = promises;
         Ok(())
     }

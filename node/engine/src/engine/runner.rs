@@ -16,13 +16,14 @@ use std::{
 use axolotl_chain::{Chain, Head};
 use axolotl_common::Mandate;
 use axolotl_common::{
-    Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS, registry_api::Directive,
+    CommitCertificate, Hash, Height, KeyPair, PublicKey, Round, membership::MAX_MEMBERS,
+    registry_api::Directive,
 };
 use axolotl_consensus::{
-    Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogRecord, Message, Relays,
+    Admission, BlockSummary, Config, DeferredRelays, Effect, Input, LogEntry, Message, Relays,
     Resume, SignedHeartbeat, Terms, Validator,
     agent::{AgentConfig, Notice, Ticket, Unfitness},
-    highest_votes, in_one_turn, last_position,
+    in_one_turn,
     message::Payload,
     seats::SeatRules,
 };
@@ -36,10 +37,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{agent::Waiting, effects::encode_vote};
+use self::agent::Waiting;
 use super::{
-    CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, Introduction, StatusBook,
-    base_fee_above, next_start,
+    ChainConflict, CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, Introduction,
+    PreviousRun, StatusBook, base_fee_above,
+    disk::remember,
+    next_start,
     previews::{self, Previews},
     promises::Kept,
     since,
@@ -55,6 +58,9 @@ const MAX_ARRIVALS_PER_TURN: usize = 32;
 
 /// Consensus learns the round trips to peers this often, as the network pings them.
 const ROUND_TRIPS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node that gets no lost block for this long reports itself unfit, so that it holds up no replacement and no recovery.
+const REGAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The engine's loop and all it owns.
 pub(super) struct Runner {
@@ -116,7 +122,7 @@ impl Runner {
         let (identity, key) = (parts.key.clone(), parts.key.public());
         let promises = Kept::open(&parts.data)?;
         // The key of no member: the driver follows the chain and signs nothing.
-        let signing_key = if parts.unfit.is_some() {
+        let signing_key = if parts.previous.unfit.is_some() {
             KeyPair::generate()
         } else {
             parts.key
@@ -146,9 +152,10 @@ impl Runner {
             is_validator: next.validators.contains(&key),
             voting: false,
             regains: Some(parts.chain.logged_height()),
+            forgotten: None,
             pending: None,
             changes: Vec::new(),
-            unfit: parts.unfit.clone(),
+            unfit: parts.previous.unfit.clone(),
             sealed: None,
             misbehaving: BTreeSet::new(),
             evidence: BTreeMap::new(),
@@ -177,7 +184,7 @@ impl Runner {
             check: None,
             previews: Previews::default(),
             measured: None,
-            unfit: parts.unfit,
+            unfit: parts.previous.unfit,
             data: parts.data,
             promises,
             mandate: parts.mandate,
@@ -195,17 +202,20 @@ impl Runner {
     /// Replays the log, then works until shutdown.
     pub(super) async fn run(
         mut self,
+        previous: PreviousRun,
         mut inbound: mpsc::Receiver<Inbound>,
         mut introductions: mpsc::Receiver<Introduction>,
         mut answers: mpsc::Receiver<Done>,
         shutdown: CancellationToken,
     ) -> Result<(), EngineError> {
-        let records = self.read_log()?;
-        let regained = self.regain(&records, &mut introductions, &mut answers, &shutdown);
+        if let Some(certificate) = &previous.certified {
+            self.check_certified(certificate)?;
+        }
+        let regained = self.regain(&previous, &mut introductions, &mut answers, &shutdown);
         if regained.await?.is_break() {
             return Ok(());
         }
-        self.replay(records).await?;
+        self.replay(previous).await?;
         let changed = self.txpool.changed();
         self.check_work().await?;
         loop {
@@ -238,7 +248,22 @@ impl Runner {
     }
 
     /// Feeds the log to consensus.
-    async fn replay(&mut self, records: Vec<LogRecord>) -> Result<(), EngineError> {
+    async fn replay(&mut self, previous: PreviousRun) -> Result<(), EngineError> {
+        if self.unfit.is_none() {
+            let amnesia = previous.decide(&self.chain).amnesia;
+            if amnesia != previous.evidence.amnesia {
+                remember(&self.data, amnesia)?;
+            }
+            if let Some(lost) = amnesia.votes {
+                tracing::error!(height = %lost.up_to.1, evidence = ?lost.sign, "the consensus log is damaged, or an old copy; not voting until the other validators show that it is safe");
+            }
+            self.validator.recall(amnesia);
+        }
+        let mut records = previous.evidence.records;
+        if self.unfit.is_some() {
+            // The rest may be incomplete, and restores no vote.
+            records.retain(|record| matches!(record.entry, LogEntry::Vote(_) | LogEntry::Seal));
+        }
         let replayed = records.len();
         let effects = self
             .validator
@@ -257,33 +282,30 @@ impl Runner {
     /// Waits until the chain has a state, and every block that its logs prove it once had. Breaks if the engine is to stop.
     async fn regain(
         &mut self,
-        records: &[LogRecord],
+        previous: &PreviousRun,
         introductions: &mut mpsc::Receiver<Introduction>,
         answers: &mut mpsc::Receiver<Done>,
         shutdown: &CancellationToken,
     ) -> Result<ControlFlow<()>, EngineError> {
-        let decided = last_position(records).map_or(0, |(_, height)| height.0.saturating_sub(1));
-        let lost = self.chain.logged_height().max(Height(decided));
-        self.status
-            .send_modify(|status| status.regains = Some(lost));
         let (mut stored, mut is_reported) = (None, false);
+        let mut overdue = std::pin::pin!(tokio::time::sleep(REGAIN_TIMEOUT));
         loop {
             if !self.chain.lacks_state() {
-                let (head, next) = (self.chain.head().height(), next_start(&self.chain));
-                match Resume::decide(&self.chain.spec().chain, &next, records) {
-                    Resume::Consensus if head >= self.chain.logged_height() => {
-                        return Ok(ControlFlow::Continue(()));
-                    }
-                    Resume::Store { certificate, bytes } if stored < Some(next.height) => {
-                        stored = Some(next.height);
+                let (head, startup) = (self.chain.head().height(), previous.decide(&self.chain));
+                match startup.resume {
+                    Resume::Consensus => return Ok(ControlFlow::Continue(())),
+                    Resume::Store { certificate, bytes } if stored < Some(certificate.height) => {
+                        stored = Some(certificate.height);
                         self.job(Job::Commit { certificate, bytes }).await?;
                     }
                     _ => {}
                 }
-                if !std::mem::replace(&mut is_reported, true) {
+                let lost = startup.reached;
+                self.status
+                    .send_modify(|status| status.regains = Some(lost.max(head.next())));
+                if lost > head && !std::mem::replace(&mut is_reported, true) {
+                    self.chain.note_damage_found();
                     tracing::warn!(%head, %lost, "blocks were damaged on disk; regaining them from the consensus log or from peers before voting");
-                    // Those peers may have to pass their amnesia check before they can decide a block again.
-                    self.facts(|facts| facts.unfit = self.unfit.is_some());
                 }
             }
             tokio::select! {
@@ -292,23 +314,41 @@ impl Runner {
                 done = answers.recv() => match done {
                     Some(Done::Fatal(error)) => return Err(error),
                     Some(Done::Conflict(why)) => return Err(self.conflict(why)),
-                    Some(_) => {}
+                    Some(_) => overdue.set(tokio::time::sleep(REGAIN_TIMEOUT)),
                     None => return Ok(ControlFlow::Break(())),
                 },
+                () = &mut overdue, if !self.chain.lacks_state() => {
+                    overdue.set(tokio::time::sleep(IDLE));
+                    let lost = Unfitness::LostBlock(self.chain.head().height().next());
+                    self.status.send_modify(|status| status.unfit = self.unfit.clone().or(Some(lost)));
+                    self.facts(|facts| facts.unfit = true);
+                }
             }
         }
     }
 
-    /// Returns the last seal and the records from the head's height on, whose votes answer the amnesia checks of others from now on.
-    fn read_log(&self) -> Result<Vec<LogRecord>, EngineError> {
-        let stored = self.log.records_from(self.chain.head().height())?;
-        let records = stored.iter().chain(self.log.kept());
-        let records = records.map(|record| LogRecord::decode(&record.bytes));
-        let records = records.collect::<Result<Vec<_>, _>>()?;
-        let votes = highest_votes(&records).into_iter();
-        let votes = votes.map(|(key, vote)| (key, encode_vote(&vote)));
-        self.facts(|facts| facts.votes = votes.collect());
-        Ok(records)
+    /// Fails if the validators in force have finalised two blocks at one height. Retired keys prove nothing.
+    fn check_certified(&mut self, certificate: &CommitCertificate) -> Result<(), EngineError> {
+        let CommitCertificate {
+            epoch,
+            height,
+            block,
+            ..
+        } = *certificate;
+        // A damaged block proves nothing, and a failing store ends the process elsewhere.
+        let stored = self.chain.block(height).ok().flatten();
+        let own = stored
+            .as_ref()
+            .and_then(|stored| stored.proof.as_ref()?.certificate());
+
+        if own.is_some_and(|own| own.epoch == epoch && own.block != block)
+            && certificate
+                .verify(&self.chain.spec().chain, &self.chain.head().validators)
+                .is_ok()
+        {
+            return Err(self.conflict(ChainConflict::Certified { block, height }));
+        }
+        Ok(())
     }
 
     fn height(&self) -> Height {
@@ -468,6 +508,13 @@ impl Runner {
                 || status.unfit != unfit;
             (status.round, status.asks_for_votes, status.voting) = (round, asks, voting);
             status.unfit = unfit;
+            let driver = self.validator.driver();
+            let lost = driver
+                .amnesia()
+                .votes
+                .map(|lost| lost.up_to)
+                .filter(|(epoch, _)| Some(*epoch) >= driver.epoch());
+            status.forgotten = lost.map(|(_, height)| Height(height.0.saturating_sub(1)));
             status.stretch = self.validator.driver().stretch();
             moved
         });
@@ -522,12 +569,16 @@ impl Runner {
                 }
                 Ok(())
             }
-            Inbound::HighestVote { answer, seal } => {
+            Inbound::HighestVote { testimony, seal } => {
                 if let Some(seal) = seal {
                     self.input(Input::SealSeen(seal)).await?;
                 }
-                match answer {
-                    Some(answer) => self.input(*answer).await,
+                self.input(Input::HighestVoteSeen(*testimony)).await
+            }
+            Inbound::Certified(certificate) => {
+                self.check_certified(&certificate)?;
+                match certificate.precommit_of(&self.key) {
+                    Some(vote) => self.input(Input::OwnVoteSeen(vote)).await,
                     None => Ok(()),
                 }
             }

@@ -7,7 +7,11 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
+use axolotl_chain::Chain;
 use axolotl_common::{Epoch, Height, PublicKey};
+use axolotl_consensus::{SignedVote, highest_votes};
+
+use super::PreviousRun;
 
 /// Data for the status exchange: durable facts that the engine keeps up to date.
 #[derive(Debug)]
@@ -22,21 +26,28 @@ pub struct StatusFacts {
     pub seals: BTreeMap<PublicKey, Bytes>,
     /// The epoch in which this node is sealed; it is sealed in all earlier ones too.
     pub sealed: Option<Epoch>,
-    /// Whether this node may not vote with its volume, or has yet to find out. Then `votes` may be incomplete.
+    /// Whether this node may not vote with its volume. Then `votes` may be incomplete.
     pub unfit: bool,
 }
 
-impl Default for StatusFacts {
-    /// Returns the facts of a node that has not read its log.
-    fn default() -> Self {
+impl StatusFacts {
+    /// Returns the facts that hold until consensus starts. Peers may need them in order to decide the blocks that this node awaits.
+    pub fn of(previous: &PreviousRun, chain: &Chain) -> Self {
+        let votes = highest_votes(&previous.evidence.records).into_iter();
         Self {
-            votes: BTreeMap::new(),
+            votes: votes.map(|(key, vote)| (key, encode_vote(&vote))).collect(),
             arrivals: Arrivals::default(),
             seals: BTreeMap::new(),
             sealed: None,
-            unfit: true,
+            unfit: previous.unfit.is_some() || previous.decide(chain).amnesia.votes.is_some(),
         }
     }
+}
+
+/// Returns a vote as the status exchange carries it.
+pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
+    let bytes = borsh::to_vec(vote).expect("writing to a Vec does not fail");
+    bytes.into()
 }
 
 /// Votes that arrived from one validator, on the process's clock; see

@@ -21,7 +21,10 @@ use axolotl_common::{
     ChainParams, CommitCertificate, EpochRecord, Hash, Height, PublicKey, Round, SignedRecord,
     recovery::{Ballot, Misplaced},
 };
-use axolotl_consensus::Verdict;
+use axolotl_consensus::{
+    Verdict,
+    timestamps::{self, CLOCK_AHEAD_MAX_S},
+};
 use axolotl_ledger::{
     Block, BlockAttributes, ExecutedBlock, ExecutionError, FlatState, Role, StateError, TimeLimit,
     Tx, Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
@@ -45,8 +48,6 @@ use crate::sync::ApplyError;
 pub(super) const JOB_QUEUE: usize = 64;
 /// Executed blocks kept for later rounds and the commit of one height; honest rounds need one or two.
 const EXECUTED_MAX: usize = 8;
-/// Largest lead of a proposed block's time stamp over the local clock, seconds.
-const CLOCK_AHEAD_MAX_S: u64 = 15;
 
 /// Jobs of the thread.
 pub(super) enum Job {
@@ -340,7 +341,7 @@ impl Worker {
         let tip = self.chain.tip();
         let base_fee = base_fee_above(&self.chain);
         let attributes = BlockAttributes {
-            timestamp: unix_now_s().max(tip.header.timestamp),
+            timestamp: timestamps::proposed(unix_now_s(), tip.header.timestamp),
             builder: self.key,
             requests: record.into_iter().map(Into::into).collect(),
         };
@@ -503,10 +504,9 @@ impl Worker {
         }
     }
 
-    /// Returns the latest time stamp that this node votes for by itself. No block is older than its parent, so after all clocks
-    /// were ahead, the parent's must do.
+    /// Returns the latest time stamp that this node votes for by itself.
     fn latest_timestamp(&self) -> u64 {
-        (unix_now_s() + CLOCK_AHEAD_MAX_S).max(self.chain.tip().header.timestamp)
+        timestamps::latest_accepted(unix_now_s(), self.chain.tip().header.timestamp)
     }
 
     /// Executes a proposed block on top of the tip. The time stamp of one without a quorum must not be
@@ -625,6 +625,9 @@ impl Worker {
         let began = Instant::now();
         self.chain.publish()?;
         self.metrics.published(began.elapsed());
+        if self.chain.resume_replay()? {
+            return self.jump();
+        }
         let head = self.chain.head();
         let commits = self.metrics.commits();
         commits.published(Instant::now(), head.height(), mined.len());

@@ -117,6 +117,8 @@ async fn register(
         return problem_of(StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN);
     }
     Json(RegisterResponse {
+        certificate: None,
+        reads_archive: false,
         node_id: NodeId::numbered(1),
         role: Role::Validator,
         genesis: (n > 2).then(genesis),
@@ -146,6 +148,7 @@ async fn heartbeat(
         return problem_of(StatusCode::NOT_FOUND, problem::UNKNOWN_NODE);
     }
     Json(HealthResponse {
+        certificate: None,
         node_id: beat.node_id,
         counted: true,
         state: NodeState::Healthy,
@@ -295,6 +298,9 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            certificate: None,
+            timestamp: None,
+            damage: None,
             proposal: None,
             pool_epoch: None,
             state: None,
@@ -367,6 +373,9 @@ async fn a_change_is_reported_at_once_and_not_with_the_next_turn() {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            certificate: None,
+            timestamp: None,
+            damage: None,
             proposal: None,
             pool_epoch: None,
             state: None,

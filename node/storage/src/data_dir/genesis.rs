@@ -127,6 +127,11 @@ impl DataDir {
         self.path.join(GENESIS)
     }
 
+    /// Returns whether a directory may hold blocks, even if it has lost its genesis.
+    pub fn has_chain_in(dir: &Path) -> bool {
+        Self::has_genesis_in(dir) || dir.join("blocks").exists()
+    }
+
     /// Returns whether a directory holds a genesis, or its summary.
     pub fn has_genesis_in(dir: &Path) -> bool {
         [GENESIS, SUMMARY]

@@ -15,12 +15,14 @@
 //! | `pool.journal` | transactions that the pool has taken; appended, never synced |
 //! | `records/` | small records with a checksum, each replaced atomically |
 //! | `consensus/`, `blocks/`, `state.redb` | logs and state store |
+//! | `expected` | the seal and the promises, once they exist, so that their loss is noticed |
 //! | `stopped` | left by a clean exit, removed by a start |
 //!
 //! Key, volume id and consensus log are created together. A log that is missing, or that came from
 //! another volume, means that this validator may have forgotten votes:
 //! [`DataDir::log_matches_volume`] then returns `false`, and the caller signs nothing.
 
+mod commitments;
 mod genesis;
 mod identity;
 mod line;
@@ -96,7 +98,7 @@ pub enum DataDirError {
     /// The directory holds the data of another chain.
     #[error(
         "{} holds chain {found}, this node is configured for chain {expected}: use another data \
-         directory, or wipe this one",
+         directory",
         path.display()
     )]
     OtherChain {
@@ -167,8 +169,8 @@ pub struct DataDir {
     log_matches_volume: bool,
 }
 
-const RESTORE: &str =
-    "restore it from a backup, or wipe the data directory so that the node joins as a new one";
+const RESTORE: &str = "if the chain runs without this node, give it a new data directory; otherwise keep this one, which may hold the \
+    last blocks, and run `axolotl restore --dry-run`";
 
 impl DataDir {
     /// Opens and locks a data directory; creates one if there is none. Increments the incarnation.
@@ -192,9 +194,7 @@ impl DataDir {
             None => first_use(path, password)?,
         }
         let (key, identity) = read_identity(path, password)?;
-        let log_matches_volume = read_line(&volume_copy(path))?
-            .is_some_and(|text| text.parse() == Ok(identity.volume_id))
-            && has_segments(&path.join("consensus"));
+        let log_matches_volume = commitments::check(path, identity.volume_id)?;
 
         let incarnation_file = path.join("incarnation");
         let advice = "write into it a line with a number larger than all that this node ever used";
@@ -211,6 +211,30 @@ impl DataDir {
             incarnation,
             label,
             was_stopped,
+            log_matches_volume,
+        })
+    }
+
+    /// Locks a directory whose key is destroyed or damaged, so that a tool can read its blocks. It gets an identity that no epoch names.
+    ///
+    /// # Errors
+    /// When another process has it, or a newer program wrote it.
+    pub fn open_without_key(path: &Path) -> Result<Self, DataDirError> {
+        let lock = lock(path)?;
+        let version = read_line(&path.join("version"))?.unwrap_or_default();
+        if let Err(newer @ DataDirError::Newer { .. }) = check_version(path, &version) {
+            return Err(newer);
+        }
+        let volume_id = VolumeId::generate();
+        let log_matches_volume = commitments::check(path, volume_id)?;
+        Ok(Self {
+            path: path.to_owned(),
+            lock,
+            key: KeyPair::generate(),
+            volume_id,
+            incarnation: 0,
+            label: None,
+            was_stopped: false,
             log_matches_volume,
         })
     }
@@ -289,6 +313,14 @@ impl DataDir {
     /// have forgotten votes and must sign nothing in an epoch that names this volume.
     pub fn log_matches_volume(&self) -> bool {
         self.log_matches_volume
+    }
+
+    /// Notes that a seal or promises were written, so that a later start misses them.
+    ///
+    /// # Errors
+    /// When the note cannot be written.
+    pub fn note_commitments(&self) -> Result<(), DataDirError> {
+        Ok(commitments::list(&self.path).map(drop)?)
     }
 
     /// Returns whether the last run ended with a clean exit.
@@ -505,25 +537,13 @@ fn first_use(dir: &Path, password: Option<&str>) -> Result<(), DataDirError> {
         }
     })?;
     write_atomic(
-        &volume_copy(dir),
+        &commitments::volume_copy(dir),
         format!("{}\n", identity.volume_id).as_bytes(),
     )?;
     Ok(write_atomic(
         &dir.join("version"),
         format!("{FORMAT_VERSION}\n").as_bytes(),
     )?)
-}
-
-fn volume_copy(dir: &Path) -> PathBuf {
-    dir.join("consensus").join("volume")
-}
-
-fn has_segments(dir: &Path) -> bool {
-    std::fs::read_dir(dir).is_ok_and(|mut entries| {
-        entries.any(|entry| {
-            entry.is_ok_and(|entry| entry.path().extension().is_some_and(|ext| ext == "log"))
-        })
-    })
 }
 
 fn read_line(path: &Path) -> Result<Option<String>, FileError> {

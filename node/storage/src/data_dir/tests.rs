@@ -327,3 +327,27 @@ fn a_summary_stands_for_a_genesis_until_the_document_comes() {
     let error = other.genesis_head().unwrap_err();
     assert!(matches!(error, DataDirError::Damaged { .. }), "{error}");
 }
+
+#[test]
+fn a_lost_log_seal_or_promise_is_missed_at_every_later_start() {
+    for lost in [
+        "consensus/00000000000000000000.log",
+        "consensus/kept",
+        "records/promises",
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let run = || {
+            let data = DataDir::open(dir.path()).unwrap();
+            let (mut log, _) = crate::ConsensusLog::open(&data.consensus_dir()).unwrap();
+            log.append_kept(Default::default(), Default::default(), b"seal")
+                .unwrap();
+            log.sync().unwrap();
+            data.write_record("promises", b"promise").unwrap();
+            data.note_commitments().unwrap();
+            data.log_matches_volume()
+        };
+        assert!(run());
+        std::fs::remove_file(dir.path().join(lost)).unwrap();
+        assert_eq!([run(), run()], [false, false], "{lost}");
+    }
+}

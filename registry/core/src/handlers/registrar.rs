@@ -179,6 +179,8 @@ impl Registrar<'_> {
         Ok(RegisterResponse {
             node_id: label.clone(),
             role: self.state.role(&node.record),
+            certificate: self.state.certified().cloned().map(Box::new),
+            reads_archive: self.state.finality.reads_archive(self.out.at.now),
             genesis: chain.map(|chain| chain.document.value().clone()),
             genesis_hash: chain
                 .filter(|chain| !chain.document.has_alloc())
@@ -245,6 +247,7 @@ impl Registrar<'_> {
             .nodes
             .by_key(&signed.key)
             .is_some_and(Node::has_lost_data);
+        let certificate = beat.certificate.take().map(|boxed| *boxed);
         let (data_lost, archive) = (beat.data_lost, beat.archive);
         heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, beat)?;
         let record = self
@@ -253,6 +256,9 @@ impl Registrar<'_> {
             .by_key(&signed.key)
             .map(|node| &node.record);
         if let Some(record) = record.filter(|record| self.state.is_trusted(record)) {
+            if let Some(chain) = self.state.membership.chain() {
+                self.state.finality.reported(chain, certificate, self.out);
+            }
             if data_lost && !had_lost_data {
                 self.out.event(&Occurrence::DataLost {
                     node: label.clone(),

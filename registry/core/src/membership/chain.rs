@@ -398,6 +398,15 @@ impl Chain {
         records.find(|signed| signed.record.kind.stands_alone() && !signed.signature.is_missing())
     }
 
+    /// Returns the last epoch that began with an accepted loss; 0 without any.
+    pub fn timeline(&self) -> Epoch {
+        let mut records = self.records.range(..=self.validators.epoch());
+        let found = records.rfind(|(_, signed)| {
+            matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
+        });
+        found.map(|(number, _)| *number).unwrap_or_default()
+    }
+
     /// Whether a recovery brought the epoch in force, and that epoch has finalised nothing up to `head`.
     pub fn awaits_first_block(&self, head: Height) -> bool {
         self.record().is_some_and(|signed| {

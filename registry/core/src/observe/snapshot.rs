@@ -173,7 +173,23 @@ pub(crate) fn seen_with<'a>(
         };
         nodes.insert(node.record.public_key, facts);
     }
+    let is_unfit = |seat: &&Seat| {
+        matches!(
+            seat.condition,
+            Condition::Failed {
+                why: Reason::Unfit { .. },
+                ..
+            }
+        )
+    };
     Some(Seen {
+        unfit: observed
+            .seats
+            .iter()
+            .filter(is_unfit)
+            .map(|seat| seat.member.node_id.clone())
+            .collect(),
+        certified: state.certified(),
         epochs: chain.epochs(),
         nodes,
         trust: state.rules.trust,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{
-    Epoch, EpochRecord, Hash, Member, PublicKey, ValidatorSet,
+    Epoch, EpochRecord, Hash, Height, Member, PublicKey, ValidatorSet,
     membership::{MAX_DRAFT_BYTES, RecordKind},
     owners::{Ownership, placeholder},
     recovery::{
@@ -13,7 +13,10 @@ use axolotl_common::{
 };
 
 use super::{Facts, Seen, report::Lack};
-use crate::types::{ledger::Intent, milestone::Arithmetic};
+use crate::{
+    mutant,
+    types::{ledger::Intent, milestone::Arithmetic},
+};
 
 /// Members of a set that can be reached, and whose answers count.
 pub(super) type Reached = BTreeSet<PublicKey>;
@@ -57,6 +60,7 @@ pub(super) fn prospect(
     if succeeded > intent.epoch {
         return Err(Lack::EpochUnsealed { epoch: succeeded });
     }
+    check_base(seen, intent, succeeded, finding.base())?;
     let governing = sets.get(&finding.governing).unwrap_or(old);
     let least = least_margin(seen, intent, governing);
     if finding.margin < least {
@@ -100,6 +104,28 @@ pub(super) fn prospect(
         members,
         arithmetic,
     })
+}
+
+/// Checks that a recovery of `epoch` from this block keeps the highest certified one. Sound survivors always do, so these have
+/// forgotten votes.
+pub(super) fn check_base(
+    seen: &Seen<'_>,
+    intent: &Intent,
+    epoch: Epoch,
+    (base, hash): (Height, Hash),
+) -> Result<(), Lack> {
+    match seen
+        .certified
+        .filter(|_| !intent.forced && !mutant!(RecoveredBelowCertificate))
+    {
+        Some(one) if one.is_beyond(epoch, base) || (one.height == base && one.block != hash) => {
+            Err(Lack::FinalBlocks {
+                certified: one.height,
+                base,
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the new set and how many of its members vote at once, if those are a quorum and include `enough_old` old members.

@@ -78,6 +78,8 @@ pub struct Recovery {
     /// Probes that reports may still cause.
     probes: Bucket,
     pub(super) shown: Option<Shown>,
+    /// Whether the last step found that the survivors lack a final block.
+    pub(super) lacks_blocks: bool,
 }
 
 impl Recovery {
@@ -99,6 +101,7 @@ impl Recovery {
             reported: None,
             probes: Bucket::new(PROBES_PER_SECOND, PROBE_BURST),
             shown: None,
+            lacks_blocks: false,
         }
     }
 
@@ -219,7 +222,7 @@ impl Recovery {
     /// Returns the next step.
     pub fn step(&mut self, seen: &Seen<'_>, now: Now) -> Step {
         self.note(seen, now);
-        self.shown = None;
+        (self.shown, self.lacks_blocks) = (None, false);
         if let Some(record) = self.answers.learned(&seen.epochs) {
             let epoch = record.record.number;
             return Step::Write {
@@ -493,6 +496,9 @@ impl Recovery {
         let due = since + self.timings.probe_for;
         if (now < due || seen.awaits_restarts) && !seen.exits_proven {
             self.show(seen, RecoveryPhase::Probing, &Summary::QuorumMissing);
+            return Step::Rest;
+        }
+        if self.show_unfit(seen, set) {
             return Step::Rest;
         }
         if self.present(seen, set) == 0 {

@@ -41,8 +41,8 @@ use axolotl_common::FaultModel;
 use axolotl_common::membership::RecordKind;
 use axolotl_common::recovery::is_binding;
 use axolotl_common::{
-    Authorities, ChainRef, Epoch, EpochRecord, Hash, Height, Member, NodeId, PublicKey,
-    SignedRecord, ValidatorSet,
+    Authorities, ChainRef, CommitCertificate, Epoch, EpochRecord, Hash, Height, Member, NodeId,
+    PublicKey, SignedRecord, ValidatorSet,
     recovery::{Acknowledgement, Ballot, Sets, SignedStatement},
     registry_api::Directive,
 };
@@ -159,6 +159,10 @@ pub struct Seen<'a> {
     pub epochs: Epochs<'a>,
     /// Registered nodes whose volume can be trusted, by key.
     pub nodes: BTreeMap<PublicKey, Facts>,
+    /// Validators that answer, and must not vote.
+    pub unfit: Vec<NodeId>,
+    /// Certificate of the highest block that is known to be final.
+    pub certified: Option<&'a CommitCertificate>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
     /// How far survivors are trusted.

@@ -217,6 +217,7 @@ impl Recovery {
         // A take-over continues with the draft that an earlier registry staged; where that cannot be
         // completed, accepting a loss of data is the only way. The same holds if too few members of a locked record survive.
         let is_stuck = intent.take_over
+            || self.lacks_blocks
             || self
                 .answers
                 .highest_staged(|draft| seen.epochs.binds(draft))
@@ -283,7 +284,7 @@ impl Recovery {
             id: fresh,
         };
         let mut ledger = self.memory.ledger.clone();
-        ledger.provenance = Provenance::Own;
+        (ledger.provenance, ledger.lost_writes) = (Provenance::Own, false);
         for ballot in ballots {
             ledger.note(ballot);
         }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axolotl_common::{
-    Epoch, NodeId,
+    Epoch, Height, NodeId,
     membership::MAX_DRAFT_BYTES,
     recovery::{Ballot, DraftError, Obstacle},
     registry_api::Notice,
@@ -11,7 +11,7 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use crate::types::{milestone::Staging, reason::Fence};
+use crate::types::{milestone::Staging, reason::Fence, text::names};
 
 /// A node's objection to a directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -62,6 +62,13 @@ pub enum Summary {
     },
     /// No validator answers.
     NobodyAnswers,
+    /// Validators answer, but with disks that cannot continue the chain.
+    UnfitDisks {
+        /// Their labels.
+        nodes: Vec<NodeId>,
+        /// The highest block that is known to be final.
+        certified: Option<Height>,
+    },
     /// Too few validators are available.
     TooFew {
         /// How many more are needed.
@@ -152,7 +159,11 @@ impl fmt::Display for Summary {
                  one is a copy; if all their data is lost, continue from a snapshot (docs/disasters.md, \"The whole site was \
                  lost\")",
             ),
-            Self::TooFew { missing, absent } => {
+            Self::UnfitDisks { nodes, certified } => {
+                write!(f, "the disks of {} are damaged or old copies, and must not vote", names(nodes, ", "))?;
+                certified.map_or(Ok(()), |height| write!(f, "; the chain had reached block {height}"))
+            }
+Self::TooFew { missing, absent } => {
                 let names: Vec<&str> = absent.iter().map(NodeId::as_str).collect();
                 let names = names.join(", ");
                 match missing {
@@ -208,6 +219,13 @@ pub enum Lack {
         why: Notice,
         /// Whether validators contradict one another: that does not resolve by itself.
         contradiction: bool,
+    },
+    /// The survivors lack a block that is known to be final.
+    FinalBlocks {
+        /// The highest such block.
+        certified: Height,
+        /// The block from which they would continue.
+        base: Height,
     },
     /// A later epoch is to be sealed too.
     EpochUnsealed {
@@ -303,6 +321,10 @@ impl fmt::Display for Lack {
                 contradiction: true,
             } => write!(f, "{why}: recovery halted, the evidence is in the log"),
             Self::Obstacle { why, .. } => why.fmt(f),
+            Self::FinalBlocks { certified, base } => write!(
+                f,
+                "the survivors would continue from block {base} without final block {certified}, so their disks are old copies"
+            ),
             Self::EpochUnsealed { epoch } => write!(f, "epoch {epoch} must also be sealed"),
             Self::UnknownRecord { node, epoch } => write!(
                 f,
@@ -357,6 +379,8 @@ pub enum Advice {
     OneRegistry,
     /// Keep the evidence.
     KeepEvidence,
+    /// Bring current disks back, or restore.
+    Restore,
 }
 
 impl fmt::Display for Advice {
@@ -375,7 +399,11 @@ impl fmt::Display for Advice {
                 "stop the other registry if there is one, or start this one on the newest store; if that is lost for \
                  good, run `axolotl registry take-over`"
             }
-            Self::KeepEvidence => {
+            Self::Restore => {
+                "start any validator that still has its current data. Otherwise keep all disks, and run `axolotl restore`: it \
+                 finds the highest block on them and in the backup, and asks before it gives up later ones"
+            }
+Self::KeepEvidence => {
                 "Byzantine fault threshold exceeded, or a software fault: keep all volumes and check the log before doing \
                  anything else"
             }

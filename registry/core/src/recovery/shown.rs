@@ -77,6 +77,32 @@ impl Recovery {
         self.advise(Advice::BringBack);
     }
 
+    /// Shows unfit validators as the cause, if a forced recovery is impossible or would lose blocks that a backup may have.
+    pub(super) fn show_unfit(&mut self, seen: &Seen<'_>, set: &ValidatorSet) -> bool {
+        let certified = seen.certified.map(|certificate| certificate.height);
+        let survivors = set
+            .members()
+            .iter()
+            .filter_map(|member| seen.nodes.get(&member.public_key));
+        let head = survivors
+            .filter(|facts| facts.is_reachable())
+            .map(|facts| facts.height)
+            .max();
+        let is_cause = !seen.unfit.is_empty()
+            && self.too_few(seen, set).is_some()
+            && (head.is_none() || head < certified);
+        if is_cause {
+            let nodes = seen.unfit.clone();
+            self.show(
+                seen,
+                RecoveryPhase::Waiting,
+                &Summary::UnfitDisks { nodes, certified },
+            );
+            self.advise(Advice::Restore);
+        }
+        is_cause
+    }
+
     /// Shows why an attempt does not proceed.
     pub(super) fn show_lack(
         &mut self,
@@ -86,11 +112,19 @@ impl Recovery {
         phase: RecoveryPhase,
         lack: Lack,
     ) {
-        if lack.is_grave() {
+        self.lacks_blocks = matches!(lack, Lack::FinalBlocks { .. });
+        if lack.is_grave() || self.lacks_blocks {
             let vetoes = Vec::new();
             let why = Summary::Lacking { lack, vetoes };
             self.show(seen, RecoveryPhase::Waiting, &why);
-            self.advise(Advice::KeepEvidence);
+            self.advise(if self.lacks_blocks {
+                Advice::Restore
+            } else {
+                Advice::KeepEvidence
+            });
+            return;
+        }
+        if !intent.forced && self.show_unfit(seen, set) {
             return;
         }
         if let Some(missing) = self.too_few(seen, set) {

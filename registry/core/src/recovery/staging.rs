@@ -55,7 +55,7 @@ impl Recovery {
         } else {
             &steady
         };
-        let silent: Reached = asked.iter().copied().filter(|key| !spoke(key)).collect();
+        let mut silent: Reached = asked.iter().copied().filter(|key| !spoke(key)).collect();
         let waited = now.saturating_sub(sealing_since) >= CALL_TIMEOUT;
         if silent.is_empty() || waited {
             match self.make_draft(seen, &intent, &reached, now) {
@@ -64,6 +64,10 @@ impl Recovery {
                     return self.stage(seen, intent, now);
                 }
                 Err(lack) => {
+                    if matches!(lack, Lack::FinalBlocks { .. }) {
+                        // They may fetch those blocks, and then state more.
+                        silent.clone_from(asked);
+                    }
                     if let Some(set) = seen.epochs.governing() {
                         self.show_lack(seen, &intent, set, RecoveryPhase::Sealing, lack);
                     }
@@ -198,9 +202,22 @@ impl Recovery {
         if let Some(start) = self.start()
             && !intent.take_over
             && !seen.epochs.binds(&draft.record)
-            && draft.record.members.iter().any(is_revoked)
         {
-            return self.open(intent, start, Opening::MemberRevoked);
+            if draft.record.members.iter().any(is_revoked) {
+                return self.open(intent, start, Opening::MemberRevoked);
+            }
+            // The certificate may be newer than the draft.
+            if let Some(handover) = &draft.record.handover
+                && draft::check_base(
+                    seen,
+                    &intent,
+                    old.epoch(),
+                    (draft.record.base_height, handover.base),
+                )
+                .is_err()
+            {
+                return self.open(intent, start, Opening::StagingStuck);
+            }
         }
         let mut keys: Reached = draft.record.members.iter().map(|m| m.public_key).collect();
         // Where the draft succeeds a planned record, the validators before that record stage it too. They vouch that the block

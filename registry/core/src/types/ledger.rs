@@ -65,6 +65,9 @@ pub struct Ledger {
     /// Where the store comes from.
     #[serde(default)]
     pub provenance: Provenance,
+    /// Whether it counts as restored because it was found to lack writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lost_writes: bool,
 }
 
 impl Ledger {

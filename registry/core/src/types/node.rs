@@ -24,7 +24,7 @@ impl Equivocation {
         Symptom {
             code: SymptomCode::Equivocating,
             text: format!(
-                "{}; its key is stolen or in use twice, and is banned from voting: stop the node and wipe its data directory",
+                "{}; its key is stolen or in use twice, and is banned from voting: stop the node and give it a new data directory",
                 self.evidence
             ),
             height: self.evidence.height(),

@@ -100,7 +100,7 @@ pub enum Refusal {
     /// Another process of the key was started as often, or more often.
     #[error(
         "{label} is or was running as another process, at start {known} of its data directory; this one is at start {got}, so \
-         its directory was rolled back or is a copy: if both exist, stop one and wipe its directory"
+         its directory was rolled back or is a copy: if both exist, stop the copy and never start it again"
     )]
     OtherStart {
         /// The key's label.
@@ -187,7 +187,7 @@ pub enum Refusal {
     },
     /// The node signed two conflicting messages: nobody can approve its key.
     #[error(
-        "{node} signed two conflicting messages, so its key is banned from voting; wipe its data directory: it rejoins with a \
+        "{node} signed two conflicting messages, so its key is banned from voting; give it a new data directory: it rejoins with a \
          new key, which can be approved"
     )]
     Equivocated {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Epoch, Hash, NodeId, PublicKey, SignedRecord,
+    CommitCertificate, Epoch, Hash, NodeId, PublicKey, SignedRecord,
     genesis::{GenesisDocument, GenesisError},
     recovery::{Ballot, RegistryStart, SignedStatement, StartId},
     tokens::TokenId,
@@ -73,6 +73,15 @@ pub struct StoredEpoch {
     pub in_force: Epoch,
     /// A signed record that no block carries yet.
     pub pending: Option<Epoch>,
+}
+
+/// The highest block that is known to be final.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certified {
+    /// The last epoch before it that began with an accepted loss; 0 without any.
+    pub timeline: Epoch,
+    /// The proof.
+    pub certificate: CommitCertificate,
 }
 
 /// One start of a registry on this store.
@@ -143,6 +152,8 @@ pub enum Write {
     Observers(usize),
     /// The newest verified backups.
     Backup(NewestBackups),
+    /// The highest block that is known to be final.
+    Certified(Certified),
     /// All that the owners of the seats have signed about their nodes.
     Endorsements(Endorsements),
     /// The last upgrade.
@@ -251,6 +262,8 @@ pub struct Stored {
     pub upgrade: Option<Upgrade>,
     /// The reservation of a zone.
     pub maintenance: Option<Reservation>,
+    /// The highest block that is known to be final.
+    pub certified: Option<Certified>,
 }
 
 impl Stored {
@@ -328,6 +341,7 @@ impl Stored {
             Write::Target(target) => self.target = Some(*target),
             Write::Observers(requested) => self.observers = *requested,
             Write::Endorsements(all) => self.endorsements = all.clone(),
+            Write::Certified(highest) => self.certified = Some(highest.clone()),
             Write::Backup(backup) => self.backup = Some(backup.clone()),
             Write::Upgrade(upgrade) => self.upgrade = Some((**upgrade).clone()),
             Write::Maintenance(reservation) => self.maintenance.clone_from(reservation),

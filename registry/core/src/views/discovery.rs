@@ -60,7 +60,13 @@ pub(crate) fn health(
 ) -> Option<HealthResponse> {
     let node = state.nodes.all().get(label)?;
     let verdict = state.verdicts(now).remove(label)?;
+    let beat = node.live.beat.as_ref().filter(|_| counted);
+    let certificate = state.certified().filter(|one| {
+        beat.is_some_and(|(_, beat)| one.is_beyond(beat.epoch, beat.height))
+            && one.precommit_of(&node.record.public_key).is_some()
+    });
     Some(HealthResponse {
+        certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
         counted,
         state: verdict.state,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use axolotl_common::FaultModel;
 use axolotl_common::{
-    Epoch, NodeId, QuorumRule, ValidatorSet, Zone,
+    Epoch, Height, NodeId, QuorumRule, ValidatorSet, Zone,
     owners::OwnerName,
     registry_api::{Notice, ZoneLoss},
 };
@@ -112,6 +112,25 @@ pub enum Warning {
         /// Labels of the nodes.
         nodes: Vec<NodeId>,
     },
+    /// Nodes lack a good copy of blocks that they once had.
+    BlocksDamaged {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+        /// The lowest such block.
+        block: Height,
+    },
+    /// Nodes have replaced damaged blocks in the last hour.
+    BlocksRepaired {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// The timestamp of the last block is ahead of the registry's clock.
+    HeadInFuture {
+        /// By how much.
+        seconds: u64,
+    },
+    /// The store lacks writes that it had synced.
+    StoreLostWrites,
     /// The webhook receiver did not accept an alert.
     AlertsUndelivered {
         /// Why the last delivery failed.
@@ -137,7 +156,17 @@ impl fmt::Display for Warning {
                 "the data directory of {} has vanished; do not stop such a node before it has been replaced",
                 names(nodes, ", ")
             ),
-            Self::AlertsUndelivered { cause } => write!(
+            Self::BlocksDamaged { nodes, block } => write!(f,
+                "blocks are damaged or lost on {}, the first at height {block}; they are fetched from any node that has them. \
+                 If none does, keep all disks and run `axolotl restore --dry-run`", names(nodes, ", ")),
+Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} in the last hour; check the disks", names(nodes, ", ")),
+Self::HeadInFuture { seconds } => write!(f,
+                "the last block's timestamp is {seconds} s ahead of the registry's clock; check all clocks. Blocks continue, \
+                 but their timestamps stand still until the validators' clocks reach it"),
+Self::StoreLostWrites => f.write_str(
+                "the registry's store has lost writes: its disk is damaged, or it is an older copy. Repeat recent revocations \
+                 and other changes, and run `axolotl registry take-over`"),
+Self::AlertsUndelivered { cause } => write!(
                 f,
                 "the webhook receiver did not accept an alert: {cause}; check it with `axolotl registry alerts test`"
             ),

@@ -47,6 +47,7 @@ export const codes = {
   ballot_opened: "mở lượt {ballot} cho kỷ nguyên {epoch}: hỏi các nút còn sống", seal_found: "một validator đã niêm phong: khôi phục được làm đến cùng", continued: "quá ít validator chưa niêm phong: khôi phục tiếp tục",
   given_up: "ngừng khôi phục: {unsealed} validator chưa niêm phong còn sống, túc số {quorum}", node_sealed: "{node} đã niêm phong kỷ nguyên {epoch}, khối cuối là {height}",
   too_few: "cần thêm {missing} trong số {absent} cùng dữ liệu của nó, hoặc quyết định của người vận hành", counting_unsealed: "{unsealed} trên {validators} validator báo rằng chưa niêm phong",
+  unfit_disks: "đĩa của các validator bị hỏng hoặc là bản sao cũ, không được bỏ phiếu",
   nobody_answers: "không validator nào trả lời: hãy khởi động chúng cùng dữ liệu; nếu mọi dữ liệu đã mất, hãy tiếp tục từ một snapshot (docs/disasters.md)",
   seals_missing: "còn thiếu {missing} câu trả lời", unmet: "chỉ {met} trên {validators} validator đã gặp lần khởi động này của registry, cần {needed}",
 

@@ -54,7 +54,7 @@ impl VolumeArgs {
 fn inspect(path: &Path) -> anyhow::Result<Option<NodeVolume>> {
     // A directory that cannot be read must not pass for an empty one.
     fs::read_dir(path).map(drop).at("list", path)?;
-    if disk::is_retired(path) || !DataDir::has_genesis_in(path) {
+    if !DataDir::has_chain_in(path) {
         return Ok(None);
     }
     // The Compose file gives nodes no password.

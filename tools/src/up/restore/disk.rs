@@ -1,21 +1,29 @@
 //! Looks at a node's data directory, whether or not the node runs.
 
-use std::{io::ErrorKind, path::Path};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
+use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
+use axolotl_consensus::{LossSign, highest_votes};
 use axolotl_service::control_socket::{self, HOLDINGS};
-use axolotl_storage::{DataDir, files::At};
+use axolotl_storage::{DataDir, data_dir::VolumeIdentity, files::At};
 
-use super::plan::DiskState;
-use crate::{keys::KeyPasswordArgs, snapshot::open_stopped};
+use serde::Deserialize;
 
-/// Whether the registry has destroyed a node's key, which it does once the chain no longer needs that node.
-pub(in crate::up) fn is_retired(path: &Path) -> bool {
-    path.join("node.key").metadata().map_or_else(
-        |error| error.kind() == ErrorKind::NotFound,
-        |key| key.len() == 0,
-    )
+use super::plan::{DiskState, LogState};
+use crate::{
+    keys::KeyPasswordArgs,
+    snapshot::{open_stopped, regain_stopped},
+};
+
+/// The answer of a running node.
+#[derive(Deserialize)]
+struct Running {
+    #[serde(flatten)]
+    holdings: Holdings,
+    #[serde(default)]
+    is_unfit: bool,
 }
 
 /// Returns what a directory holds.
@@ -25,27 +33,57 @@ pub(in crate::up) async fn inspect(
 ) -> anyhow::Result<DiskState> {
     path.read_dir().at("list", path)?;
     ensure!(
-        DataDir::has_genesis_in(path),
+        DataDir::has_chain_in(path),
         "it is not the data directory of a node with a chain"
     );
-    let identity = DataDir::identity(path)?;
+    ensure!(
+        DataDir::has_genesis_in(path),
+        "it has blocks, but no genesis.json; copy that from another node"
+    );
     if let Ok(socket) = control_socket::find(path) {
         let holdings = RegistryClient::on_socket(socket)?.read(HOLDINGS).await.ok();
-        let holdings = holdings.context(
+        let Running { holdings, is_unfit } = holdings.context(
             "its node runs, and does not say which blocks it has; stop it (`axolotl down`)",
         )?;
         return Ok(DiskState {
-            identity,
+            identity: DataDir::identity(path)?,
             holdings,
             is_running: true,
-            has_votes: true,
+            has_votes: !is_unfit,
+            log: None,
         });
     }
     let (directory, chain) = open_stopped(path, password)?;
+    let (previous, startup) = regain_stopped(&directory, &chain)?;
+    let (head, lost) = (chain.head(), startup.amnesia.votes.map(|lost| lost.sign));
+    let certified = head.certificate.iter().flat_map(|one| one.precommits());
     Ok(DiskState {
-        identity,
+        identity: VolumeIdentity {
+            volume_id: directory.volume_id(),
+            public_key: directory.key().public(),
+        },
         holdings: chain.holdings()?,
         is_running: false,
-        has_votes: directory.log_matches_volume(),
+        has_votes: previous.unfit.is_none()
+            && lost <= Some(LossSign::ShortLog)
+            && startup.amnesia.seal < Some(head.validators.epoch())
+            && has_readable_records(&directory),
+        log: Some(LogState {
+            reached: startup.reached,
+            own: startup.end.own,
+            is_short: lost.is_some(),
+            seen: highest_votes(&previous.evidence.records)
+                .into_values()
+                .chain(certified)
+                .filter(|vote| vote.verify(&chain.spec().chain))
+                .collect(),
+        }),
     })
+}
+
+/// Whether the small records without which a node refuses to start can be read.
+fn has_readable_records(directory: &DataDir) -> bool {
+    ["promises", "directive"]
+        .iter()
+        .all(|name| directory.record(name).is_ok())
 }

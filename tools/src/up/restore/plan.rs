@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use axolotl_chain::{Holdings, Position};
-use axolotl_common::{Epoch, Height, membership::MAX_EPOCH_STEP};
+use axolotl_common::{CommitCertificate, Epoch, Height, membership::MAX_EPOCH_STEP};
+use axolotl_consensus::{LogEnd, SignedVote};
 use axolotl_storage::data_dir::VolumeIdentity;
 use serde::{Deserialize, Serialize};
 
@@ -35,8 +36,24 @@ pub(in crate::up) struct DiskState {
     pub(super) identity: VolumeIdentity,
     pub(super) holdings: Holdings,
     pub(super) is_running: bool,
-    /// Whether it has its consensus log, without which it never votes again.
+    /// Whether it would vote, by what it knows itself.
     pub(super) has_votes: bool,
+    /// Of a stopped node. A running one has compared its log with its peers' and the registry's evidence.
+    #[serde(default)]
+    pub(super) log: Option<LogState>,
+}
+
+/// What a consensus log shows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LogState {
+    /// The highest block that the node once had.
+    pub(super) reached: Height,
+    /// Its last vote.
+    pub(super) own: Option<SignedVote>,
+    /// Whether the log has lost its tail, so that the node votes only if every validator answers.
+    pub(super) is_short: bool,
+    /// The last votes of all validators.
+    pub(super) seen: Vec<SignedVote>,
 }
 
 /// A surviving node of any role.
@@ -46,6 +63,8 @@ pub(super) struct Disk {
     pub(super) name: String,
     /// Whether the site can start it.
     pub(super) is_in_site: bool,
+    /// Why it does not count as a survivor, although its node would start: see [`cross_check`].
+    pub(super) flaw: Option<Flaw>,
     pub(super) state: DiskState,
 }
 
@@ -69,6 +88,63 @@ impl Disk {
     }
 }
 
+/// What the other copies show about a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Flaw {
+    /// It lacks a vote that its key signed.
+    OldCopy,
+    /// It waits for a block or an answer that nobody can give.
+    Damaged,
+}
+
+/// Lets the disks and the registry's certificate witness against each disk. `end` is the best of all copies.
+pub(super) fn cross_check(
+    disks: &mut [Disk],
+    end: &Position,
+    certified: Option<&CommitCertificate>,
+) {
+    let logs = disks.iter().filter_map(|disk| disk.state.log.as_ref());
+    let precommits = certified
+        .into_iter()
+        .flat_map(CommitCertificate::precommits);
+    let votes: Vec<SignedVote> = logs
+        .flat_map(|log| log.seen.clone())
+        .chain(precommits)
+        .collect();
+    let are_all_here = survivors(disks, end).len() == end.validators.len();
+    for disk in disks {
+        let Some(log) = &disk.state.log else { continue };
+        let base = (disk.position().height.next(), disk.position().epoch);
+        let exposes = |vote: &SignedVote| {
+            vote.vote.validator == disk.state.identity.public_key
+                && LogEnd { base, own: log.own }.lacks(vote)
+        };
+        if votes.iter().any(exposes) {
+            disk.flaw = Some(Flaw::OldCopy);
+        } else if log.reached > end.height || (log.is_short && !are_all_here) {
+            disk.flaw = Some(Flaw::Damaged);
+        }
+    }
+}
+
+/// Returns a disk that holds blocks above `end`, behind a damaged one that another disk has. A start would join them.
+pub(super) fn repairable<'a>(disks: &'a [Disk], end: &Position) -> Option<&'a Disk> {
+    let can_start = |disk: &&Disk| disk.is_in_site && disk.has_seat_at(end);
+    let served = disks
+        .iter()
+        .filter(can_start)
+        .map(|disk| disk.position().height)
+        .max()?;
+    disks.iter().filter(can_start).find(|disk| {
+        disk.position().height < served
+            && disk
+                .state
+                .log
+                .as_ref()
+                .is_some_and(|log| log.reached > end.height)
+    })
+}
+
 /// Orders copies of a chain. A node of an abandoned timeline may have the higher head.
 pub(super) fn rank(position: &Position) -> (Epoch, Height, Epoch) {
     (
@@ -89,6 +165,7 @@ pub(super) fn survivors<'a>(disks: &'a [Disk], end: &Position) -> Vec<&'a Disk> 
         .iter()
         .filter(|disk| {
             disk.is_in_site
+                && disk.flaw.is_none()
                 && disk.has_seat_at(end)
                 && is_on_line(disk)
                 && keys.insert(disk.state.identity.public_key)
@@ -108,6 +185,15 @@ pub(super) fn choose(
     let Some(head) = survivors.iter().map(|disk| disk.position().height).max() else {
         return Procedure::Restart;
     };
+    // An old copy may not know it. Beside enough other disks that are behind, it would decide its next block again.
+    let is_behind = |disk: &&Disk| {
+        disk.is_in_site && disk.has_seat_at(disk.position()) && disk.position().height < known
+    };
+    let is_old =
+        |disk: &Disk| disk.is_in_site && disk.state.has_votes && disk.flaw == Some(Flaw::OldCopy);
+    if disks.iter().any(is_old) && disks.iter().filter(is_behind).count() >= end.quorum {
+        return Procedure::Restart;
+    }
     // Disks that lack a final block may be old copies, and would sign another at its height. A chain that runs may merely have moved
     // on during the survey.
     let is_ahead = |disk: &Disk| {

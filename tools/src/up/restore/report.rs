@@ -8,7 +8,7 @@ use axolotl_common::{Epoch, Hash, Height};
 use serde::Serialize;
 
 use super::{
-    plan::Procedure,
+    plan::{Flaw, Procedure},
     survey::{Plan, Survey},
 };
 use crate::backup::inspect::block_time;
@@ -32,6 +32,9 @@ pub(super) struct Report {
     pub(super) restored: bool,
     #[serde(skip)]
     timestamp: u64,
+    /// The highest block that is known to have been final.
+    #[serde(skip)]
+    certified: Option<Height>,
 }
 
 #[derive(Serialize)]
@@ -63,10 +66,11 @@ impl Report {
     pub(super) fn new(survey: &Survey, plan: &Plan, needs: Vec<&'static str>) -> Self {
         let mut found = Vec::new();
         for disk in &survey.disks {
-            let kind = if disk.has_seat_at(&plan.end) {
-                "validator"
-            } else {
-                "node"
+            let kind = match disk.flaw {
+                Some(Flaw::OldCopy) => "old copy",
+                Some(Flaw::Damaged) => "damaged",
+                None if disk.has_seat_at(&plan.end) => "validator",
+                None => "node",
             };
             found.push(Found {
                 source: disk.name.clone(),
@@ -101,6 +105,7 @@ impl Report {
             epoch: plan.epoch,
             needs,
             restored: false,
+            certified: survey.certified(&plan.end).map(|one| one.height),
             timestamp: plan.end.timestamp,
         }
     }
@@ -144,10 +149,12 @@ impl Report {
                 .as_secs()
                 .saturating_sub(self.timestamp),
         );
-        let loss = if self.procedure.may_lose_blocks() {
-            "every later block, with its transactions"
-        } else {
-            "nothing"
+        let loss = match self.certified.filter(|height| *height > self.end.height) {
+            _ if !self.procedure.may_lose_blocks() => "nothing".to_owned(),
+            Some(height) => format!(
+                "every later block, with its transactions; the chain had reached block {height}"
+            ),
+            None => "every later block, with its transactions".to_owned(),
         };
         let mut facts = vec![
             (
@@ -169,7 +176,7 @@ impl Report {
                     humantime::format_duration(age)
                 ),
             ),
-            ("Loses", loss.to_owned()),
+            ("Loses", loss),
         ];
         let oldest = self.oldest_block.filter(|oldest| *oldest > Height(1));
         facts.extend(oldest.map(|oldest| {

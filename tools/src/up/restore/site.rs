@@ -63,12 +63,10 @@ impl Site {
         let mut disks = Vec::new();
         for label in home.nodes_with_chain() {
             let path = home.join(&format!("nodes/{label}/data"));
-            if !disk::is_retired(&path) {
-                disks.push((
-                    label.to_string(),
-                    disk::inspect(&path, &node_password(args)).await,
-                ));
-            }
+            disks.push((
+                label.to_string(),
+                disk::inspect(&path, &node_password(args)).await,
+            ));
         }
         Ok(disks)
     }

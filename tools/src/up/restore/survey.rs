@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::Position;
 use axolotl_client::output;
-use axolotl_common::{Epoch, Height, error_chain};
+use axolotl_common::{CommitCertificate, Epoch, Height, error_chain};
 use axolotl_registry::store::{self, Store, StoreCopy};
 use axolotl_registry_core::stored::Stored;
 use axolotl_settings::{Role, Sources};
@@ -92,6 +92,7 @@ impl Survey {
                 Ok(state) => disks.push(Disk {
                     name,
                     is_in_site: true,
+                    flaw: None,
                     state,
                 }),
                 Err(error) => unreadable.push(format!("{name}: {}", error_chain(error.as_ref()))),
@@ -109,6 +110,7 @@ impl Survey {
             disks.push(Disk {
                 name,
                 is_in_site: false,
+                flaw: None,
                 state,
             });
         }
@@ -153,6 +155,18 @@ impl Survey {
             );
         }
         Ok(())
+    }
+
+    /// Returns the highest certificate that a store holds for the timeline of `end`.
+    pub(super) fn certified(&self, end: &Position) -> Option<&CommitCertificate> {
+        let stored = self
+            .stores
+            .iter()
+            .filter_map(|stored| stored.certified.as_ref());
+        stored
+            .filter(|one| one.timeline == rank(end).0)
+            .map(|one| &one.certificate)
+            .max_by_key(|one| (one.epoch, one.height))
     }
 
     /// Whether the site has the registry that the nodes obey.
@@ -214,21 +228,39 @@ impl Survey {
             .filter(|branch| branch.id == best.timelines.current().into())
             .map(|branch| branch.end);
         let known = ends.fold(best.height, Height::max);
+        let certified = self.certified(best).cloned();
+        plan::cross_check(&mut self.disks, best, certified.as_ref());
+        // Sound survivors may hold the last certified block as a lock only.
+        let needed = certified.map_or(known, |one| {
+            known.max(Height(one.height.0.saturating_sub(1)))
+        });
         let procedure =
             match args.height.is_some() || args.timeline.is_some() || args.unpack.is_some() {
                 true => Procedure::Restart,
-                false => match plan::choose(&self.disks, best, known, self.has_own_registry()) {
+                false => match plan::choose(&self.disks, best, needed, self.has_own_registry()) {
                     // The registry may then want more survivors, and forces nothing if it does not.
                     Procedure::Recovery if self.suspects_liars => Procedure::ForcedRecovery,
                     procedure => procedure,
                 },
             };
+        if let Some(disk) = plan::repairable(&self.disks, best).filter(|_| {
+            procedure.may_lose_blocks()
+                && args.height.is_none()
+                && args.timeline.is_none()
+                && args.unpack.is_none()
+        }) {
+            bail!(
+                "{} holds later blocks behind a damaged one that another node has. Run `axolotl up`, so that the nodes repair each other; or give those blocks up with --height {}",
+                disk.name,
+                best.height
+            );
+        }
         match procedure.may_lose_blocks() {
             true => self.check_readable()?,
             false => self
                 .unreadable
                 .iter()
-                .for_each(|disk| output::note(&format!("warning: {disk}"))),
+                .for_each(|disk| output::note(&format!("warning: left out {disk}"))),
         }
         if procedure != Procedure::Restart {
             return Ok(Plan {

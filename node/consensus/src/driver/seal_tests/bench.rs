@@ -13,7 +13,7 @@ use crate::{
     input::{BlockSummary, Verdict},
     message::{Proposal, RoundCertificate, RoundCertificateKind, RoundSignature, Vote},
     proposer::Terms,
-    test_support::{chain, key, set},
+    test_support::{chain, key, set, testimony},
 };
 
 pub(super) const EPOCH: Epoch = Epoch(3);
@@ -81,6 +81,7 @@ pub(super) fn vote_of(
     Signer::new(chain(), key(validator))
         .sign_vote(vote)
         .unwrap()
+        .unwrap()
 }
 
 pub(super) fn message(payload: Payload) -> Input {
@@ -104,6 +105,7 @@ pub(super) fn proposal(filling: u8) -> Input {
     message(Payload::Proposal {
         proposal: Signer::new(chain(), key(2))
             .sign_proposal(proposal)
+            .unwrap()
             .unwrap(),
         block: bytes,
     })
@@ -139,6 +141,7 @@ pub(super) fn skip_to_round(round: u32) -> RoundCertificate {
         };
         let signed = Signer::new(chain(), key(validator))
             .sign_vote(vote)
+            .unwrap()
             .unwrap();
         RoundSignature {
             kind: VoteKind::Prevote,
@@ -202,7 +205,7 @@ impl Bench {
     pub(super) fn answered(mut self) -> Self {
         for other in [2, 3] {
             let from = key(other).public();
-            self.step(Input::HighestVoteSeen { from, vote: None });
+            self.step(testimony(from, None));
         }
         self
     }
@@ -336,7 +339,7 @@ pub(super) fn all_inputs() -> Vec<Input> {
     }
     for from in [2, 3, 4] {
         let from = key(from).public();
-        inputs.push(Input::HighestVoteSeen { from, vote: None });
+        inputs.push(testimony(from, None));
     }
     inputs
 }

@@ -18,7 +18,10 @@ fn largest(height: u64, round: u32, proposer: u8, filling: u8) -> Message {
         valid_round: None,
         proposer: key.public(),
     };
-    let proposal = Signer::new(chain(), key).sign_proposal(proposal).unwrap();
+    let proposal = Signer::new(chain(), key)
+        .sign_proposal(proposal)
+        .unwrap()
+        .unwrap();
     let block = bytes.into();
     let payload = Payload::Proposal { proposal, block };
     Message { copy: 0, payload }

@@ -118,7 +118,7 @@ fn twin() -> Message {
         proposer,
     };
     let proposal = Signer::new(chain(), key(1)).sign_proposal(proposal);
-    let proposal = proposal.unwrap();
+    let proposal = proposal.unwrap().unwrap();
     let payload = Payload::Proposal { proposal, block };
     Message { copy: 0, payload }
 }
@@ -176,7 +176,12 @@ fn a_vote_for_another_block_is_exposed_also_when_it_comes_first() {
             block: Some(block),
             validator: liar,
         };
-        let payload = Payload::Vote(Signer::new(chain(), key(2)).sign_vote(vote).unwrap());
+        let payload = Payload::Vote(
+            Signer::new(chain(), key(2))
+                .sign_vote(vote)
+                .unwrap()
+                .unwrap(),
+        );
         gossip.step(node, Input::Message(Message { copy: 0, payload }));
     }
     assert_eq!(gossip.relayed, []);

@@ -11,7 +11,7 @@ fn nil_prevote(epoch: u64, height: u64, round: u32, validator: u8) -> SignedVote
 
 fn show(driver: &mut Driver, vote: SignedVote) -> Vec<Effect> {
     let (from, vote) = (key(2).public(), Some(vote));
-    driver.step(Now::ZERO, Input::HighestVoteSeen { from, vote })
+    driver.step(Now::ZERO, testimony(from, vote))
 }
 
 #[test]

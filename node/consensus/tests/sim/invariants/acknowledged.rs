@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use axolotl_common::Height;
 
-use super::Invariant;
+use super::{Invariant, Traces};
 use crate::sim::ledger::{Chain, Stored};
 
 /// A transaction whose receipt was seen is in every chain at the end, in the block of the receipt. A node that took over
@@ -16,6 +16,10 @@ pub(crate) struct Acknowledged {
 impl Invariant for Acknowledged {
     fn name(&self) -> &'static str {
         "acknowledged"
+    }
+
+    fn erased(&mut self, left: &Traces) {
+        self.receipts.retain(|_, height| *height <= left.height);
     }
 
     fn stored(&mut self, _: usize, _: &Chain, block: &Stored) -> Result<(), String> {

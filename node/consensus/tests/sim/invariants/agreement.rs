@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, VoteKind};
 use axolotl_consensus::{HeightStart, Message, message::Payload};
 
-use super::Invariant;
+use super::{Invariant, Traces};
 use crate::sim::ledger::{Chain, Stored};
 
 type Place = (Epoch, Height, Round, Hash);
@@ -33,6 +33,12 @@ impl Agreement {
 impl Invariant for Agreement {
     fn name(&self) -> &'static str {
         "agreement"
+    }
+
+    fn erased(&mut self, left: &Traces) {
+        self.decided.retain(|height, _| *height <= left.height);
+        self.precommits
+            .retain(|(_, height, ..), _| *height <= left.height);
     }
 
     fn stored(&mut self, node: usize, _: &Chain, block: &Stored) -> Result<(), String> {

@@ -1,12 +1,12 @@
 use std::collections::BTreeMap;
 
-use axolotl_common::{Epoch, Hash, Height, PublicKey, Round};
+use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, VoteKind};
 use axolotl_consensus::{
     Message, MessageKind,
     message::{Payload, SignedProposal, SignedVote},
 };
 
-use super::Invariant;
+use super::{Invariant, Traces};
 
 type Place = (PublicKey, Epoch, Height, Round, MessageKind);
 
@@ -19,6 +19,20 @@ pub(crate) struct DoubleSign {
 impl Invariant for DoubleSign {
     fn name(&self) -> &'static str {
         "double_sign"
+    }
+
+    fn erased(&mut self, left: &Traces) {
+        self.signed.retain(|(key, _, height, round, kind), _| {
+            let kind = match kind {
+                MessageKind::Precommit => VoteKind::Precommit,
+                _ => VoteKind::Prevote,
+            };
+            let is_trace = |SignedVote { vote, .. }: &SignedVote| {
+                vote.validator == *key
+                    && (vote.height, vote.round, vote.kind) >= (*height, *round, kind)
+            };
+            *height <= left.height || left.votes.iter().any(is_trace)
+        });
     }
 
     fn sent(&mut self, node: usize, message: &Message) -> Result<(), String> {

@@ -12,8 +12,8 @@ mod validity;
 
 use std::collections::BTreeSet;
 
-use axolotl_common::{Epoch, EpochRecord};
-use axolotl_consensus::{HeightStart, Message};
+use axolotl_common::{Epoch, EpochRecord, Height};
+use axolotl_consensus::{HeightStart, Message, SignedVote};
 
 use super::ledger::{Chain, Stored};
 
@@ -22,6 +22,14 @@ use super::ledger::{Chain, Stored};
 pub(crate) struct Violation {
     pub(crate) invariant: &'static str,
     pub(crate) what: String,
+}
+
+/// What is left on all disks together.
+pub(crate) struct Traces {
+    /// The votes in the validators' consensus logs.
+    pub(crate) votes: Vec<SignedVote>,
+    /// The highest block of which there is a copy, or a checkpoint.
+    pub(crate) height: Height,
 }
 
 /// Events that the invariants observe. Only events of honest nodes are included.
@@ -52,6 +60,9 @@ pub(crate) trait Invariant {
     fn signed(&mut self, _record: &EpochRecord) -> Result<(), String> {
         Ok(())
     }
+
+    /// Disks have lost data, and no process remembers it. Nobody can be held to what has left no trace.
+    fn erased(&mut self, _left: &Traces) {}
 
     /// The run is over.
     fn end(&mut self, _chains: &[(usize, &Chain)]) -> Result<(), String> {
@@ -121,6 +132,12 @@ impl Invariants {
 
     pub(crate) fn signed(&mut self, record: &EpochRecord) -> Result<(), Violation> {
         self.each(|invariant| invariant.signed(record))
+    }
+
+    pub(crate) fn erased(&mut self, left: &Traces) {
+        self.0
+            .iter_mut()
+            .for_each(|invariant| invariant.erased(left));
     }
 
     pub(crate) fn submitted(transactions: &BTreeSet<u64>, block: &Stored) -> Result<(), Violation> {

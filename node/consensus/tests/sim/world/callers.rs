@@ -12,7 +12,7 @@ use axolotl_common::{
     },
     tokens::TokenId,
 };
-use axolotl_consensus::{LastVote, agent::Unfitness};
+use axolotl_consensus::{Input, LastVote, agent::Unfitness};
 use axolotl_registry_core::{
     Sent, Signed,
     instance::{Crash, Exit, Found, Instance, Origin},
@@ -33,7 +33,7 @@ pub(super) fn stranger() -> KeyPair {
 }
 
 impl World {
-    fn hears(&self, slot: usize, node: usize) -> bool {
+    pub(super) fn hears(&self, slot: usize, node: usize) -> bool {
         self.nodes[node].running.is_some() && !self.net.unheard.contains(&(slot, node))
     }
 
@@ -204,6 +204,12 @@ impl World {
         let mut beat = Heartbeat {
             seq: counter,
             height: self.nodes[node].disk.chain.height(),
+            certificate: self.nodes[node]
+                .disk
+                .chain
+                .start()
+                .last_certificate
+                .map(Box::new),
             ..beat
         };
         if self.setup.fleet.is_some() {
@@ -212,6 +218,15 @@ impl World {
         let key = self.nodes[node].key.public();
         let signed = Signed { key, counter };
         let taken = self.input(which, false, |core, at| core.heartbeat(at, signed, beat))?;
+        if let Some(Ok(health)) = &taken
+            && !self.damage.old_releases.contains(&node)
+            && let Some(vote) = health
+                .certificate
+                .as_ref()
+                .and_then(|one| one.precommit_of(&key))
+        {
+            self.step(node, Input::OwnVoteSeen(vote))?;
+        }
         if let Some(Err(why)) = taken {
             self.log(format_args!(
                 "registry {} refuses {node}: {why}",
@@ -297,6 +312,9 @@ impl World {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            certificate: None,
+            timestamp: None,
+            damage: None,
             proposal: None,
             pool_epoch: None,
             state: None,
@@ -350,6 +368,9 @@ impl World {
             tx_pool_size: 0,
             tx_pool_queued: 0,
             base_fee: None,
+            certificate: None,
+            timestamp: None,
+            damage: None,
             proposal: None,
             pool_epoch: None,
             state: None,

@@ -11,6 +11,7 @@ use crate::sim::{
     invariants::Violation,
     ledger::{authority, chain_ref, member, new_volume, number_of},
     losses::LossFault,
+    node::WALL_CLOCK,
     thefts::Theft,
 };
 
@@ -60,6 +61,10 @@ impl World {
             Fault::LoseBlocks(node, count) => {
                 self.crash(node);
                 self.nodes[node].disk.chain.lose_tail(self.setup.n, count);
+            }
+            Fault::Disk(fault) => self.disk_fault(fault)?,
+            Fault::Clock(node, error) => {
+                self.nodes[node].wall_clock = WALL_CLOCK.saturating_add_signed(error);
             }
             Fault::Prune => self.prune(),
             Fault::CrashAll => all.iter().for_each(|node| self.crash(*node)),

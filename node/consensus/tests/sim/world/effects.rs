@@ -178,6 +178,7 @@ impl World {
                     self.broken("fitness", what)?;
                 }
             }
+            Effect::Remember(amnesia) => self.remember(node, amnesia)?,
             Effect::Sealed { epoch } => self.sealed(node, epoch)?,
             Effect::SealLost { epoch } => self.seal_lost(node, epoch)?,
             Effect::Agent(effect) => self.perform_agent(node, *effect)?,

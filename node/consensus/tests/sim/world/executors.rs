@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, SignedRecord};
-use axolotl_consensus::{Input, Verdict};
+use axolotl_consensus::{Input, Verdict, timestamps};
 use bytes::Bytes;
 use rand::Rng;
 
@@ -216,7 +216,11 @@ impl World {
                 block,
                 bytes,
             } => {
-                let verdict = if job.limit.is_some_and(|limit| limit < job.cost) {
+                let own = &self.nodes[node];
+                let latest =
+                    timestamps::latest_accepted(own.wall_clock, own.disk.chain.timestamp());
+                let is_early = Block::decode(&bytes).is_some_and(|block| block.timestamp > latest);
+                let verdict = if job.limit.is_some_and(|limit| limit < job.cost || is_early) {
                     *self.tally.entry("not yet".into()).or_default() += 1;
                     Verdict::NotYet
                 } else {

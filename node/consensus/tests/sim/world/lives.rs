@@ -1,7 +1,9 @@
 //! Start, crash, storage and work of nodes.
 
 use axolotl_common::{BlockProof, registry_api::Directive};
-use axolotl_consensus::{Effect, HeightStart, Input, LogRecord, Resume, agent::Notice};
+use axolotl_consensus::{
+    DiskEvidence, Effect, HeightStart, Input, LogRecord, Resume, Startup, agent::Notice,
+};
 use bytes::Bytes;
 use rand::Rng;
 
@@ -23,24 +25,33 @@ impl World {
         }
         let seats = self.seat_rules(node);
         let timing = self.setup.plan.pacing.timing.clone();
-        let records = self.nodes[node].boot(timing, self.setup.turns.terms(), seats, self.now);
+        let disk = self.nodes[node].boot(timing, self.setup.turns.terms(), seats, self.now);
         let boot = self.nodes[node].boot;
         self.after(STATUS_EVERY, Event::Status { node, boot });
         self.after(0, Event::Wake { node, boot });
         self.lack_blocks(node);
-        self.log(format_args!("{node} starts with {} records", records.len()));
-        self.regain(node, records)
+        self.log(format_args!(
+            "{node} starts with {} records",
+            disk.records.len()
+        ));
+        self.regain(node, disk)
     }
 
     /// Starts consensus, or regains the next lost block.
-    fn regain(&mut self, node: usize, records: Vec<LogRecord>) -> Result<(), Violation> {
+    fn regain(&mut self, node: usize, disk: DiskEvidence) -> Result<(), Violation> {
         let start = self.nodes[node].disk.chain.start();
-        let step = Resume::decide(&ledger::chain_ref(), &start, &records);
+        let certified = self.certified_for(node);
+        let Startup {
+            resume: step,
+            amnesia,
+            ..
+        } = Startup::decide(&ledger::chain_ref(), &start, &disk, certified.as_ref());
         if step == Resume::Consensus {
-            return self.replay(node, start, records);
+            self.remember(node, amnesia)?;
+            return self.replay(node, start, disk.records);
         }
         if let Some(running) = self.nodes[node].running.as_mut() {
-            running.unreplayed = Some(records);
+            running.unreplayed = Some(disk);
         }
         let Resume::Store { certificate, bytes } = step else {
             self.count("lost block awaited");
@@ -57,10 +68,11 @@ impl World {
         records: Vec<LogRecord>,
     ) -> Result<(), Violation> {
         self.begins(node, &start)?;
-        let now = self.clock(node);
+        let (now, amnesia) = (self.clock(node), self.nodes[node].disk.amnesia);
         let Some(running) = self.nodes[node].running.as_mut() else {
             return Ok(());
         };
+        running.validator.recall(amnesia);
         let effects = running.validator.replay(now, start, records);
         self.perform(node, effects)?;
         self.directive_record(node)?;
@@ -106,8 +118,8 @@ impl World {
             return Ok(());
         }
         let running = self.nodes[node].running.as_mut();
-        if let Some(records) = running.and_then(|running| running.unreplayed.take()) {
-            return self.regain(node, records);
+        if let Some(disk) = running.and_then(|running| running.unreplayed.take()) {
+            return self.regain(node, disk);
         }
         let start = self.nodes[node].disk.chain.start();
         self.begins(node, &start)?;

@@ -10,6 +10,7 @@ mod cluster;
 pub(crate) mod copies;
 pub(crate) mod costs;
 mod deliveries;
+mod disks;
 mod disruptions;
 mod effects;
 pub(crate) mod executors;
@@ -50,7 +51,7 @@ use axolotl_common::{
     recovery::{Ballot, RegistryStart, SealNote},
     registry_api::{Directive, Notice, RecoveryAnswer},
 };
-use axolotl_consensus::{Input, SignedHeartbeat, SignedVote, TimerId, agent::AgentEffect};
+use axolotl_consensus::{Input, SignedHeartbeat, Testimony, TimerId, agent::AgentEffect};
 use axolotl_registry_core::instance::{Change, Command};
 use bytes::Bytes;
 use rand::{Rng, SeedableRng};
@@ -176,10 +177,8 @@ enum Event {
         to: usize,
     },
     VotesAnswered {
-        from: usize,
         to: usize,
-        vote: Option<SignedVote>,
-        is_unfit: bool,
+        testimony: Testimony,
         seal: Option<SealNote>,
     },
     /// A registry checks the world.
@@ -337,6 +336,7 @@ pub(crate) struct World {
     stores: Vec<Store>,
     replicas: Replicas,
     late_calls: LateCalls,
+    damage: disks::Harm,
     lives: u64,
     /// Nodes that ever met each start.
     met: BTreeMap<RegistryStart, BTreeSet<usize>>,
@@ -404,6 +404,7 @@ impl World {
             stores: vec![Store::new(setup.n), Store::new(setup.n)],
             replicas: Replicas::default(),
             late_calls: LateCalls::default(),
+            damage: disks::Harm::default(),
             lives: 0,
             met: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -605,34 +606,36 @@ impl World {
                 let asker = self.nodes[from].key.public();
                 if let Some(running) = &self.nodes[to].running {
                     let vote = match &running.unreplayed {
-                        Some(records) => axolotl_consensus::highest_votes(records).remove(&asker),
+                        Some(disk) => {
+                            axolotl_consensus::highest_votes(&disk.records).remove(&asker)
+                        }
                         None => running.validator.driver().highest_vote_of(&asker).copied(),
                     };
-                    let is_unfit = self.nodes[to].is_unfit();
-                    let seal = self.seal_held(to, &asker);
-                    self.send_own(to, from, |from, to| Event::VotesAnswered {
-                        from,
-                        to,
+                    let peer = &self.nodes[to];
+                    let testimony = Testimony {
+                        from: peer.key.public(),
                         vote,
-                        is_unfit,
+                        head: peer.disk.chain.height(),
+                        is_unfit: peer.is_unfit(),
+                    };
+                    let seal = self.seal_held(to, &asker);
+                    self.send_own(to, from, |_, to| Event::VotesAnswered {
+                        to,
+                        testimony,
                         seal,
                     });
                 }
                 Ok(())
             }
             Event::VotesAnswered {
-                from,
                 to,
-                vote,
-                is_unfit,
+                testimony,
                 seal,
             } => {
-                let from = self.nodes[from].key.public();
                 if let Some(seal) = seal {
                     self.step(to, Input::SealSeen(seal))?;
                 }
-                let answer = Input::from_peer_status(from, vote, is_unfit);
-                answer.map_or(Ok(()), |answer| self.step(to, answer))
+                self.step(to, Input::HighestVoteSeen(testimony))
             }
             Event::Fault(fault) => self.fault(fault),
             Event::Heal => self.heal(),

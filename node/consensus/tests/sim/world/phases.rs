@@ -107,9 +107,17 @@ impl World {
 
     /// Returns whether the run is over; goes from one phase to the next.
     fn is_over(&mut self) -> Result<bool, Violation> {
+        if self.healed
+            && self.phase != Phase::Survivors
+            && self.now > self.healed_at + 2 * LULL
+            && self.is_halted_by_damage()
+        {
+            self.count("halted by damage");
+            return Ok(true);
+        }
         let reached = self.healed && self.reached_goal();
         let Some(loss) = &self.setup.loss else {
-            return Ok(reached);
+            return Ok(reached && self.are_fit_again());
         };
         if self.setup.fleet.is_some() {
             return Ok(reached && self.is_fleet_whole());

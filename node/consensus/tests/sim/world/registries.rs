@@ -129,6 +129,8 @@ impl World {
         let mut effects = effects.into_iter();
         while let Some(effect) = effects.next() {
             match effect {
+                // Traps count the writes that decide something.
+                Effect::Persist(write @ Write::Certified(_)) => self.write(which, &write)?,
                 Effect::Persist(write) if is_recovery || self.setup.fleet.is_some() => {
                     self.write_and_spring(which, &write)?;
                 }
@@ -193,6 +195,8 @@ impl World {
         }
         self.check_write(write)?;
         self.check_probe(write)?;
+        self.check_store_is_current(write)?;
+        self.stores[store].writes += 1;
         self.check_intents(which, store, write)?;
         let newest = self.stores[store].stored.ledger.newest();
         if let Err(why) = self.stores[store].stored.write(write) {
@@ -356,7 +360,7 @@ impl World {
 
     /// Returns whether a write starts something. Storing a record that was signed elsewhere, a node's statement, or
     /// the end of a recovery starts nothing.
-    fn starts_something(&self, write: &Write) -> bool {
+    pub(super) fn starts_something(&self, write: &Write) -> bool {
         match write {
             Write::Ledger(ledger) => ledger.intent.is_some(),
             Write::Record { signed, .. } => {

@@ -5,14 +5,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use alloy_primitives::Bytes;
 use axolotl_common::{Height, PublicKey, Round, crypto::random_bytes, membership::MAX_MEMBERS};
-use axolotl_consensus::{Effect, LastVote, LogEntry, Message, SignedVote, message::Payload};
+use axolotl_consensus::{Effect, LastVote, LogEntry, Message, message::Payload};
 use axolotl_ledger::block::encode_record;
 
 use super::Runner;
 use crate::engine::{
-    Arrival, EngineError, StatusFacts, since,
+    Arrival, EngineError, StatusFacts,
+    disk::remember,
+    since,
+    status_book::encode_vote,
     worker::{CheckLimit, Job},
 };
 
@@ -143,10 +145,12 @@ impl Runner {
                     tracing::error!(
                         ?vote,
                         "this node signed a vote that is missing from its log: the log was rolled back, or its key is used \
-                         twice. It no longer votes; wipe its data directory and let it rejoin"
+                         twice. It follows the chain without voting; see `axolotl status`"
                     );
                 }
+                Effect::Remember(amnesia) => remember(&self.data, amnesia)?,
                 Effect::Sealed { epoch } => {
+                    self.data.note_commitments()?;
                     self.status
                         .send_modify(|status| status.sealed = Some(epoch));
                     self.facts(|facts| facts.sealed = Some(epoch));
@@ -269,10 +273,4 @@ impl Runner {
             &mut self.book.lock().unwrap_or_else(PoisonError::into_inner),
         ));
     }
-}
-
-/// Returns a vote as the status exchange carries it.
-pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
-    let bytes = borsh::to_vec(vote).expect("writing to a Vec does not fail");
-    bytes.into()
 }

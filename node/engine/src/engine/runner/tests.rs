@@ -11,7 +11,7 @@ use axolotl_common::{
 use axolotl_consensus::{Input, LogEntry, LogRecord, agent::Unfitness};
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 
-use self::bench::{Bench, ballot, key, other_start, start, wait};
+use self::bench::{Bench, ballot, key, other_start, start, testimony, wait};
 use crate::engine::{ChainConflict, EngineError, Introduction, worker::Done};
 
 const OLD: Epoch = Epoch(0);
@@ -164,7 +164,7 @@ async fn a_seal_outlives_the_process() {
     assert_eq!(again.statement, statement.statement);
     for peer in [2, 3] {
         let (from, vote) = (key(peer).public(), None);
-        bench.input(Input::HighestVoteSeen { from, vote }).await;
+        bench.input(testimony(from, vote)).await;
     }
     bench.input(Input::Work(true)).await;
     assert!(!bench.runner.status.borrow().voting);
@@ -203,7 +203,7 @@ async fn a_key_in_use_elsewhere_is_reported() {
     let mut bench = Bench::new().await;
     for peer in [2, 3] {
         let (from, vote) = (key(peer).public(), None);
-        bench.input(Input::HighestVoteSeen { from, vote }).await;
+        bench.input(testimony(from, vote)).await;
     }
     assert!(bench.runner.status.borrow().voting);
     assert!(!bench.book().unfit);
@@ -217,6 +217,12 @@ async fn a_key_in_use_elsewhere_is_reported() {
     bench.obeyed(meet(&[start()])).await;
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_vote");
+    bench = Box::pin(bench.restarted()).await;
+    assert_eq!(
+        bench.runner.status.borrow().unfit,
+        Some(Unfitness::LostVote),
+        "a restart forgets it"
+    );
 }
 
 #[tokio::test]
@@ -280,7 +286,7 @@ async fn a_recovery_without_a_lock_from_meeting_to_record() {
     assert!(bench.runner.work, "the record must come into a block");
     for peer in [2, 5] {
         let (from, vote) = (key(peer).public(), None);
-        bench.input(Input::HighestVoteSeen { from, vote }).await;
+        bench.input(testimony(from, vote)).await;
     }
     assert!(bench.runner.validator.driver().votes());
     bench.obeyed(order.clone()).await;
@@ -490,20 +496,21 @@ async fn consensus_does_not_start_at_a_height_whose_votes_were_dropped() {
         bench.runner.log.append(epoch, height, &record).unwrap();
     }
     bench.runner.log.sync().unwrap();
-    let records = bench.runner.read_log().unwrap();
+    let runner = &bench.runner;
+    let previous = super::PreviousRun::read(&runner.data, &runner.log, &runner.chain).unwrap();
     let (_introduce, mut introductions) = tokio::sync::mpsc::channel(1);
     let (_done, mut answers) = tokio::sync::mpsc::channel(1);
     let shutdown = tokio_util::sync::CancellationToken::new();
     tokio::select! {
         biased;
-        _ = bench.runner.regain(&records, &mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
+        _ = bench.runner.regain(&previous, &mut introductions, &mut answers, &shutdown) => panic!("started without its blocks"),
         () = std::future::ready(()) => {}
     }
     assert_eq!(bench.runner.status.borrow().regains, Some(Height(69)));
     shutdown.cancel();
     let regained = bench
         .runner
-        .regain(&records, &mut introductions, &mut answers, &shutdown);
+        .regain(&previous, &mut introductions, &mut answers, &shutdown);
     assert!(regained.await.unwrap().is_break(), "a shutdown starts it");
 }
 

@@ -80,7 +80,7 @@ impl Worker {
 
     /// Has the pool check every sender, and publishes: nobody knows which accounts changed in the blocks that this thread did
     /// not append.
-    fn jump(&mut self) -> Result<(), EngineError> {
+    pub(super) fn jump(&mut self) -> Result<(), EngineError> {
         self.executed.clear();
         let state = self.chain.state(self.chain.head().height());
         let state = state.map_err(EngineError::NoState)?;

@@ -15,6 +15,7 @@ fn at(second: u64) -> Moment {
 fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiveProgress {
     let height = Height(height);
     ArchiveProgress {
+        found: None,
         archived: Some(ArchivedBlock {
             height,
             timestamp,
@@ -63,6 +64,7 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
     ] {
         let cause = cause.map(str::to_owned);
         let report = ArchiveProgress {
+            found: None,
             failure: cause.clone(),
             ..block(9, 0, true)
         };

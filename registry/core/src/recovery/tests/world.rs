@@ -217,6 +217,8 @@ impl World {
             nodes: nodes.collect(),
             trust: self.trust,
             endorsements: crate::endorsements::Endorsements::default(),
+            unfit: Vec::new(),
+            certified: None,
             exits_proven: false,
             awaits_restarts: false,
             awaits_heartbeats: false,

@@ -120,10 +120,12 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
             },
             is_running: false,
             has_votes: fate != NoVotes,
+            log: None,
         };
         Disk {
             name: node.to_string(),
             is_in_site: fate != Elsewhere,
+            flaw: None,
             state,
         }
     };
@@ -437,5 +439,41 @@ fn the_oracle_catches_each_mutant() {
             .iter()
             .any(|world| world.violation(mutant) == Some(violation));
         assert!(is_caught, "{mutant:?} is not caught");
+    }
+}
+
+#[test]
+fn disks_that_lack_their_own_votes_are_no_survivors() {
+    let end = position(LAST, false);
+    let certificate = CommitCertificate {
+        epoch: end.epoch,
+        height: end.height,
+        round: Default::default(),
+        block: end.hash,
+        signatures: VOTERS
+            .map(|node| (member(node).public_key, axolotl_common::Signature::MISSING))
+            .into(),
+    };
+    // The first node signed nothing, so it is merely behind.
+    for (fates, expected) in [
+        ([Old, Head, Behind, Behind], Start),
+        ([Head, Head, Head, Old], Start),
+        ([Head, Head, Old, Old], Recovery),
+        ([Old, Head, Old, Old], Restart),
+        ([Head, Old, Old, Old], Restart),
+    ] {
+        let mut disks = disks_of(&fates, false);
+        for (disk, fate) in disks.iter_mut().zip(fates) {
+            disk.state.log = Some(LogState {
+                reached: disk.position().height,
+                own: certificate
+                    .precommit_of(&disk.state.identity.public_key)
+                    .filter(|_| fate != Old),
+                is_short: false,
+                seen: certificate.precommits().filter(|_| fate == Head).collect(),
+            });
+        }
+        cross_check(&mut disks, &end, None);
+        assert_eq!(chosen(&disks, true), expected, "{fates:?}");
     }
 }

@@ -21,7 +21,7 @@ use axolotl_common::{
     registry_api::{Directive, RecoveryAnswer},
 };
 use axolotl_consensus::{
-    Input, Message,
+    Input, Message, Testimony,
     agent::DirectiveAnswer,
     message::{Payload, SignedVote, Vote},
 };
@@ -37,7 +37,7 @@ use tokio::{
 };
 
 use crate::engine::{
-    DONE_QUEUE, EngineError, EngineParts, Inbound, StatusBook, StatusFacts,
+    DONE_QUEUE, EngineError, EngineParts, Inbound, PreviousRun, StatusBook, StatusFacts,
     runner::Runner,
     worker::{Done, JOB_QUEUE, Worker},
 };
@@ -158,7 +158,8 @@ impl Bench {
         let (log, report) = ConsensusLog::open(&data.consensus_dir()).unwrap();
         assert!(report.damage.is_empty());
         let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
-        let book = StatusBook::default();
+        let previous = PreviousRun::read(&data, &log, &chain).unwrap();
+        let book = Arc::new(Mutex::new(StatusFacts::of(&previous, &chain)));
         let (shown, facts) = (chain.clone(), Arc::clone(&book));
         let (network, mut incoming, network_task) = Network::start(
             NetworkConfig {
@@ -211,7 +212,7 @@ impl Bench {
             chain,
             txpool,
             log,
-            unfit: None,
+            previous: previous.clone(),
             volume: data.volume_id(),
             network,
             incarnation: data.incarnation(),
@@ -237,9 +238,7 @@ impl Bench {
             timers: false,
         };
         bench.settle();
-        assert!(bench.book().unfit, "peers would count a blank answer");
-        let records = bench.runner.read_log().unwrap();
-        bench.runner.replay(records).await.unwrap();
+        bench.runner.replay(previous).await.unwrap();
         bench
     }
 
@@ -371,7 +370,7 @@ impl Bench {
     pub(super) async fn lock(&mut self) -> Hash {
         for peer in [2, 3] {
             let (from, vote) = (key(peer).public(), None);
-            self.input(Input::HighestVoteSeen { from, vote }).await;
+            self.input(testimony(from, vote)).await;
         }
         let me = self.key.public();
         assert_eq!(self.runner.validator.driver().proposer(), Some(me));
@@ -530,4 +529,14 @@ pub(super) async fn wait(what: &str, bench: &mut Bench, condition: impl Fn(&Benc
         );
         bench.turn().await;
     }
+}
+
+/// Returns a fit peer's answer to the amnesia check.
+pub(super) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
+    Input::HighestVoteSeen(Testimony {
+        from,
+        vote,
+        head: Height(0),
+        is_unfit: false,
+    })
 }

@@ -1,0 +1,166 @@
+use axolotl_common::{Hash, Signature};
+
+use super::*;
+use crate::{
+    message::Vote,
+    test_support::{key, set},
+};
+
+fn vote(epoch: u64, height: u64, round: u32, kind: VoteKind, block: u8) -> SignedVote {
+    SignedVote {
+        vote: Vote {
+            epoch: Epoch(epoch),
+            height: Height(height),
+            round: Round(round),
+            kind,
+            block: Some(Hash([block; 32])),
+            validator: key(1).public(),
+        },
+        signature: Signature([0; 64]),
+    }
+}
+
+#[test]
+fn a_vote_above_the_log_is_noticed() {
+    use VoteKind::{Precommit, Prevote};
+    let own = vote(1, 10, 2, Prevote, 1);
+    let table = [
+        (Some(own), vote(1, 10, 2, Prevote, 1), false),
+        (Some(own), vote(1, 10, 2, Prevote, 2), true),
+        (Some(own), vote(1, 10, 2, Precommit, 1), true),
+        (Some(own), vote(1, 10, 1, Precommit, 1), false),
+        (Some(own), vote(1, 11, 0, Prevote, 1), true),
+        (Some(own), vote(2, 10, 0, Prevote, 1), true),
+        (Some(own), vote(0, 12, 0, Prevote, 1), false),
+        (Some(own), vote(1, 9, 7, Precommit, 1), false),
+        (None, vote(1, 10, 0, Prevote, 1), true),
+        (None, vote(1, 9, 0, Precommit, 1), false),
+    ];
+    for (own, seen, expected) in table {
+        let base = (Height(10), Epoch(1));
+
+        assert_eq!(
+            LogEnd { base, own }.lacks(&seen),
+            expected,
+            "{own:?} against {seen:?}"
+        );
+    }
+}
+
+#[test]
+fn votes_of_replaced_validators_are_kept_for_one_epoch() {
+    let mut highest = HighestVotes::default();
+    let seen = vote(0, 2, 0, VoteKind::Prevote, 1);
+    highest.note(&seen);
+    highest.retain(&set(1, &[2, 3, 4, 5]), Some(&set(0, &[1, 2, 3, 4])));
+    highest.retain(&set(1, &[2, 3, 4, 5]), None);
+    assert_eq!(highest.of(&key(1).public()), Some(&seen));
+    highest.retain(&set(2, &[3, 4, 5, 6]), Some(&set(1, &[2, 3, 4, 5])));
+    assert_eq!(highest.of(&key(1).public()), None);
+}
+
+#[test]
+fn as_many_answers_as_needed() {
+    // (members, answers that suffice)
+    for (n, wanted) in [(1u8, 0u8), (2, 1), (3, 1), (4, 2), (5, 2), (7, 3), (10, 4)] {
+        let members: Vec<u8> = (1..=n).collect();
+        let set = start(1, &members);
+        let me = key(1).public();
+        let mut check = AmnesiaCheck::default();
+        check.answer(&blank(1, 0, false));
+        check.answer(&blank(200, 0, false));
+        for other in 0..wanted {
+            assert!(
+                !check.may_sign(Duration::from_secs(60), &me, &set),
+                "n = {n}"
+            );
+            check.answer(&blank(other + 2, 0, false));
+            check.answer(&blank(other + 2, 0, false));
+        }
+        assert!(check.may_sign(Duration::ZERO, &me, &set), "n = {n}");
+    }
+}
+
+fn start(height: u64, members: &[u8]) -> HeightStart {
+    HeightStart {
+        height: Height(height),
+        validators: set(0, members).into(),
+        limits: None,
+        last_builder: None,
+        successor: None,
+        previous_validators: None,
+        last_certificate: None,
+    }
+}
+
+fn blank(from: u8, head: u64, is_unfit: bool) -> Testimony {
+    Testimony {
+        from: key(from).public(),
+        vote: None,
+        head: Height(head),
+        is_unfit,
+    }
+}
+
+/// Lets the first of four enter a height, and gives it these answers.
+fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[Testimony]) -> bool {
+    let head = CommitCertificate {
+        epoch: Epoch(0),
+        height: Height(height - 1),
+        round: Round(0),
+        block: Hash([1; 32]),
+        signatures: Vec::new(),
+    };
+    check.note_head(Duration::ZERO, &head);
+    answers.iter().for_each(|answer| check.answer(answer));
+    check.may_sign(
+        Duration::ZERO,
+        &key(1).public(),
+        &start(height, &[1, 2, 3, 4]),
+    )
+}
+
+#[test]
+fn an_answer_counts_above_the_head_that_it_first_named() {
+    let mut check = AmnesiaCheck::default();
+    assert!(!signs_at(
+        &mut check,
+        9,
+        &[blank(2, 9, false), blank(3, 8, false)]
+    ));
+    assert!(signs_at(&mut check, 10, &[blank(2, 12, false)]));
+}
+
+#[test]
+fn a_lost_vote_needs_a_later_block_and_new_answers() {
+    let answers = [blank(2, 0, false), blank(3, 0, false), blank(4, 0, false)];
+    let mut check = AmnesiaCheck::default();
+    check.note_lost(&vote(0, 7, 0, VoteKind::Prevote, 1));
+    assert!(!signs_at(&mut check, 8, &answers));
+    assert!(!signs_at(&mut check, 9, &[]) && check.lost().is_some());
+    assert!(check.is_above_log(None, &vote(0, 8, 0, VoteKind::Prevote, 1)));
+    assert!(signs_at(&mut check, 9, &answers[..2]) && check.lost().is_none());
+
+    check.note_lost(&vote(0, 9, 0, VoteKind::Prevote, 1));
+    assert!(
+        !signs_at(&mut check, 20, &answers),
+        "the key signs elsewhere"
+    );
+}
+
+#[test]
+fn all_validators_together_clear_a_short_log_but_no_hole() {
+    for (sign, is_cleared) in [(LossSign::ShortLog, true), (LossSign::Hole, false)] {
+        let lost = LostVotes {
+            up_to: (Epoch(0), Height(7)),
+            sign,
+        };
+        let mut check = AmnesiaCheck::new(Duration::ZERO, LogEnd::default(), Some(lost));
+        assert!(!signs_at(
+            &mut check,
+            7,
+            &[blank(2, 6, false), blank(3, 6, false)]
+        ));
+        assert_eq!(signs_at(&mut check, 7, &[blank(4, 6, true)]), is_cleared);
+    }
+}

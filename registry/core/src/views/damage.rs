@@ -1,0 +1,50 @@
+//! Warnings about disks and clocks that have gone wrong.
+
+use axolotl_common::{NodeId, registry_api::Heartbeat};
+
+use super::warnings::Warning;
+use crate::{recovery::Recovery, state::State, types::effect::Moment};
+
+/// Lead of the last block over the registry's clock that counts as a fault. Validators allow each other 15 s.
+const MAX_AHEAD_S: u64 = 20;
+
+/// Returns the warnings that hold now.
+pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Warning> {
+    // Others need only the join token, and must not be able to page anybody.
+    let nodes = state
+        .nodes
+        .all()
+        .values()
+        .filter(|node| state.is_trusted(&node.record));
+    let beats = nodes.filter_map(|node| node.live.beat.as_ref());
+    let beats: Vec<&Heartbeat> = beats
+        .filter(|(heard, _)| at.now < *heard + state.rules.timings.unhealthy_after)
+        .map(|(_, beat)| beat)
+        .collect();
+    let with_damage = |is_repaired: bool| -> Vec<NodeId> {
+        let found = beats.iter().filter(|beat| {
+            beat.damage
+                .is_some_and(|damage| damage.block.is_none() == is_repaired)
+        });
+        found.map(|beat| beat.node_id.clone()).collect()
+    };
+    let lowest = beats.iter().filter_map(|beat| beat.damage?.block).min();
+    let repaired = with_damage(true);
+    let timestamp = beats
+        .iter()
+        .filter_map(|beat| beat.timestamp)
+        .max()
+        .unwrap_or(0);
+    let seconds = timestamp.saturating_sub(at.wall_ms / 1_000);
+    let ledger = &recovery.memory().ledger;
+    let warnings = [
+        lowest.map(|block| Warning::BlocksDamaged {
+            nodes: with_damage(false),
+            block,
+        }),
+        (!repaired.is_empty()).then_some(Warning::BlocksRepaired { nodes: repaired }),
+        (seconds > MAX_AHEAD_S).then_some(Warning::HeadInFuture { seconds }),
+        ledger.lost_writes.then_some(Warning::StoreLostWrites),
+    ];
+    warnings.into_iter().flatten().collect()
+}
