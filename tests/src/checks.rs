@@ -127,8 +127,20 @@ type Choice = (Option<Hash>, Option<Round>);
 /// # Errors
 /// With the two signatures, or when a log cannot be read.
 pub fn never_signed_twice(home: &Path) -> anyhow::Result<()> {
+    signed_once(home, false)
+}
+
+/// As [`never_signed_twice`], for logs that a test has damaged.
+///
+/// # Errors
+/// With the two signatures.
+pub fn never_signed_twice_despite_damage(home: &Path) -> anyhow::Result<()> {
+    signed_once(home, true)
+}
+
+fn signed_once(home: &Path, skips_damage: bool) -> anyhow::Result<()> {
     let mut chosen: BTreeMap<Slot, (Choice, PathBuf)> = BTreeMap::new();
-    let logs = each_signed(home, |directory, slot, choice| {
+    let logs = each_signed(home, skips_damage, |directory, slot, choice| {
         let (first, place) = chosen
             .entry(slot)
             .or_insert_with(|| (choice, directory.to_owned()));
@@ -154,7 +166,7 @@ pub fn never_signed_twice(home: &Path) -> anyhow::Result<()> {
 /// When a log cannot be read.
 pub fn highest_signed(home: &Path) -> anyhow::Result<BTreeMap<(PublicKey, Epoch), Height>> {
     let mut highest = BTreeMap::new();
-    each_signed(home, |_, (key, epoch, height, ..), _| {
+    each_signed(home, false, |_, (key, epoch, height, ..), _| {
         let known = highest.entry((key, epoch)).or_insert(height);
         *known = height.max(*known);
         Ok(())
@@ -168,7 +180,7 @@ pub fn highest_signed(home: &Path) -> anyhow::Result<BTreeMap<(PublicKey, Epoch)
 /// As [`never_signed_twice`].
 pub fn votes_of(home: &Path, validator: PublicKey, epoch: Epoch) -> anyhow::Result<Vec<Vote>> {
     let mut votes = Vec::new();
-    each_entry(home, |_, entry| {
+    each_entry(home, false, |_, entry| {
         if let LogEntry::Vote(signed) = entry
             && (signed.vote.validator, signed.vote.epoch) == (validator, epoch)
         {
@@ -182,17 +194,21 @@ pub fn votes_of(home: &Path, validator: PublicKey, epoch: Epoch) -> anyhow::Resu
 /// Goes through the votes and proposals of all consensus logs; returns how many logs there are.
 fn each_signed(
     home: &Path,
+    skips_damage: bool,
     mut look: impl FnMut(&Path, Slot, Choice) -> anyhow::Result<()>,
 ) -> anyhow::Result<usize> {
-    each_entry(home, |directory, entry| match signed(&entry) {
-        Some((slot, choice)) => look(directory, slot, choice),
-        None => Ok(()),
+    each_entry(home, skips_damage, |directory, entry| {
+        match signed(&entry) {
+            Some((slot, choice)) => look(directory, slot, choice),
+            None => Ok(()),
+        }
     })
 }
 
 /// Looks at everything in the consensus logs under `home`; gives how many logs there are.
 fn each_entry(
     home: &Path,
+    skips_damage: bool,
     mut look: impl FnMut(&Path, LogEntry) -> anyhow::Result<()>,
 ) -> anyhow::Result<usize> {
     let logs = consensus_logs(home)?;
@@ -203,7 +219,7 @@ fn each_entry(
     );
     for directory in &logs {
         let (log, _) = ConsensusLog::open(directory)?;
-        for record in log.all() {
+        for record in log.all().filter(|record| record.is_ok() || !skips_damage) {
             look(directory, LogRecord::decode(&record?.bytes)?.entry)?;
         }
     }

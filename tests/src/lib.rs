@@ -13,6 +13,7 @@ pub mod checks;
 pub mod clock;
 pub mod cluster;
 pub mod collector;
+pub mod damage;
 pub mod dice;
 pub mod docker;
 pub mod document;

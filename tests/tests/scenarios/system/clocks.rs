@@ -113,3 +113,38 @@ async fn a_registry_with_a_wrong_clock_replaces_nobody() -> anyhow::Result<()> {
     hands.cluster.nothing_lost(traffic).await?;
     hands.cluster.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_continue_after_all_clocks_were_ahead() -> anyhow::Result<()> {
+    let mut hands = Hands::start(4).await?;
+    let (clock, nodes) = (
+        Clock::new(hands.cluster.home().join("clock"))?,
+        hands.cluster.rpcs()?,
+    );
+    for label in hands.cluster.labels()? {
+        hands.stop(&label).await?;
+        let node = hands.node(&label)?;
+        hands.cluster.start_hand_by(&node, &clock)?;
+        votes(&hands, &label).await?;
+    }
+    let traffic = Load::start(&nodes, 2).await?;
+    for ahead in [365 * 86_400, 0] {
+        clock.set(ahead)?;
+        traffic.wait_for_more(TRANSFERS, AGAIN).await?;
+    }
+    wait::until("a warning", AGAIN, async || {
+        let status: StatusResponse = hands.cluster.get("/status").await?;
+        ensure!(
+            status
+                .warnings
+                .iter()
+                .any(|one| one.code == "head_in_future"),
+            "{:?}",
+            status.warnings
+        );
+        Ok(())
+    })
+    .await?;
+    checks::all_present(&nodes, &traffic.stop().await?).await?;
+    hands.cluster.finish().await
+}

@@ -105,6 +105,14 @@ async fn a_site_is_restored_twice_from_one_archive() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn bad_disks_heal_under_load() -> anyhow::Result<()> {
+    let mut steps = Steps::new(4);
+    let mut site = Site::start(Deployment::draw(&mut steps.dice)).await?;
+    Box::pin(steps.perform(&mut site, Action::BadDisks)).await?;
+    checks::finish(site).await
+}
+
+#[tokio::test]
 async fn first_seed() -> anyhow::Result<()> {
     live(1).await
 }

@@ -1,9 +1,7 @@
 //! After a power cut, block logs have lost blocks that were synced. The consensus logs are intact.
 
-use std::{fs::OpenOptions, os::unix::fs::FileExt};
-
 use anyhow::ensure;
-use axolotl_tests::{Dice, Hands, checks, cluster::START, load, processes, wait};
+use axolotl_tests::{Dice, Hands, checks, cluster::START, damage, load, processes, wait};
 
 /// Bytes that read as zeros, at least and at most: from a few small blocks to a dozen.
 const LOST_BYTES: (u64, u64) = (4 << 10, 8 << 10);
@@ -28,11 +26,8 @@ async fn lose_tails(validators: usize, damaged: usize) -> anyhow::Result<()> {
         processes::kill(hands.cluster.pid(label)?).await?;
     }
     for label in &labels[..damaged] {
-        let path = hands.data(label).join(format!("blocks/{:020}.log", 0));
-        let log = OpenOptions::new().write(true).open(path)?;
         let lost = LOST_BYTES.0 + dice.below(LOST_BYTES.1 - LOST_BYTES.0);
-        let zeros = vec![0; usize::try_from(lost)?];
-        log.write_all_at(&zeros, log.metadata()?.len() - lost)?;
+        damage::lose_tail(&damage::segment(&hands.data(label), "blocks"), lost)?;
     }
     for label in &labels {
         hands.run(label)?;

@@ -1,6 +1,7 @@
 //! `axolotl restore` on real processes, from the archive that `BACKUP_URL` keeps.
 
 mod bad_archives;
+mod bad_disks;
 mod buckets;
 mod interruptions;
 mod lost_site;

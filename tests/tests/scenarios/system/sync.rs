@@ -17,7 +17,11 @@ use axolotl_client::{
 };
 use axolotl_storage::DataDir;
 use axolotl_tests::{
-    Cluster, Dice, Hands, Load, checks, cluster::CALL, files::copy_tree, filled::client_of,
+    Cluster, Dice, Hands, Load, checks,
+    cluster::CALL,
+    damage::{HOLE, damage, files},
+    files::copy_tree,
+    filled::client_of,
     processes, rounds, soak, wait,
 };
 use serde_json::{Value, json};
@@ -85,28 +89,10 @@ async fn a_node_with_an_empty_disk_catches_up() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Bytes that a fault of the disk takes from a file at each place.
-const HOLE: [u8; 256] = [0; 256];
 /// Starts of a node on damaged files: one that ends at a damaged place of its state builds it again at the next.
 const STARTS: usize = 3;
 /// How a node reports a damaged genesis document.
 const DAMAGED_GENESIS: &str = "genesis.json is damaged";
-
-/// Files below a directory that hold something.
-fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let (path, about) = (entry.path(), entry.metadata()?);
-        if about.is_dir() {
-            found.extend(files(&path)?);
-        } else if about.is_file() && about.len() > 0 {
-            found.push(path);
-        }
-    }
-    found.sort();
-    Ok(found)
-}
 
 /// How often each kind of file was damaged. Files whose paths differ only in digits, like the segments of a log, are one kind.
 #[derive(Default)]
@@ -132,43 +118,6 @@ impl Coverage {
         self.0.insert(kind, count + 1);
         Ok(path)
     }
-}
-
-/// Damages a file of a stopped node in one place; returns how.
-fn damage(dice: &mut Dice, path: &Path) -> anyhow::Result<String> {
-    let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let before = file.metadata()?;
-    let length = before.len();
-    let (mut place, mut byte) = (0, [0]);
-    // Most of a state store is room for more.
-    for _ in 0..1_000 {
-        place = dice.below(length);
-        file.read_exact_at(&mut byte, place)?;
-        if byte != [0] {
-            break;
-        }
-    }
-    let how = match dice.below(3) {
-        0 => {
-            file.write_all_at(&[byte[0] ^ 1 << dice.below(8)], place)?;
-            "a flipped bit"
-        }
-        1 => {
-            let hole = usize::try_from(length - place)?.min(HOLE.len());
-            file.write_all_at(&HOLE[..hole], place)?;
-            "a hole"
-        }
-        _ => {
-            file.set_len(place)?;
-            "cut"
-        }
-    };
-    // A fault of the disk changes no time stamp.
-    file.set_modified(before.modified()?)?;
-    Ok(format!(
-        "{how} at {place} of {length} bytes of {}",
-        path.display()
-    ))
 }
 
 /// Damages the block log of a stopped node in three places; returns how.

@@ -54,7 +54,7 @@ impl Shell {
     }
 
     /// Returns whether a command succeeded, and its standard output and error.
-    async fn output(&self, line: &str) -> anyhow::Result<(bool, String, String)> {
+    pub(crate) async fn output(&self, line: &str) -> anyhow::Result<(bool, String, String)> {
         let output = timeout(COMMAND, self.command(line)?.output()).await;
         let output = output.with_context(|| format!("`{line}` hangs"))??;
         let (out, err) = (

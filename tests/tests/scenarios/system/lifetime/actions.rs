@@ -18,6 +18,7 @@ pub(super) enum Action {
     Restart(Kind),
     Crash(Kind),
     PowerCut,
+    BadDisks,
     Reboot,
     Maintenance,
     LoseMachine,
@@ -55,6 +56,7 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
         Restart(Kind::Gateway),
         Crash(Kind::Registry),
         PowerCut,
+        BadDisks,
         Maintenance,
         LoseNodes,
         LoseNodes,
@@ -103,6 +105,7 @@ pub(super) async fn perform(
             site.units[unit].kill().await?;
         }
         Action::PowerCut => site.cut_power().await?,
+        Action::BadDisks => outages::damage_disks(site, dice).await?,
         Action::Govern => governance::interleave(site, dice).await?,
         Action::Reboot | Action::LoseMachine => {
             let machine = dice.pick(&site.deployment.machines);

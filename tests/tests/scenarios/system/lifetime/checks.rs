@@ -133,6 +133,7 @@ pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
         ensure!(
             open.iter()
                 .map(|(code, _)| code)
+                .filter(|code| !site.has_bad_disks || *code != "blocks_repaired")
                 .eq(is_at_risk.then_some(ZONE_AT_RISK)),
             "open are {:?}",
             *open

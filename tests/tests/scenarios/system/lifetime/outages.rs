@@ -9,6 +9,8 @@ use axolotl_common::{
         ZoneLoss,
     },
 };
+use axolotl_tests::{Dice, damage, processes};
+use std::path::PathBuf;
 
 use super::{
     deployment::VALIDATORS,
@@ -178,6 +180,33 @@ async fn verify_halt(site: &Site) -> anyhow::Result<()> {
     site.shell.refused(&site.check_command(), "").await?;
     // One receipt may have been on its way.
     ensure!(site.client.count() <= receipts + 1, "the chain went on");
+    Ok(())
+}
+
+/// Cuts the power. One node is spared, one loses the tail of its consensus log, and the others that of their block logs.
+pub(super) async fn damage_disks(site: &mut Site, dice: &mut Dice) -> anyhow::Result<()> {
+    let running = processes::naming(site.shell.path());
+    let paths = running
+        .iter()
+        .filter_map(|process| process.variable("DATA_DIR"));
+    let mut disks: Vec<PathBuf> = paths
+        .map(|data| site.shell.path().join(data))
+        .filter(|data| data.join("blocks").exists())
+        .collect();
+    ensure!(disks.len() >= VALIDATORS, "found only {disks:?}");
+    disks.sort();
+    dice.shuffle(&mut disks);
+    site.cut_power().await?;
+    site.has_bad_disks = true;
+    for (place, data) in disks.iter().enumerate().skip(1) {
+        let log = damage::segment(data, if place == 1 { "consensus" } else { "blocks" });
+        let bytes = 1 + dice.below(4 << 10);
+        site.shell.note(&format!(
+            "the last {bytes} bytes of {} are lost",
+            log.display()
+        ));
+        damage::lose_tail(&log, bytes)?;
+    }
     Ok(())
 }
 

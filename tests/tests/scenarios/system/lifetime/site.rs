@@ -43,6 +43,8 @@ pub(super) fn warns(status: &StatusResponse, code: &str) -> bool {
 }
 
 pub(super) struct Site {
+    /// Whether a step has damaged disks, which alerts for an hour.
+    pub(super) has_bad_disks: bool,
     pub(super) deployment: Deployment,
     pub(super) units: Vec<Unit>,
     pub(super) client: Client,
@@ -76,6 +78,7 @@ impl Site {
             &units.last().context("no gateway")?.url,
         )?);
         let mut site = Self {
+            has_bad_disks: false,
             deployment,
             units,
             client,

@@ -1,0 +1,105 @@
+//! What a bad disk does to the files of a stopped node.
+
+use std::{
+    fs::{self, OpenOptions},
+    os::unix::fs::FileExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+
+use crate::Dice;
+
+/// Bytes that a fault of the disk takes from a file at each place.
+pub const HOLE: [u8; 256] = [0; 256];
+
+/// Files below a directory that hold something.
+///
+/// # Errors
+/// When a file operation fails.
+pub fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let (path, about) = (entry.path(), entry.metadata()?);
+        if about.is_dir() {
+            found.extend(files(&path)?);
+        } else if about.is_file() && about.len() > 0 {
+            found.push(path);
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Damages a file of a stopped node in one place; returns how.
+///
+/// # Errors
+/// When a file operation fails.
+pub fn damage(dice: &mut Dice, path: &Path) -> anyhow::Result<String> {
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let before = file.metadata()?;
+    let length = before.len();
+    let (mut place, mut byte) = (0, [0]);
+    // Most of a state store is room for more.
+    for _ in 0..1_000 {
+        place = dice.below(length);
+        file.read_exact_at(&mut byte, place)?;
+        if byte != [0] {
+            break;
+        }
+    }
+    let how = match dice.below(3) {
+        0 => {
+            file.write_all_at(&[byte[0] ^ 1 << dice.below(8)], place)?;
+            "a flipped bit"
+        }
+        1 => {
+            let hole = usize::try_from(length - place)?.min(HOLE.len());
+            file.write_all_at(&HOLE[..hole], place)?;
+            "a hole"
+        }
+        _ => {
+            file.set_len(place)?;
+            "cut"
+        }
+    };
+    // A fault of the disk changes no time stamp.
+    file.set_modified(before.modified()?)?;
+    Ok(format!(
+        "{how} at {place} of {length} bytes of {}",
+        path.display()
+    ))
+}
+
+/// Returns the newest segment of a node's log, `blocks` or `consensus`; an empty path if there is none.
+pub fn segment(data: &Path, log: &str) -> PathBuf {
+    let all = files(&data.join(log)).into_iter().flatten();
+    all.filter(|path| path.extension().is_some_and(|end| end == "log"))
+        .max()
+        .unwrap_or_default()
+}
+
+/// Flips a bit in the first place where a file holds these bytes.
+///
+/// # Errors
+/// When it does not hold them.
+pub fn flip_within(path: &Path, pattern: &[u8]) -> anyhow::Result<()> {
+    let mut bytes = fs::read(path)?;
+    let at = bytes
+        .windows(pattern.len())
+        .position(|window| window == pattern);
+    bytes[at.with_context(|| format!("{} lacks the pattern", path.display()))?] ^= 4;
+    Ok(fs::write(path, bytes)?)
+}
+
+/// Zeroes the end of a file.
+///
+/// # Errors
+/// When a file operation fails.
+pub fn lose_tail(path: &Path, bytes: u64) -> anyhow::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    let length = file.metadata()?.len();
+    file.set_len(length.saturating_sub(bytes))?;
+    Ok(file.set_len(length)?)
+}
