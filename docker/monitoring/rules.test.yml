@@ -676,3 +676,43 @@ tests:
               summary: The maintenance of a zone has expired
               description: 'maintenance_expired: axolotl status names the zone'
               runbook: docs/runbooks.md#axolotlmaintenanceexpired
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="blocks_repaired"}'
+        values: '_x12 1x20'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: AxolotlDiskDamaged
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: AxolotlDiskDamaged
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: blocks_repaired
+              severity: warning
+            exp_annotations:
+              summary: A disk has lost or altered data
+              description: 'registry:9090: axolotl status explains blocks_repaired'
+              runbook: docs/runbooks.md#axolotldiskdamaged
+  - interval: 15s
+    input_series:
+      - series: 'axolotl_registry_warnings{instance="registry:9090", job="axolotl-registry", code="head_in_future"}'
+        values: '_x12 1x20'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: AxolotlHeadInFuture
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: AxolotlHeadInFuture
+        exp_alerts:
+          - exp_labels:
+              instance: 'registry:9090'
+              job: axolotl-registry
+              code: head_in_future
+              severity: warning
+            exp_annotations:
+              summary: The timestamp of the last block lies in the future
+              description: 'registry:9090: axolotl status explains head_in_future'
+              runbook: docs/runbooks.md#axolotlheadinfuture

@@ -166,6 +166,24 @@ groups:
           summary: The data directory of a running node is gone
           description: "{{ $labels.instance }}: do not restart that node; GET /status names it"
           runbook: docs/runbooks.md#axolotldatalost
+      - alert: AxolotlDiskDamaged
+        expr: >-
+          axolotl_registry_warnings{code=~"blocks_damaged|blocks_repaired|store_lost_writes"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: A disk has lost or altered data
+          description: "{{ $labels.instance }}: axolotl status explains {{ $labels.code }}"
+          runbook: docs/runbooks.md#axolotldiskdamaged
+      - alert: AxolotlHeadInFuture
+        expr: >-
+          axolotl_registry_warnings{code="head_in_future"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: The timestamp of the last block lies in the future
+          description: "{{ $labels.instance }}: axolotl status explains {{ $labels.code }}"
+          runbook: docs/runbooks.md#axolotlheadinfuture
       - alert: AxolotlOrphanedData
         expr: >-
           axolotl_registry_warnings{code="orphaned_data"} == 1
