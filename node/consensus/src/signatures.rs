@@ -165,6 +165,15 @@ impl Signer {
             .max(Some((epoch, height, Round(0), Place::Proposal)));
     }
 
+    /// Whether a proposal for this round would be refused.
+    pub(crate) fn is_late_to_propose(&self, epoch: Epoch, height: Height, round: Round) -> bool {
+        self.is_late((epoch, height, round, Place::Proposal))
+    }
+
+    fn is_late(&self, position @ (.., round, place): Position) -> bool {
+        Some(position) <= self.highest && !self.guard.has(round, place) && !mutant!(SignedBelowLog)
+    }
+
     /// The only place that signs. Returns `None` for a statement that comes too late.
     fn sign(
         &mut self,
@@ -172,10 +181,7 @@ impl Signer {
         message: &[u8],
     ) -> Result<Option<Signature>, Contradiction> {
         let (_, height, round, place) = position;
-        if Some(position) <= self.highest
-            && !self.guard.has(round, place)
-            && !mutant!(SignedBelowLog)
-        {
+        if self.is_late(position) {
             return Ok(None);
         }
         if !self.guard.admit(round, place, message) {

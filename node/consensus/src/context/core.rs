@@ -364,12 +364,16 @@ impl Handler<'_> {
                 if vote.kind == VoteKind::Prevote {
                     vote.block = vote.block.or(self.instead_of_nil);
                 }
-                let signed = self.signer.sign_vote(vote); let signature = Signature::MISSING; let signed = self.unless_refused(signed).unwrap_or(SignedVote { vote, signature });
+                let signed = self.signer.sign_vote(vote);
+                let signature = Signature::MISSING;
+                let signed = self.unless_refused(signed).unwrap_or(SignedVote { vote, signature });
                 resume.resume_with(convert::vote_to_core(&signed))
             }
             CoreEffect::SignProposal(proposal, resume) => {
                 let proposal = convert::bare_proposal_from_core(&proposal);
-                let signed = self.signer.sign_proposal(proposal); let signature = Signature::MISSING; let signed = self.unless_refused(signed).unwrap_or(SignedProposal { proposal, signature });
+                let signed = self.signer.sign_proposal(proposal);
+                let signature = Signature::MISSING;
+                let signed = self.unless_refused(signed).unwrap_or(SignedProposal { proposal, signature });
                 resume.resume_with(convert::proposal_to_core(&signed))
             }
             CoreEffect::VerifySignature(message, _, resume) => {

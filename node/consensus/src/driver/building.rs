@@ -94,7 +94,13 @@ impl Driver {
         let Some(round) = current.building else {
             return Ok(());
         };
-        if current.core.round() != Some(round) || !current.core.awaits_proposal() {
+        // The core would cancel the round's timeout, and wait for its own proposal for ever.
+        let is_late = self.signer.is_late_to_propose(
+            current.start.validators.epoch(),
+            current.start.height,
+            round,
+        );
+        if is_late || current.core.round() != Some(round) || !current.core.awaits_proposal() {
             current.building = None;
             return Ok(());
         }
