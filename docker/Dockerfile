@@ -2,6 +2,7 @@
 # on two cores, and pulls the Rust image. With the program installed, `axolotl build-images` takes seconds.
 #
 #   docker build --target node     -t axolotl-node     -f docker/Dockerfile .
+#   docker build --target chain    -t axolotl-chain    -f docker/Dockerfile .
 #   docker build --target registry -t axolotl-registry -f docker/Dockerfile .
 
 ARG RUST_IMAGE=rust:1.95.0-bookworm
@@ -28,6 +29,19 @@ EXPOSE 50051 8080 8545
 HEALTHCHECK --interval=30s --timeout=5s --retries=3 CMD ["/bin/axolotl", "health", "--ready"]
 ENTRYPOINT ["/bin/axolotl"]
 CMD ["node"]
+
+# A whole network: registry, validators and gateway as processes.
+FROM scratch AS chain
+COPY --from=build /out/files /
+COPY --from=build --chown=65532:65532 /out/empty /data
+ENV BIND_ADDR=0.0.0.0 INSECURE_HTTP=true AXOLOTL_HOME=/data/chain HOME=/data TMPDIR=/data PATH=/bin
+USER 65532:65532
+WORKDIR /data
+VOLUME /data
+EXPOSE 8545 9090
+HEALTHCHECK --interval=5s --timeout=15s --start-period=60s --retries=12 CMD ["/bin/axolotl", "status", "--check"]
+ENTRYPOINT ["/bin/axolotl"]
+CMD ["up"]
 
 FROM scratch AS registry
 COPY --from=build /out/files /

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the images axolotl-node and axolotl-registry.
+# Builds the images axolotl-node, axolotl-registry and axolotl-chain.
 set -euo pipefail
 # shellcheck source=scripts/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/common.sh"
@@ -8,7 +8,7 @@ usage() {
     cat <<'TEXT'
 Usage: ./scripts/build-images.sh [--tag TAG]
 
-Builds axolotl-node:TAG and axolotl-registry:TAG (default: latest): builds the program, with cargo or
+Builds axolotl-node:TAG, axolotl-registry:TAG and axolotl-chain:TAG (default: latest): builds the program, with cargo or
 else inside Docker, and runs `axolotl build-images`.
 
 Environment:

@@ -48,7 +48,7 @@ architecture() { # DIRECTORY
 push_images() { # DIRECTORY...
     local directory image target parts
     docker login "${namespace%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-    for image in axolotl-node axolotl-registry; do
+    for image in axolotl-node axolotl-registry axolotl-chain; do
         target=$namespace/$image:$version parts=()
         for directory; do
             parts+=("$target-$(architecture "$directory")")
@@ -64,4 +64,4 @@ push_images() { # DIRECTORY...
 collect_assets "$@"
 push_images "$@"
 gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --title "Axolotl $version" \
-    --notes "Images: \`$namespace/axolotl-node:$version\` and \`$namespace/axolotl-registry:$version\`. See CHANGELOG.md." "$assets"/*
+    --notes "Images: \`$namespace/axolotl-chain:$version\`, \`$namespace/axolotl-node:$version\` and \`$namespace/axolotl-registry:$version\`. See CHANGELOG.md." "$assets"/*

@@ -15,7 +15,7 @@ and writes into DIRECTORY (default: dist):
   axolotl-VERSION.cdx.json            what is linked into the program (CycloneDX)
   SHA256SUMS                          checksums of the others
 and with --images, which needs a Docker engine:
-  axolotl-images-VERSION-ARCH.tar.gz  the images of node and registry, for `docker load`
+  axolotl-images-VERSION-ARCH.tar.gz  the images of node, registry and chain, for `docker load`
   axolotl-images-VERSION-ARCH.txt     their names and digests
 
 The same commit and program give the same files, apart from the images, which hold the time of their build. The
@@ -192,8 +192,8 @@ make_bill() {
 make_images() {
     local name=axolotl-images-$version-$arch image
     AXOLOTL_BIN=$(dirname "$program") "$repository/scripts/build-images.sh" --tag "$version"
-    docker save "axolotl-node:$version" "axolotl-registry:$version" | gzip "-$compression" --no-name >"$out/$name.tar.gz"
-    for image in node registry; do
+    docker save "axolotl-node:$version" "axolotl-registry:$version" "axolotl-chain:$version" | gzip "-$compression" --no-name >"$out/$name.tar.gz"
+    for image in node registry chain; do
         docker image inspect --format "axolotl-$image:$version {{.Id}}" "axolotl-$image:$version"
     done >"$out/$name.txt"
     say "made $out/$name.tar.gz"

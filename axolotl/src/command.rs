@@ -79,7 +79,7 @@ The registry deletes removed nodes' data after the retention period. To do so no
     #[command(subcommand)]
     #[command(display_order = RUN)]
     Config(ConfigCommand),
-    /// Build the Docker images axolotl-node and axolotl-registry from this binary.
+    /// Build the Docker images axolotl-node, axolotl-registry and axolotl-chain from this binary.
     #[command(after_help = "Example:
   axolotl build-images --tag 0.5.0")]
     #[command(display_order = RUN)]

@@ -17,6 +17,7 @@ mod docker_healing;
 mod docker_kubernetes;
 mod docker_memory;
 mod docker_network;
+mod docker_one_container;
 mod docker_own_chain;
 mod docker_quorum_loss;
 mod docker_releases;

@@ -1,4 +1,4 @@
-//! `axolotl build-images`: the images of node and registry, made of this program.
+//! `axolotl build-images`: the images of a node, the registry and a whole chain, made of this program.
 
 use std::{
     fs::{self, File},
@@ -25,7 +25,7 @@ const PROGRAM: &str = "/proc/self/exe";
 /// Arguments of `axolotl build-images`.
 #[derive(Args, Clone, Debug)]
 pub struct BuildImagesArgs {
-    /// Tag of both images.
+    /// Tag of the images.
     #[arg(long, default_value = "latest")]
     tag: String,
 }
@@ -36,7 +36,7 @@ pub struct BuildImagesArgs {
 /// When Docker fails.
 pub fn run(args: &BuildImagesArgs) -> anyhow::Result<ExitCode> {
     client::check_engine()?;
-    for (image, is_new) in build(&args.tag)? {
+    for (image, is_new) in build_targets(&args.tag, &["node", "registry", "chain"])? {
         output::print(&match is_new {
             true => format!("built {image}\n"),
             false => format!("{image} is up to date\n"),
