@@ -131,6 +131,12 @@ fn param<'a, T: Deserialize<'a>>(params: &'a str, index: usize) -> Option<T> {
 impl Kind {
     /// Classifies a call; `None` when the parameters are wrong, which any node can explain.
     fn of(method: &str, params: &str) -> Option<Self> {
+        // Approvals spread by gossip. One node takes and shows them all, so that a client reads what it has written.
+        if method == "axolotl_approveChange"
+            || (method == "axolotl_status" && params.contains("true"))
+        {
+            return Some(Self::OfAccount(Address::ZERO));
+        }
         #[derive(Deserialize)]
         struct Unsigned {
             from: Address,
@@ -261,6 +267,13 @@ mod tests {
         }
         for (method, params, expected) in [
             ("eth_blockNumber", "[]", Kind::Read),
+            ("axolotl_status", "[]", Kind::Read),
+            ("axolotl_status", "[true]", Kind::OfAccount(Address::ZERO)),
+            (
+                "axolotl_approveChange",
+                "[]",
+                Kind::OfAccount(Address::ZERO),
+            ),
             ("eth_sendRawTransaction", "[\"0x12\"]", Kind::Read),
             ("eth_sendRawTransaction", "{}", Kind::Read),
             ("eth_sendRawTransactionSync", "[]", Kind::Read),
