@@ -8,8 +8,6 @@ use std::{
 use axolotl_common::Hash;
 use humantime::format_rfc3339_seconds;
 
-/// How long before its expiry a certificate is reported, as in the Prometheus alert.
-const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// A server that is back within this time was only restarted.
 const RESTART_GRACE: Duration = Duration::from_secs(5);
 const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it";
@@ -48,11 +46,12 @@ pub(crate) enum Warning {
 }
 
 impl Warning {
-    /// Returns the warning about a certificate that is valid until `end`, if one is due.
-    pub(crate) fn of_certificate(end: SystemTime, now: SystemTime) -> Option<Self> {
-        match end.duration_since(now) {
-            Ok(left) => (left < CERTIFICATE_NOTICE).then_some(Self::CertificateExpiring(end)),
-            Err(_) => Some(Self::CertificateExpired(end)),
+    /// Returns the warning about a certificate that is due for renewal, and valid until `end`.
+    pub(crate) fn of_certificate(end: SystemTime) -> Self {
+        if SystemTime::now() <= end {
+            Self::CertificateExpiring(end)
+        } else {
+            Self::CertificateExpired(end)
         }
     }
 

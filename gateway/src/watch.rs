@@ -88,8 +88,11 @@ impl Watch {
         loop {
             let mut warnings = self.poll().await;
             warnings.extend(self.save().await.err());
-            let end = self.certificate.end();
-            warnings.extend(end.and_then(|end| Warning::of_certificate(end, SystemTime::now())));
+            warnings.extend(
+                self.certificate
+                    .due(SystemTime::now())
+                    .map(Warning::of_certificate),
+            );
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;

@@ -137,7 +137,7 @@ async fn a_certificate_is_renewed_while_a_connection_stays_open() {
     let mut old = authority.connect(running.address).await.unwrap();
     assert!(ask(&mut old).await.starts_with("HTTP/1.1 200"));
     assert!(!running.tls.reload().unwrap(), "nothing has changed");
-    let end = || running.tls.expiry().0.get();
+    let end = || running.tls.expiry().end.get();
     assert_eq!(end(), END_OF_4000);
 
     authority.issue(running.directory.path(), NAME, 4001);
@@ -171,7 +171,7 @@ fn the_expiry_is_read_in_both_forms_of_time() {
         let directory = tempfile::tempdir().unwrap();
         Authority::new().issue(directory.path(), NAME, year);
         let tls = files(directory.path()).unwrap();
-        assert_eq!(tls.expiry().0.get(), end, "{year}");
+        assert_eq!(tls.expiry().end.get(), end, "{year}");
     }
 }
 
