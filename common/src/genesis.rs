@@ -180,6 +180,14 @@ impl Timing {
         }
     }
 
+    /// Returns the time without a block after which a chain with this idle interval is halted: that interval, and five of the
+    /// longest timeouts.
+    pub fn halted_after(&self, empty_block_interval_ms: u64) -> Duration {
+        Duration::from_millis(
+            empty_block_interval_ms.saturating_add(self.max_timeout_ms.saturating_mul(5)),
+        )
+    }
+
     /// Returns whether validators exchange heartbeats between blocks. Earlier releases refuse every genesis for which they do.
     pub fn has_heartbeats(&self) -> bool {
         self.exit_veto_ms.is_some() || self.has_rare_blocks()

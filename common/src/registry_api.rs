@@ -40,7 +40,10 @@ pub use self::{
     params::{ParamsStatus, PendingParams},
     problem::{Problem, RefusalProof, refusal_sign_bytes},
     proposals::{NO_LIVE_QUORUM, PastChange, ProposalReport, ProposalState, ProposalStatus},
-    readiness::{AWAITING_HEARTBEATS, NodeLoss, Readiness, STORE_DEGRADED, ZONE_AT_RISK},
+    readiness::{
+        AWAITING_HEARTBEATS, CERTIFICATE_EXPIRING, HALTED, HUNG, Halt, NodeLoss, Readiness,
+        STORE_DEGRADED, ZONE_AT_RISK,
+    },
     recovery::{RecoverRequest, RecoveryPhase, RecoveryStatus},
     resources::{Finality, ReadLoad, Resources},
     runtime_info::RuntimeInfo,
@@ -349,6 +352,12 @@ pub struct Heartbeat {
     /// Present while a stored block is damaged or lost, and for an hour after one was found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<DamageReport>,
+    /// A halt that has just ended, for a registry that was down meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub past_halt: Option<Box<Halt>>,
+    /// When the node's TLS certificate expires, seconds since 1970; present once it is due for renewal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls_expiry: Option<u64>,
 }
 
 /// Damage to the blocks of a node.

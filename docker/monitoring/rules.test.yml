@@ -64,8 +64,8 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: Transactions are pending but no blocks are produced
-              description: 'Transactions have waited for 2m 45s'
+              summary: No new blocks are finalised
+              description: 'axolotl status names the cause'
               runbook: docs/runbooks.md#axolotlchainhalted
   - interval: 15s
     input_series:
@@ -288,9 +288,11 @@ tests:
               runbook: docs/runbooks.md#axolotlpoolfull
   - interval: 15s
     input_series:
-      # The clock of these tests begins at 0: 200 s more than a week are left, then less.
+      # The clock of these tests begins at 0: renewal is due after 200 s.
       - series: 'axolotl_certificate_expiry_timestamp_seconds{instance="node1:8080", job="axolotl-node", node="node1"}'
         values: '605000x40'
+      - series: 'axolotl_certificate_renewal_timestamp_seconds{instance="node1:8080", job="axolotl-node", node="node1"}'
+        values: '200x40'
     alert_rule_test:
       - eval_time: 2m
         alertname: AxolotlCertificateExpiresSoon
@@ -304,7 +306,7 @@ tests:
               node: node1
               severity: warning
             exp_annotations:
-              summary: A certificate expires within a week
+              summary: A certificate is due for renewal
               description: 'node1:8080: 6d 23h 58m 20s left'
               runbook: docs/runbooks.md#axolotlcertificateexpiressoon
   - interval: 15s

@@ -28,13 +28,14 @@ groups:
           runbook: docs/runbooks.md#axolotlquorumlost
       - alert: AxolotlChainHalted
         expr: >-
-          max(axolotl_work_waiting_seconds) > 30 and max(axolotl_height) == max(axolotl_height offset 1m)
+          max(axolotl_registry_halted) == 1
+          or (max(axolotl_work_waiting_seconds) > 30 and max(axolotl_height) == max(axolotl_height offset 1m))
         for: 15s
         labels:
           severity: critical
         annotations:
-          summary: Transactions are pending but no blocks are produced
-          description: "Transactions have waited for {{ $value | humanizeDuration }}"
+          summary: No new blocks are finalised
+          description: "axolotl status names the cause"
           runbook: docs/runbooks.md#axolotlchainhalted
       - alert: AxolotlNodeNotReplaced
         expr: >-
@@ -317,11 +318,12 @@ groups:
           runbook: docs/runbooks.md#axolotlobserversmissing
       - alert: AxolotlCertificateExpiresSoon
         expr: >-
-          axolotl_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+          (axolotl_certificate_expiry_timestamp_seconds - time() < 30 * 86400)
+          unless axolotl_certificate_renewal_timestamp_seconds > time()
         labels:
           severity: warning
         annotations:
-          summary: A certificate expires within a week
+          summary: A certificate is due for renewal
           description: "{{ $labels.instance }}: {{ $value | humanizeDuration }} left"
           runbook: docs/runbooks.md#axolotlcertificateexpiressoon
       - alert: AxolotlPoolFull

@@ -90,6 +90,8 @@ pub enum Starting {
     },
     /// The peers' pending transactions are copied.
     SyncingPool,
+    /// The disk or the consensus thread does not respond.
+    Hung,
     /// Too few validators are in reach.
     ValidatorsMissing {
         /// Reachable validators, including this node.
@@ -115,6 +117,7 @@ impl fmt::Display for Starting {
             Self::FetchingBlocks { height, target } => {
                 write!(f, "syncing blocks: at {height} of {target}")
             }
+            Self::Hung => f.write_str("the disk or the consensus thread is hung"),
             Self::SyncingPool => f.write_str("syncing the transaction pool"),
             Self::ValidatorsMissing {
                 reached,

@@ -14,11 +14,13 @@ use axolotl_common::{
         CatchUp, ChangeReport, DamageReport, LatencyReport, NodeSelfStatus, Notice, VoteReport,
     },
 };
+use axolotl_consensus::agent::Unfitness;
 use axolotl_engine::{
     engine::{self, CommitMeter, Engine, WaitingChange},
     sync,
 };
 use axolotl_network::Network;
+use axolotl_service::tls::Expiry;
 use axolotl_storage::DataDir;
 use axolotl_txpool::TxPool;
 use tokio::sync::watch;
@@ -28,6 +30,7 @@ use crate::{
     catch_up::Pace,
     history::History,
     metrics::Sample,
+    progress::BlockProgress,
     release::VERSIONS,
     resources::ResourceMeter,
 };
@@ -62,6 +65,10 @@ pub(crate) struct Node {
     pub(crate) resources: ResourceMeter,
     /// Committed transactions, and how long they waited.
     pub(crate) commits: CommitMeter,
+    /// Whether new blocks arrive.
+    pub(crate) progress: watch::Sender<BlockProgress>,
+    /// The certificate of JSON-RPC.
+    pub(crate) certificate: Expiry,
 }
 
 impl Node {
@@ -88,6 +95,8 @@ impl Node {
         let damaged_blocks = self.chain.damaged().borrow().len();
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
         let syncing = self.sync.status().borrow().syncing;
+        let halted = self.progress.borrow().halted.clone();
+        let hung = self.engine.is_hung().then_some(Unfitness::Hung);
         NodeSelfStatus {
             node_id: Some(self.label()),
             public_key: self.key,
@@ -105,8 +114,12 @@ impl Node {
             round: engine.round,
             leader: head.last_builder,
             is_validator: engine.is_validator && engine.unfit.is_none(),
-            voting: engine.voting,
-            unfit: engine.unfit.map(|why| Notice::new(why.code(), why)),
+            halted: halted.filter(|halt| halt.height == head.height()),
+            voting: engine.voting && hung.is_none(),
+            unfit: engine
+                .unfit
+                .or(hung)
+                .map(|why| Notice::new(why.code(), why)),
             sealed: engine.sealed,
             pending_epoch: engine.pending,
             changes: engine
@@ -298,7 +311,9 @@ impl Node {
             .count()
             + usize::from(votes);
         let sync = self.sync.status();
-        if sync.borrow().syncing {
+        if self.engine.is_hung() {
+            Readiness::Starting(Starting::Hung)
+        } else if sync.borrow().syncing {
             let (height, target) = (head.height(), sync.borrow().target);
             Readiness::Starting(match self.catching_up() {
                 Some(step @ CatchUp::State { .. }) => Starting::CopyingState { step },

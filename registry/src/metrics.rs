@@ -24,7 +24,7 @@ use prometheus_client::{
 
 use crate::{
     margin::{QuorumMargin, planned_absences},
-    replica::metrics::ReplicaMetrics,
+    replica::metrics::{ReplicaMetrics, declare_halted},
 };
 
 type Level = Gauge<u64, AtomicU64>;
@@ -134,6 +134,7 @@ struct Series {
     recoveries: Histogram,
     warnings: Family<CodeLabel, Level>,
     healing_blocked: Family<CodeLabel, Level>,
+    halted: Level,
     zones: Family<ZoneLabels, Level>,
     disk_full_in: Family<NodeLabel, Level>,
     validators: Level,
@@ -169,6 +170,7 @@ impl Default for Series {
             recoveries: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
             healing_blocked: Family::default(),
+            halted: Level::default(),
             zones: Family::default(),
             disk_full_in: Family::default(),
             validators: Level::default(),
@@ -265,6 +267,7 @@ impl Series {
             "1 for each reason why healing is off or waits for a person",
             self.healing_blocked.clone(),
         );
+        declare_halted(catalog, self.halted.clone());
         catalog.gauge(
             "axolotl_registry_zone_validators",
             &["zone", "loss"],
@@ -408,6 +411,7 @@ impl Series {
 
     fn set(&self, status: &StatusResponse, now: SystemTime) {
         self.set_maintenance(status);
+        self.halted.set(status.readiness.halted.is_some().into());
         for (family, notices) in [
             (&self.warnings, &status.warnings),
             (&self.healing_blocked, &status.readiness.blocked),

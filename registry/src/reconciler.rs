@@ -6,16 +6,18 @@
 //! and continues. A runtime that does not answer is asked again at the next tick; nothing is started
 //! meanwhile.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
     Now,
     instance::{Command, Instance},
+    nodes::Node,
     plan::Action,
 };
 use axolotl_registry_runtime::retries::Retries;
 use tokio::{sync::mpsc, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     runtime::{Change, Runtime, RuntimeError},
@@ -42,8 +44,12 @@ pub struct Reconciler {
     /// The last actions: repeating the same ones may wait.
     last: Vec<Action>,
     stops: Retries,
+    /// Stops of processes that are hung, or did not exit at the first attempt. No other action waits for them.
+    lingering: BTreeMap<NodeId, (Instance, Stopping)>,
     removals: Retries,
 }
+
+type Stopping = AbortOnDropHandle<Result<(), RuntimeError>>;
 
 /// Pause before the same actions are tried again.
 const AGAIN: Duration = Duration::from_millis(500);
@@ -73,6 +79,7 @@ impl Reconciler {
             stale_check_due: Now::ZERO,
             last: Vec::new(),
             stops: Retries::default(),
+            lingering: BTreeMap::new(),
             removals: Retries::default(),
         })
     }
@@ -163,9 +170,17 @@ impl Reconciler {
         Ok(next)
     }
 
-    async fn act(&self, action: Action) -> Result<(), ServiceError> {
+    async fn act(&mut self, action: Action) -> Result<(), ServiceError> {
         if matches!(action, Action::Spawn { .. }) {
             self.check().await?;
+        }
+        if let Action::Start(node) | Action::Erase(node) = &action
+            && let Some((_, stopping)) = self.lingering.remove(node)
+        {
+            // The process has exited, and the call must not reach its successor.
+            if let Ok(stopped) = stopping.await {
+                self.stops.lasting(node, &stopped);
+            }
         }
         match self.registry.begin(action).await? {
             Some(Command::Spawn(spec)) => match self.runtime.spawn(&spec).await {
@@ -208,8 +223,32 @@ impl Reconciler {
     }
 
     /// Stops an instance. Returns whether it is gone.
-    async fn stop(&self, instance: &Instance) -> bool {
-        let stopped = self.runtime.stop(instance).await;
+    async fn stop(&mut self, instance: &Instance) -> bool {
+        let node = instance.node.clone();
+        let is_hung = self
+            .registry
+            .with_core(move |core, _| {
+                core.state()
+                    .nodes
+                    .node_run_by(&node)
+                    .is_some_and(Node::is_hung)
+            })
+            .await
+            .unwrap_or(false);
+        let stopped = match self
+            .lingering
+            .get_mut(&instance.node)
+            .filter(|(earlier, _)| earlier == instance)
+        {
+            Some((_, stopping)) if !stopping.is_finished() => return false,
+            Some((_, stopping)) => stopping.await.expect("a stop does not panic"),
+            None if is_hung || self.stops.has_failed(&instance.node) => {
+                self.stop_in_background(instance);
+                return false;
+            }
+            None => self.runtime.stop(instance).await,
+        };
+        self.lingering.remove(&instance.node);
         if let Err(error) = &stopped {
             self.count(error);
         }
@@ -219,7 +258,19 @@ impl Reconciler {
         stopped.is_ok()
     }
 
-    async fn remove(&self, label: NodeId, running: Option<Instance>) -> Result<(), ServiceError> {
+    fn stop_in_background(&mut self, instance: &Instance) {
+        let (runtime, own) = (Arc::clone(&self.runtime), instance.clone());
+        let stopping =
+            AbortOnDropHandle::new(tokio::spawn(async move { runtime.stop(&own).await }));
+        self.lingering
+            .insert(instance.node.clone(), (instance.clone(), stopping));
+    }
+
+    async fn remove(
+        &mut self,
+        label: NodeId,
+        running: Option<Instance>,
+    ) -> Result<(), ServiceError> {
         if let Some(instance) = running
             && !self.stop(&instance).await
         {

@@ -2,6 +2,7 @@
 
 pub mod alerts;
 pub mod election;
+pub mod lookout;
 pub mod metrics;
 pub mod witness;
 

@@ -33,6 +33,8 @@ use tokio::time::{Instant, sleep};
 use crate::locate::{ChainArgs, Purpose, Target};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A node that lacks a change for this long has failed, or is cut off.
+const SPREAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// Least time between two lines of progress, whose figures may change with each poll.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -109,6 +111,19 @@ impl Progress {
     }
 }
 
+/// Waits until every node has the latest change, since the next command may ask any of them.
+async fn await_nodes(registry: &RegistryClient, mut status: StatusResponse) -> StatusResponse {
+    let deadline = Instant::now() + SPREAD_TIMEOUT;
+    while !status.readiness.lagging.is_empty() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+        status = registry.status().await.unwrap_or(status);
+    }
+    for node in &status.readiness.lagging {
+        output::note(&format!("warning: {node} has not reported the change yet"));
+    }
+    status
+}
+
 /// A change of a chain that was found.
 struct Operation<'a> {
     args: &'a VerbArgs,
@@ -183,6 +198,10 @@ impl<'a> Operation<'a> {
                         Some(step) => format!("{line}; {}", step.message),
                         None => line,
                     },
+                    end if end.stage == Stage::Done => {
+                        await_nodes(&self.registry, status).await;
+                        return end;
+                    }
                     end => return end,
                 },
                 Err(error)

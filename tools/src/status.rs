@@ -3,6 +3,7 @@
 pub(crate) mod gateway;
 mod maintenance;
 mod readiness;
+mod without_registry;
 
 use std::{
     process::ExitCode,
@@ -33,12 +34,12 @@ pub struct StatusArgs {
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
-    /// Exit with 1 if the gateway is not ready, the quorum is lost, fewer nodes than the target are healthy, a spare
+    /// Exit with 1 if the gateway is not ready, blocks have stopped, the quorum is lost, fewer nodes than the target are healthy, a spare
     /// is not ready, healing is off or blocked, or a maintenance has expired. Nodes of a zone under maintenance may be absent.
     #[arg(long)]
     check: bool,
-    /// With --check: also exit with 1 if an etcd member or the last standby replica is missing, a zone is under maintenance, or
-    /// the loss of one of several zones would need an operator.
+    /// With --check: also exit with 1 if an etcd member or the last standby replica is missing, a zone is under maintenance,
+    /// a certificate is due for renewal, a backup fails, or the loss of one of several zones would need an operator.
     #[arg(long, requires = "check")]
     strict: bool,
     #[command(flatten)]
@@ -66,16 +67,31 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         .chain
         .reader(&target, sources)?
         .with_timeout(args.timeout);
-    let mut value = registry.read("/status").await?;
+    let mut value = match registry.read("/status").await {
+        Ok(value) => value,
+        Err(error) => return Err(without_registry::explain(error, &target, &args, sources).await),
+    };
     note_supervisor(&mut value)?;
     let trust = rpc_trust(&target, sources);
     let gateway = match &args.gateway {
         Some(url) => Some(GatewayStatus::at(url, trust, args.timeout).await?),
         None => GatewayStatus::of(&registry, trust, args.timeout).await?,
     };
+    let mut faults = Vec::new();
+    if args.check {
+        faults = readiness::faults(&registry::read_status(value.clone())?, args.strict);
+        faults.extend(
+            gateway
+                .iter()
+                .flat_map(|gateway| readiness::gateway_faults(gateway, args.strict)),
+        );
+    }
     if args.output.json {
         if let Some(fields) = value.as_object_mut() {
             fields.insert("gateway".to_owned(), serde_json::to_value(&gateway)?);
+            if args.check {
+                fields.insert("failed_checks".to_owned(), serde_json::to_value(&faults)?);
+            }
         }
         output::print_json(&value)?;
     } else {
@@ -92,22 +108,14 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         }
         output::print(&text)?;
     }
-    if args.check {
-        let status = registry::read_status(value)?;
-        let mut faults = readiness::faults(&status, args.strict);
-        faults.extend(
-            gateway
-                .filter(|gateway| !gateway.is_ready())
-                .map(|gateway| gateway.to_string()),
-        );
-        for fault in &faults {
-            output::note(&format!("check failed: {fault}"));
-        }
-        if !faults.is_empty() {
-            return Ok(ExitCode::FAILURE);
-        }
+    for fault in &faults {
+        output::note(&format!("check failed: {fault}"));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(if faults.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Adds what only this machine can see: nothing would restart the registry.
@@ -170,6 +178,12 @@ pub(crate) fn render(
         text.push_str(line.trim_end());
         text.push('\n');
     };
+    if let Some(halt) = &status.readiness.halted {
+        line(
+            &mut text,
+            &Colour::Red.paint(&format!("No new blocks: {halt}"), colours),
+        );
+    }
     match (&status.forming, status.chain_id) {
         (Some(forming), _) => line(&mut text, &format!("The chain is forming: {forming}")),
         (None, Some(id)) => {
@@ -275,7 +289,16 @@ pub(crate) fn render(
         let words = Colour::Yellow.paint(&words, colours);
         line(&mut text, &format!("Recovery: {words}"));
         if let Some(advice) = &recovery.advice {
-            line(&mut text, &format!("What to do: {advice}"));
+            match status
+                .readiness
+                .halted
+                .as_ref()
+                .and_then(|halt| halt.advice.as_ref())
+            {
+                Some(first) if first.code == advice.code => {}
+                Some(_) => line(&mut text, &format!("What to do otherwise: {advice}")),
+                None => line(&mut text, &format!("What to do: {advice}")),
+            }
         }
     }
     if let Some(reserved) = &status.maintenance {
@@ -330,7 +353,7 @@ pub(crate) fn render(
     for words in disks(status) {
         line(&mut text, &words);
     }
-    for warning in &status.warnings {
+    for warning in warnings(status) {
         let words = Colour::Yellow.paint(&warning.message, colours);
         line(&mut text, &format!("Warning: {words}"));
     }
@@ -371,6 +394,13 @@ pub(crate) fn render(
         line(&mut text, &words);
     }
     text
+}
+
+/// Returns the warnings that ask for action. Three zones cannot avoid a full one, and its own line says what it would cost.
+pub(crate) fn warnings(status: &StatusResponse) -> impl Iterator<Item = &Notice> {
+    status.warnings.iter().filter(|warning| {
+        warning.code != "full_zone" || warning.field("loss").is_some_and(|loss| loss == "stop")
+    })
 }
 
 /// Returns a line about the disk that is full first, and one about the full copies, where there are any.
@@ -458,6 +488,9 @@ pub(super) fn too_few(status: &StatusResponse) -> String {
     let healthy = validators
         .iter()
         .filter(|node| node.state == NodeState::Healthy && node.symptom.is_none());
+    if healthy.clone().count() >= status.quorum && status.readiness.halted.is_some() {
+        return "enough validators run, but no blocks are finalised".to_owned();
+    }
     format!(
         "{} of {} validators healthy, too few to finalise blocks",
         healthy.count(),
@@ -474,13 +507,17 @@ fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
     let runs_as = match &node.runtime {
         Some(runtime) => runtime.to_string(),
         None if node.managed => "does not run".to_owned(),
-        None => "by hand".to_owned(),
+        None => "external".to_owned(),
     };
     [
         plain(node.id.to_string()),
         state_cell(node),
         plain(role.to_owned()),
-        plain(node.height.to_string()),
+        plain(if node.height.0 == 0 && node.reason.is_some() {
+            "-".to_owned()
+        } else {
+            node.height.to_string()
+        }),
         plain(node.peers.to_string()),
         plain(match node.tx_pool_queued {
             0 => node.tx_pool_size.to_string(),
@@ -535,7 +572,7 @@ fn seen(time: &str, now: SystemTime) -> String {
         .ok()
         .filter(|time| *time > SystemTime::UNIX_EPOCH)
     else {
-        return "never".to_owned();
+        return "not seen".to_owned();
     };
     let seconds = now.duration_since(time).unwrap_or_default().as_secs();
     match seconds {
@@ -580,7 +617,7 @@ mod tests {
 
     #[test]
     fn a_node_that_never_reported_was_never_seen() {
-        assert_eq!(seen("1970-01-01T00:00:00Z", SystemTime::now()), "never");
+        assert_eq!(seen("1970-01-01T00:00:00Z", SystemTime::now()), "not seen");
     }
 
     #[test]
@@ -711,6 +748,21 @@ node10  -      -       -          -      -        -             -       -       
             let found = [false, true].map(|strict| readiness::faults(&status, strict).len());
             assert_eq!(found, faults, "{phase} {nodes}");
             assert!(render(&status, None, now(), false).contains("\nMaintenance: zone a "));
+        }
+    }
+
+    #[test]
+    fn certificates_and_backups_fail_the_strict_check_only() {
+        for code in [
+            "certificate_expiring",
+            "backup_lagging",
+            "backup_failed",
+            "backup_overdue",
+        ] {
+            let mut status = status();
+            (status.target_nodes, status.warnings) = (2, vec![Notice::new(code, "text")]);
+            assert_eq!(readiness::faults(&status, false), []);
+            assert_eq!(readiness::faults(&status, true), status.warnings);
         }
     }
 

@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// What a command tells its user after [`SendError::NoReplica`].
-pub const NO_REPLICA_ADVICE: &str = "A failover takes a few seconds; try again. If this persists, check the replicas and etcd's quorum.\n\
-    If their machines are lost, restore the site from its backup (docs/disasters.md).";
+pub const NO_REPLICA_ADVICE: &str = "If a replica's machine is off, switch it on: etcd needs most of its members. A failover takes a few seconds.\n\
+    Only if their machines are lost for good, restore the site from its backup (docs/disasters.md).";
 /// Largest error body that is read for its `detail`; a proxy's error page may be of any size.
 const MAX_PROBLEM_BYTES: usize = 4 << 10;
 

@@ -59,6 +59,8 @@ pub enum IncidentStage {
     Detected,
     /// The recovery of a lost quorum started.
     QuorumLost,
+    /// Blocks have stopped.
+    Halted,
     /// The validator was restarted, or its successor was started.
     Started,
     /// That node caught up with the chain.

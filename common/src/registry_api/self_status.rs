@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ChangeReport, LatencyReport, Notice, ProposalFaultReport, VoteReport};
+use super::{ChangeReport, Halt, LatencyReport, Notice, ProposalFaultReport, VoteReport};
 use crate::{
     crypto::PublicKey,
     forks::ForkSchedule,
@@ -86,6 +86,9 @@ pub struct NodeSelfStatus {
     /// Whether a transaction that is sent to the node now would get into a block.
     #[serde(default)]
     pub ready: bool,
+    /// Present while this node gets no new blocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub halted: Option<Box<Halt>>,
     /// Connected peers.
     pub peers: usize,
     /// Keys of peers that answered a ping within 5 s.

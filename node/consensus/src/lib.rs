@@ -67,6 +67,7 @@ mod driver;
 mod effect;
 mod epoch;
 mod future;
+mod hang;
 mod heartbeats;
 mod input;
 mod known_heads;
@@ -100,6 +101,7 @@ pub use budget::build_budget;
 pub use deferred_relays::DeferredRelays;
 pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
 pub use effect::{Effect, FatalError, ProposalFault, in_one_turn};
+pub use hang::HangDetector;
 pub use heartbeats::{PeerHeartbeat, SignedHeartbeat};
 pub use input::{
     BlockSummary, Config, HeightLimits, HeightStart, Input, Now, TimerId, TimerKind, Verdict,

@@ -21,6 +21,8 @@ axolotl_common::mutants! {
     EveryHoleMatters,
     /// The node does not notice that its log lacks its precommit for its head.
     ShortLogIgnored,
+    /// A hung node keeps reporting that it votes.
+    HangUnreported,
 
     /// A node whose log was cut short proposes where it may have proposed before.
     LostProposalRepeated,

@@ -315,6 +315,7 @@ impl NodeHandle for StandIn {
             misbehaving: Vec::new(),
             oldest_block: Height(1),
             oldest_state: Height(0),
+            halted: None,
             damaged_blocks: 0,
             syncing: self.syncing.load(Ordering::SeqCst),
             ready: true,

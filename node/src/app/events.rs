@@ -227,7 +227,7 @@ pub(super) fn status_source(chain: Chain, book: StatusBook) -> StatusSource {
             head: Hash(head.hash.0),
             epoch: head.validators.epoch(),
             sealed: facts.sealed,
-            unfit: facts.unfit,
+            unfit: facts.unfit || facts.hung,
             version: release::agent(),
             highest_vote_of_you: facts.votes.get(peer).cloned(),
             seal_of_you: facts.seals.get(peer).cloned(),

@@ -146,13 +146,16 @@ impl Listeners {
     }
 }
 
-/// Notifies systemd while the consensus thread responds and the locks behind the node's status can be taken.
+/// Notifies systemd while the consensus thread and the disk respond, and the locks behind the node's status can be taken.
 fn watchdog(running: watch::Receiver<Option<Running>>) -> Watchdog {
     Watchdog::start(move || {
         let running = running.borrow().clone();
         async move {
             let node = running?.node;
             node.engine.ping().await;
+            while node.engine.is_hung() {
+                tokio::time::sleep(axolotl_consensus::HangDetector::INTERVAL).await;
+            }
             Some(node.status())
         }
     })

@@ -21,9 +21,10 @@ use crate::{
     backfill,
     catch_up::Pace,
     config::Config,
+    hang,
     history::History,
     node::Node,
-    pool_sync, prune,
+    pool_sync, progress, prune,
     registry_link::{RegistryLink, peers::PeerList, reports::Report},
     resources::ResourceMeter,
     scrub,
@@ -84,6 +85,8 @@ impl Services {
             readiness.subscribe(),
         ));
         tasks.spawn(vote_paths::run(node()));
+        tasks.spawn(hang::run(node()));
+        tasks.spawn(progress::run(node()));
         tasks.spawn(backfill::run(node()));
         tasks.spawn(state::build_missing(
             node(),
@@ -204,6 +207,12 @@ fn assemble(config: &Config, storage: &Storage, consensus: &Consensus, history: 
         keeps_all_state: config.lookups.is_archive(),
         data: Arc::clone(data),
         pace: Pace::default(),
+        progress: watch::Sender::default(),
+        certificate: config
+            .rpc_tls
+            .as_ref()
+            .map(|tls| tls.expiry().clone())
+            .unwrap_or_default(),
         pool_epoch: watch::Sender::default(),
         resources: ResourceMeter::new(
             data.path().to_owned(),

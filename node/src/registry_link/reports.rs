@@ -1,10 +1,13 @@
 //! Reports to the registry: heartbeats, changes, and missing blocks.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::Context;
 use axolotl_common::{
-    Epoch, Height, PublicKey,
+    Epoch, Hash, Height, PublicKey,
     registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateReport},
 };
 
@@ -151,6 +154,8 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
     let (status, head) = (node.status(), node.chain.head());
     let engine = node.engine.status();
     let evidence = engine.borrow().evidence.values().cloned().collect();
+    let past_halt = node.progress.borrow().past_halt.clone();
+    let expiry = node.certificate.due(SystemTime::now());
     let pool = node.txpool.stats();
     let pool_epoch = node.pool_epoch.borrow().unwrap_or_default();
     let history = node.history.report(status.damaged_blocks > 0);
@@ -163,6 +168,9 @@ fn heartbeat(node: &Node, seq: u64) -> Heartbeat {
         certificate: head.certificate.clone().map(Box::new),
         timestamp: Some(head.header.timestamp),
         damage: node.damage(),
+        past_halt,
+        tls_expiry: expiry
+            .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
         pool_epoch: Some(pool_epoch),
         state: Some(StateReport {
             oldest: status.oldest_state,
@@ -205,6 +213,7 @@ struct Reported {
     voting: bool,
     unfit: bool,
     is_damaged: bool,
+    is_halted: bool,
     sealed: Option<Epoch>,
     syncing: bool,
     reachable: Vec<PublicKey>,
@@ -212,8 +221,8 @@ struct Reported {
     silent: Vec<PublicKey>,
     /// Validators that contradicted themselves.
     misbehaving: Vec<PublicKey>,
-    /// Number of approvals of the proposal, and the code of what it waits for.
-    proposal: Option<(usize, Option<String>)>,
+    /// The proposal, its number of approvals, and the code of what it waits for.
+    proposal: Option<(Hash, usize, Option<String>)>,
 }
 
 impl Reported {
@@ -226,6 +235,7 @@ impl Reported {
             voting: status.voting,
             unfit: status.unfit.is_some(),
             is_damaged: status.damaged_blocks > 0,
+            is_halted: status.halted.is_some(),
             sealed: status.sealed,
             syncing: is_behind(node, status.syncing, status.height),
             reachable: status.reachable,
@@ -236,9 +246,13 @@ impl Reported {
                 .map(|report| report.validator)
                 .collect(),
             misbehaving: status.misbehaving,
-            proposal: node
-                .proposal()
-                .map(|report| (report.approvals.len(), report.waits_for.map(|why| why.code))),
+            proposal: node.proposal().map(|report| {
+                (
+                    report.record,
+                    report.approvals.len(),
+                    report.waits_for.map(|why| why.code),
+                )
+            }),
         }
     }
 }

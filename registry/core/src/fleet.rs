@@ -227,6 +227,13 @@ impl Fleet {
         self.update(label, out, |record| record.stopped = None);
     }
 
+    /// Clears the crashes of a node that gets another release.
+    pub(crate) fn forget_crashes(&mut self, label: &NodeId) {
+        if let Some(managed) = self.managed.get_mut(label) {
+            managed.backoff = backoff::Backoff::default();
+        }
+    }
+
     /// Records that the runtime starts and stops nodes.
     pub(crate) fn enable(&mut self) {
         self.runs_nodes = true;

@@ -4,10 +4,10 @@
 //! survive a restart or failover without a record of their own.
 //!
 //! Whether a [`Trigger`] is a validator's failure depends on more than the log holds, so only the event `incident_detected` opens
-//! an incident. Logs of earlier releases have none.
+//! such an incident. Logs of earlier releases have none.
 //!
 //! An incident ends when its seat votes again or is given up. Failures of different
-//! validators are separate incidents, unless they cost the quorum: a recovery merges all open ones.
+//! validators are separate incidents, unless they cost the quorum: a halt or a recovery merges all open ones.
 
 mod fact;
 mod timeline;
@@ -24,7 +24,7 @@ use axolotl_common::{
 
 use self::fact::{Dated, Fact};
 pub(crate) use self::{
-    fact::{Trigger, epoch_of},
+    fact::{Trigger, epoch_of, field},
     timeline::Timeline,
 };
 use crate::types::{effect::Count, occurrence::Occurrence};
@@ -97,7 +97,7 @@ impl Incidents {
         match fact {
             Fact::Detected { node, cause } => match node {
                 Some(node) => self.failed(node, cause, event),
-                None => self.quorum_lost(cause, event),
+                None => self.merge_open(cause, event, |merged| merged.quorum_lost(event)),
             },
             Fact::Reached { node, stage } => {
                 let is_validator = self.validators.contains(&node);
@@ -115,6 +115,14 @@ impl Incidents {
                 }
             }
             Fact::Epoch { validators } => completed = self.seated(validators, event),
+            Fact::Halted { cause, ago_ms } => {
+                let onset = Dated {
+                    ms: event.ms.saturating_sub(ago_ms),
+                    ..event
+                };
+                self.merge_open(cause, onset, |merged| merged.halted(event));
+            }
+            Fact::Resumed => self.open_ones().for_each(Timeline::resumed),
             Fact::Ballot => self.recovery_ms = self.recovery_ms.or(Some(event.ms)),
             Fact::RecoverySigned => {
                 self.is_signed = true;
@@ -137,7 +145,7 @@ impl Incidents {
     fn failed(&mut self, node: NodeId, cause: Notice, event: Dated<'_>) {
         let newest = |is_it: &dyn Fn(&Timeline) -> bool| self.timelines.iter().rposition(is_it);
         let known = newest(&|one| one.awaits(&node))
-            .or_else(|| newest(&Timeline::is_recovering))
+            .or_else(|| newest(&Timeline::is_outage))
             .or_else(|| newest(&|one| one.relapses(&node, event.ms)));
         match known {
             Some(place) => self.timelines[place].failed(node, event),
@@ -158,13 +166,13 @@ impl Incidents {
     }
 
     /// Merges the open incidents into the oldest of them.
-    fn quorum_lost(&mut self, cause: Notice, event: Dated<'_>) {
+    fn merge_open(&mut self, cause: Notice, event: Dated<'_>, mark: impl FnOnce(&mut Timeline)) {
         let timelines = std::mem::take(&mut self.timelines).into_iter();
         let (open, ended): (VecDeque<_>, _) = timelines.partition(Timeline::is_open);
         self.timelines = ended;
         let merged = open.into_iter().reduce(Timeline::merge);
         let mut merged = merged.unwrap_or_else(|| Timeline::new(cause, event));
-        merged.quorum_lost(event);
+        mark(&mut merged);
         self.add(merged);
         self.timelines.make_contiguous().sort_by_key(Timeline::id);
     }

@@ -50,6 +50,7 @@ pub mod nodes;
 mod observe;
 mod owner;
 pub mod planner;
+mod progress;
 pub mod readiness;
 pub mod recovery;
 mod samples;

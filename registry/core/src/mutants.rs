@@ -57,6 +57,12 @@ axolotl_common::mutants! {
     UpgradeBelowQuorum,
     /// The registry restarts nodes for an upgrade while validators are changed, and changes them meanwhile.
     UpgradeBesideChange,
+    /// The rollback of a node that says that it votes waits until all others vote.
+    RollbackNeedsCalm,
+    /// An upgrade of a halted chain restarts one node at a time.
+    RevivalNeedsQuorum,
+    /// The status does not say that blocks have stopped.
+    HaltUnreported,
     /// The registry adopts any record that a node reports with the authority's signature.
     ReportBelieved,
     /// The registry recovers without the planned record that survivors are locked on, unless it signed that record itself.

@@ -11,7 +11,7 @@ use std::{
 
 use axolotl_common::{
     Height, NodeId, PublicKey,
-    registry_api::{DataBudget, Directive, Heartbeat, HistoryReport},
+    registry_api::{DataBudget, Directive, HUNG, Heartbeat, HistoryReport},
 };
 
 use self::disk::{DiskContext, DiskTrend};
@@ -30,6 +30,9 @@ use crate::{
 /// directives.
 pub const MAX_DIRECTIVES: usize = 8;
 
+/// Free space that a node can use up between two heartbeats.
+const FULL_BELOW_BYTES: u64 = 16 << 20;
+
 impl Node {
     /// Whether the node reports that its data directory has vanished.
     pub fn has_lost_data(&self) -> bool {
@@ -37,6 +40,16 @@ impl Node {
             .beat
             .as_ref()
             .is_some_and(|(_, beat)| beat.data_lost)
+    }
+
+    /// Whether the node last reported that its disk or its consensus thread does not respond.
+    pub fn is_hung(&self) -> bool {
+        self.live.beat.is_some() && self.live.hung_since.is_some()
+    }
+
+    /// Returns the free bytes that the node last reported, if they were too few to run.
+    pub(crate) fn full_disk(&self) -> Option<u64> {
+        self.live.free_bytes.filter(|free| *free < FULL_BELOW_BYTES)
     }
 
     /// Returns how the node retains blocks, by its last heartbeat.
@@ -154,7 +167,9 @@ impl Nodes {
                 let live = Live {
                     heard,
                     called_before: false,
-                    heard_ms: record.registered_ms,
+                    heard_ms: heard.map_or(0, |_| record.registered_ms),
+                    hung_since: None,
+                    free_bytes: None,
                     counter: record.counter,
                     beat: None,
                     head: Height(0),
@@ -299,6 +314,19 @@ impl Nodes {
         live.heard = Some(at.now);
         live.heard_ms = at.wall_ms;
         live.head = beat.height;
+        let since = live
+            .hung_since
+            .filter(|_| live.beat.is_some())
+            .unwrap_or(at.now);
+        live.hung_since = beat
+            .unfit
+            .as_ref()
+            .is_some_and(|why| why.code == HUNG)
+            .then_some(since);
+        live.free_bytes = beat
+            .resources
+            .filter(|found| found.disk_total_bytes > 0)
+            .map(|found| found.disk_free_bytes);
         live.caught_up_since = is_caught_up.then(|| live.caught_up_since.unwrap_or(at.now));
         let before = live.beat.as_ref().map(|(_, before)| before);
         let was_fetching =
@@ -366,7 +394,7 @@ pub struct Live {
     pub heard: Option<Now>,
     /// Whether an earlier process of the node has called this process of the registry.
     pub called_before: bool,
-    /// The same by the wall clock, milliseconds since 1970.
+    /// The same by the wall clock, milliseconds since 1970; 0 if this process has not heard the node.
     pub heard_ms: u64,
     /// Highest request counter of this incarnation.
     pub counter: u64,
@@ -374,6 +402,10 @@ pub struct Live {
     pub beat: Option<(Now, Heartbeat)>,
     /// Head in the last heartbeat, also of a process that has ended.
     pub head: Height,
+    /// Free space on its disk, likewise.
+    pub free_bytes: Option<u64>,
+    /// Since when its heartbeats say that it is hung.
+    pub hung_since: Option<Now>,
     /// Requests that the node may still make.
     pub bucket: Bucket,
     /// Requests that other processes with the node's key may still make, to be refused.

@@ -163,6 +163,7 @@ impl Core {
     /// Restores the incidents from the stored events, oldest first. To be called before the first input.
     pub fn recall(&mut self, events: &[Event]) {
         self.monitor = Monitor::restored(&self.state, events);
+        self.state.progress.recall(events, self.start.at_ms);
     }
 
     fn started(&self) -> Occurrence {
@@ -201,6 +202,7 @@ impl Core {
             out: &mut out,
         }
         .announce();
+        self.state.progress = self.state.progress.reviewed(&self.state, &mut out);
         self.monitor.review(&self.state, &verdicts, &mut out);
         let (effects, next_number) = out.finish();
         self.next_number = next_number;
@@ -539,7 +541,8 @@ impl Core {
         decisions: Vec<Event>,
         steps: Vec<Event>,
     ) -> Outcome<StatusResponse> {
-        self.turn(at, |core, _| {
+        self.turn(at, |core, out| {
+            core.state.progress = core.state.progress.reviewed(&core.state, out);
             let mut warnings = core.obstacles(at.now);
             // No obstacle: nodes must reach the registry before it can take over.
             warnings.extend(
@@ -584,7 +587,7 @@ impl Core {
                 ..Overview::default()
             };
             if let Some(deployment) = core.deployment(at.now) {
-                overview.readiness = readiness::readiness(&deployment, &plan);
+                overview.readiness = readiness::readiness(&core.state, &deployment, &plan, at.now);
                 overview.zones = readiness::zones(&deployment);
                 let zones = overview.zones.iter();
                 let found = zones.flat_map(|all| readiness::zone_warnings(&deployment, &all.zones));

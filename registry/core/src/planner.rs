@@ -5,7 +5,7 @@
 //! # Rules
 //! 1. A shutdown stops everything, followers first and newest first, and starts nothing.
 //! 2. A registry that is cut off, or whose store is older than the chain, only reports that.
-//! 3. What crashed is started again with its data, after a growing back-off.
+//! 3. What crashed is started again with its data, after a growing back-off. So is what stays hung.
 //! 4. A failed validator is swapped for a learner that has caught up, in one record. While one is failed, the
 //!    number of validators is never raised.
 //! 5. Validators are changed one at a time. No change may leave fewer living members than the quorum of the
@@ -34,7 +34,7 @@
 //! 19. No node is added while the runtime cannot start one.
 //! 20. Spares are kept beyond the nodes that are needed, and added only while no seat is to be filled ([`spares`]).
 //! 21. An owned seat passes only to a spare of its owner (`planner/owners.rs`).
-//! 22. Seats leave a zone under maintenance until the others hold a quorum, and only healing undoes that (`planner/maintenance.rs`).
+//! 22. Seats leave a zone under maintenance for every ready spare, and only healing undoes that (`planner/maintenance.rs`).
 
 pub mod desired;
 pub mod lost_votes;
@@ -65,7 +65,7 @@ use crate::{
     types::{
         instance::Origin,
         plan::{Action, Need, Plan, QuorumLack, SeatChange, Waiting},
-        reason::Removal,
+        reason::{Fence, Removal},
     },
 };
 
@@ -114,6 +114,10 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
     }
     if let Some(fence) = permits.fence() {
         plan.waiting.push(Waiting::Fenced(fence.clone()));
+        // Nodes that crash at startup send no heartbeats.
+        if *fence == Fence::CutOff {
+            upgrades::revive(view, &mut plan);
+        }
         start_down(view, &mut plan);
         return plan;
     }
@@ -134,7 +138,9 @@ pub fn plan(desired: &Desired, observed: &Observed, now: Now) -> Plan {
             plan.waiting.push(Waiting::Contact { have, needed });
         }
     }
+    upgrades::revive(view, &mut plan);
     start_down(view, &mut plan);
+    restart_hung(view, &mut plan);
     for label in &observed.dismissed {
         plan.actions.push(Action::Dismiss(label.clone()));
     }
@@ -192,6 +198,23 @@ fn start_down(view: View<'_>, plan: &mut Plan) {
                 plan.waiting.push(Waiting::BackOff { node: label });
             }
             None => plan.actions.push(Action::Start(label)),
+        }
+    }
+}
+
+/// Restarts hung nodes that neither a replacement nor a recovery has made redundant.
+fn restart_hung(view: View<'_>, plan: &mut Plan) {
+    let places = view.observed.places.iter();
+    for place in places.filter(|place| {
+        place.running && place.useless.is_none() && view.desired.of(&place.label) == Wish::Run
+    }) {
+        match place
+            .hung_since
+            .map(|since| since + 2 * view.observed.rules.timings.unhealthy_after)
+        {
+            Some(due) if view.now < due => plan.look_at(due),
+            Some(_) => plan.actions.push(Action::Stop(place.label.clone())),
+            None => {}
         }
     }
 }

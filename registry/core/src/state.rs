@@ -25,6 +25,7 @@ use crate::{
         liveness::{Facts, RuntimeFact, Verdicts},
         tokens::Tokens,
     },
+    progress::ChainProgress,
     types::{
         instance::Origin,
         ledger::Provenance,
@@ -59,6 +60,7 @@ pub struct State {
     pub rules: Rules,
     pub(crate) disruption: Disruption,
     pub(crate) finality: Finality,
+    pub(crate) progress: ChainProgress,
     pub(crate) retention: Retention,
     pub(crate) backups: Backups,
     pub(crate) archive_lag: ArchiveLag,
@@ -98,6 +100,7 @@ impl State {
             upgrades: Upgrades::restored(stored.upgrade),
             maintenance: Maintenance::restored(stored.maintenance),
             backups: Backups::restored(stored.backup),
+            progress: ChainProgress::new(stored.genesis.is_some()),
             archive_lag: ArchiveLag::default(),
             finality: Finality::restored(
                 stored.certified,
@@ -404,6 +407,7 @@ impl State {
                 runtime: self.runtime_fact(&node.record),
                 heard: node.live.heard,
                 beat: node.live.beat.is_some(),
+                hung: node.is_hung(),
                 syncing: node
                     .live
                     .beat
@@ -426,6 +430,7 @@ impl State {
                     heard: None,
                     beat: false,
                     syncing: false,
+                    hung: false,
                     reached: None,
                 };
                 verdicts.insert(label.clone(), judge(&facts));

@@ -17,6 +17,7 @@ pub mod plan;
 pub mod rate;
 pub mod reason;
 pub mod refusal;
+pub mod remedy;
 pub mod replicas;
 pub mod rights;
 pub mod rules;

@@ -27,6 +27,7 @@ use crate::{
 pub struct Upgrades {
     upgrade: Option<Upgrade>,
     turn: Option<Clock>,
+    began_in_halt: bool,
 }
 
 impl Upgrades {
@@ -34,6 +35,7 @@ impl Upgrades {
         Self {
             upgrade,
             turn: None,
+            began_in_halt: false,
         }
     }
 
@@ -47,6 +49,15 @@ impl Upgrades {
         self.last()?.proven()
     }
 
+    /// Whether the operator asked this process for the upgrade while the chain was halted.
+    pub(crate) fn began_in_halt(&self) -> bool {
+        self.began_in_halt
+    }
+
+    pub(crate) fn note_request(&mut self, is_halted: bool) {
+        self.began_in_halt = is_halted;
+    }
+
     pub(crate) fn clock(&self) -> Option<&Clock> {
         self.turn.as_ref()
     }
@@ -57,11 +68,12 @@ impl Upgrades {
             return record.release.clone();
         };
         let has_turn = upgrade.turn.as_ref() == Some(&record.label);
+        let is_revived = upgrade.phase.is_active() && upgrade.revived.contains(&record.label);
         let is_over = matches!(
             upgrade.phase,
             UpgradePhase::Completed | UpgradePhase::RolledBack
         );
-        let release = match has_turn || is_over {
+        let release = match has_turn || is_over || is_revived {
             true => upgrade.target(),
             false if record.generation == 0 => upgrade.proven(),
             false => record.release.as_deref(),
@@ -86,6 +98,13 @@ impl Upgrades {
         self.turn = None;
     }
 
+    /// Starts the timeout of the turn at the first attempt to stop its node. A process that cannot be killed gets no extension.
+    pub(crate) fn note_stop(&mut self, now: Now) {
+        if let Some(clock) = self.turn.as_mut().filter(|clock| !clock.is_stop_sent) {
+            (clock.began, clock.is_stop_sent) = (now, true);
+        }
+    }
+
     /// Records whether the node whose turn it is `works` with its new release.
     pub(crate) fn tick(&mut self, works: bool, now: Now) {
         let node = self.last().and_then(|upgrade| upgrade.turn.clone());
@@ -96,6 +115,7 @@ impl Upgrades {
         self.turn = node.map(|node| Clock {
             node,
             began: before.as_ref().map_or(now, |clock| clock.began),
+            is_stop_sent: before.as_ref().is_some_and(|clock| clock.is_stop_sent),
             works_since: works.then(|| before.and_then(|clock| clock.works_since).unwrap_or(now)),
         });
     }
@@ -108,6 +128,8 @@ pub struct Clock {
     pub node: NodeId,
     /// When the turn began, or when this process started.
     pub began: Now,
+    /// Whether the runtime was asked to stop the node.
+    pub is_stop_sent: bool,
     /// Since when the node says that it votes, or has caught up where it has no seat.
     pub works_since: Option<Now>,
 }

@@ -4,6 +4,7 @@ pub(crate) mod backup_sources;
 pub(crate) mod damage;
 pub(crate) mod discovery;
 pub(crate) mod disks;
+mod halt;
 pub(crate) mod maintenance;
 mod params;
 mod proposals;

@@ -17,6 +17,14 @@ const MAX_NODES: usize = 1_024;
 pub struct Retries(Mutex<BTreeMap<NodeId, u32>>);
 
 impl Retries {
+    /// Whether the last attempt for a node failed.
+    pub fn has_failed(&self, node: &NodeId) -> bool {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains_key(node)
+    }
+
     /// Records the result of an attempt. Returns its error, if that deserves a warning now.
     pub fn lasting<'a, T, E>(&self, node: &NodeId, result: &'a Result<T, E>) -> Option<&'a E> {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);

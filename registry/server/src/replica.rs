@@ -15,7 +15,7 @@ mod term;
 use std::{fs, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_common::PublicKey;
+use axolotl_common::{PublicKey, registry_api::Halt};
 use axolotl_registry::{
     authority::read_bearer_token,
     ca::Derived,
@@ -23,6 +23,7 @@ use axolotl_registry::{
     replica::{
         Leadership, alerts,
         election::{Announcement, LEASE_TTL},
+        lookout::Lookout,
         metrics::ReplicaMetrics,
         witness::WitnessFile,
     },
@@ -54,6 +55,7 @@ struct Replica {
     admin_token: BearerToken,
     read_token: Option<BearerToken>,
     leadership: watch::Sender<Leadership>,
+    halt: watch::Sender<Option<Halt>>,
     metrics: ReplicaMetrics,
 }
 
@@ -70,9 +72,22 @@ pub(crate) async fn serve(
     let _watchdog = Watchdog::start(|| async {});
     let replica = Arc::new(Replica::open(config, &settings).await?);
     let _alerts = replica.config.alerts.clone().map(|settings| {
-        let alerting = alerts::run(settings, replica.leadership.subscribe());
+        let alerting = alerts::run(
+            settings,
+            replica.leadership.subscribe(),
+            replica.halt.subscribe(),
+        );
         AbortOnDropHandle::new(tokio::spawn(alerting))
     });
+    let lookout = Lookout {
+        http: standby::client(&replica)?,
+        own: settings.url.clone(),
+        token: replica.read_token.clone(),
+        cache: replica.config.data_dir.join("known_nodes.json"),
+        leadership: replica.leadership.subscribe(),
+        halt: replica.halt.clone(),
+    };
+    let _lookout = AbortOnDropHandle::new(tokio::spawn(lookout.run()));
     let mut handicap = Duration::ZERO;
     while let Some((candidacy, since)) = standby::run(&replica, handicap, &stop).await? {
         let outcome = term::run(&replica, &candidacy, since, &stop).await;
@@ -143,6 +158,7 @@ impl Replica {
             admin_token,
             read_token,
             leadership: watch::Sender::new(Leadership::Vacant),
+            halt: watch::Sender::default(),
             metrics: ReplicaMetrics::default(),
             config,
         })

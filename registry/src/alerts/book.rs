@@ -8,8 +8,9 @@ use std::{
 use axolotl_common::{
     NodeId, Zone,
     registry_api::{
-        BLOCKS_DAMAGED, Coded, Event, EventKind, MAINTENANCE_EXPIRED, NodeState, NodeStatus, Role,
-        STORE_DEGRADED, StatusResponse, SymptomCode, ZONE_AT_RISK,
+        BLOCKS_DAMAGED, CERTIFICATE_EXPIRING, Coded, Event, EventKind, HALTED, Halt,
+        MAINTENANCE_EXPIRED, NodeState, NodeStatus, Role, STORE_DEGRADED, StatusResponse,
+        SymptomCode, ZONE_AT_RISK,
     },
 };
 use axolotl_registry_core::{Now, Warning, reason::Fence};
@@ -95,6 +96,31 @@ impl Alert {
             node: None,
             message,
         }
+    }
+
+    pub(crate) fn halted(halt: &Halt) -> Self {
+        Self::firing(Severity::Critical, HALTED, halt.to_string())
+    }
+
+    /// Returns how long the condition must last before it is sent.
+    fn delay(&self) -> Duration {
+        match self.code.as_str() {
+            // Later alerts are only its consequences.
+            "disk_nearly_full" => Duration::ZERO,
+            // It has lasted already; this lets the nodes report its cause.
+            HALTED => Duration::from_secs(3),
+            // A restore takes over by itself once its nodes run.
+            code if code == Fence::TakeOverNeeded.code() => Duration::from_secs(300),
+            _ => FIRING_AFTER,
+        }
+    }
+
+    fn resolved(mut self) -> Self {
+        self.status = AlertStatus::Resolved;
+        if self.code == HALTED {
+            "blocks have resumed".clone_into(&mut self.message);
+        }
+        self
     }
 
     fn subject(&self) -> Subject {
@@ -197,12 +223,10 @@ impl AlertBook {
         let mut alerts = Vec::new();
         self.open.retain(|_, open| {
             let is_over = now.saturating_sub(open.last_seen) >= RESOLVED_AFTER / self.timer_divisor;
-            let lasts =
-                open.last_seen.saturating_sub(open.first_seen) >= FIRING_AFTER / self.timer_divisor;
+            let lasts = open.last_seen.saturating_sub(open.first_seen)
+                >= open.alert.delay() / self.timer_divisor;
             if is_over && open.is_sent {
-                let status = AlertStatus::Resolved;
-                let alert = open.alert.clone();
-                alerts.push(Alert { status, ..alert });
+                alerts.push(open.alert.clone().resolved());
             } else if lasts && !open.is_sent {
                 open.is_sent = true;
                 alerts.push(open.alert.clone());
@@ -215,7 +239,7 @@ impl AlertBook {
     /// Returns the alert about an event, unless it is below the severity, was sent lately, or is a condition, which
     /// [`compare`](Self::compare) finds.
     pub fn event(&mut self, now: Now, event: &Event) -> Option<Alert> {
-        let severity = severity_of(event.kind).filter(|severity| *severity >= self.least)?;
+        let severity = severity_of(event).filter(|severity| *severity >= self.least)?;
         self.events
             .retain(|_, sent| now.saturating_sub(*sent) < REPEAT_AFTER);
         let alert = Alert {
@@ -244,16 +268,18 @@ pub(super) fn is_planned(event: &Event, status: &StatusResponse) -> bool {
 }
 
 /// Returns the severity of an event; `None` for those whose conditions are in the status.
-fn severity_of(kind: EventKind) -> Option<Severity> {
-    match kind {
+fn severity_of(event: &Event) -> Option<Severity> {
+    match event.kind {
         EventKind::Healthy | EventKind::Unhealthy | EventKind::Warning => None,
-        EventKind::Failure | EventKind::Recovery | EventKind::Exited => Some(Severity::Warning),
+        EventKind::Exited => Some(Severity::Warning),
+        // The halt has its own alert, so only the result of a recovery is news.
+        EventKind::Recovery if event.code == "record_signed" => Some(Severity::Warning),
         _ => Some(Severity::Info),
     }
 }
 
 /// Returns the severity of a warning in the status.
-fn severity_of_warning(code: &str) -> Severity {
+pub(super) fn severity_of_warning(code: &str) -> Severity {
     if CRITICAL_WARNINGS.contains(&code) {
         Severity::Critical
     } else if [
@@ -266,6 +292,7 @@ fn severity_of_warning(code: &str) -> Severity {
         Warning::NoStandby.code(),
         "blocks_repaired",
         "head_in_future",
+        CERTIFICATE_EXPIRING,
     ]
     .contains(&code)
     {
@@ -282,7 +309,7 @@ fn severity_of_warning(code: &str) -> Severity {
 
 /// Returns the conditions that hold now.
 pub fn conditions(status: &StatusResponse) -> Vec<Alert> {
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(status.readiness.halted.as_deref().map(Alert::halted));
     if let Some(margin) = QuorumMargin::of(status).filter(|_| !status.awaits_heartbeats()) {
         let QuorumMargin {
             validators,

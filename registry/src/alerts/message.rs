@@ -5,7 +5,10 @@ use hmac::{Hmac, Mac};
 use serde::Serialize;
 use sha2::Sha256;
 
-use super::book::{Alert, AlertStatus, Severity};
+use super::{
+    book::{Alert, AlertStatus, Severity},
+    runbooks,
+};
 
 /// Header with the signature: `sha256=` and the HMAC-SHA256 of the body in hexadecimal digits.
 pub const SIGNATURE_HEADER: &str = "axolotl-signature";
@@ -28,6 +31,8 @@ struct Message<'a> {
     time: &'a str,
     #[serde(flatten)]
     alert: &'a Alert,
+    /// The section of the manual that says what to do.
+    runbook: String,
 }
 
 #[derive(Serialize)]
@@ -38,7 +43,12 @@ struct SlackMessage {
 /// Returns the body of a message.
 pub fn body(format: Format, id: &str, time: &str, alert: &Alert) -> Vec<u8> {
     let written = match format {
-        Format::Json => serde_json::to_vec(&Message { id, time, alert }),
+        Format::Json => serde_json::to_vec(&Message {
+            id,
+            time,
+            alert,
+            runbook: runbooks::link(alert),
+        }),
         Format::Slack => serde_json::to_vec(&SlackMessage { text: line(alert) }),
     };
     written.expect("strings and enums are written without fail")
@@ -54,7 +64,11 @@ fn line(alert: &Alert) -> String {
     // Slack reads <…> as links and mentions; these three are its escapes.
     let message = alert.message.replace('&', "&amp;");
     let message = message.replace('<', "&lt;").replace('>', "&gt;");
-    format!("*{head}*: {message} (`{}`)", alert.code)
+    format!(
+        "*{head}*: {message} (`{}`) {}",
+        alert.code,
+        runbooks::link(alert)
+    )
 }
 
 /// Returns the value of [`SIGNATURE_HEADER`].
@@ -83,7 +97,7 @@ mod tests {
     fn texts_of_nodes_do_not_become_mentions() {
         let body = body(Format::Slack, "1", "now", &alert());
         let text = String::from_utf8(body).unwrap();
-        let expected = r#"{"text":"*Critical*: 2 &lt; 3 &amp; &lt;!channel&gt; (`quorum_lost`)"}"#;
+        let expected = r#"{"text":"*Critical*: 2 &lt; 3 &amp; &lt;!channel&gt; (`quorum_lost`) docs/runbooks.md#axolotlquorumlost"}"#;
         assert_eq!(text, expected);
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::MAX_ANSWER_BYTES;
+use axolotl_common::{registry_api::Halt, registry_api::MAX_ANSWER_BYTES};
 use axolotl_service::{
     bearer::BearerToken,
     http_client::{is_loopback, root_cause},
@@ -54,6 +54,8 @@ pub struct Forwarder {
     pub http: reqwest::Client,
     /// Who is active.
     pub leadership: watch::Receiver<Leadership>,
+    /// What the [lookout](crate::replica::lookout) has found.
+    pub halt: watch::Receiver<Option<Halt>>,
     /// The standby's own metrics.
     pub metrics: ReplicaMetrics,
     /// Also lets a caller read the metrics.
@@ -77,17 +79,23 @@ pub fn router(forwarder: Forwarder) -> Router {
 }
 
 /// Returns the URL of the active replica.
-fn active(leadership: &Leadership) -> Result<Url, RequestFault> {
+fn active(
+    leadership: &Leadership,
+    halt: &watch::Receiver<Option<Halt>>,
+) -> Result<Url, RequestFault> {
     let cause = match leadership {
         Leadership::Other(url, _) => return Ok(url.clone()),
         Leadership::Own | Leadership::Vacant => "a failover is in progress".to_owned(),
-        Leadership::Unknown(cause) => cause.to_string(),
+        Leadership::Unknown(cause) => match &*halt.borrow() {
+            Some(halt) => format!("{halt} ({cause})"),
+            None => cause.to_string(),
+        },
     };
     Err(RequestFault::NoActiveRegistry { cause })
 }
 
 async fn readyz(State(forwarder): State<Forwarder>) -> Result<&'static str, ApiError> {
-    active(&forwarder.leadership.borrow())?;
+    active(&forwarder.leadership.borrow(), &forwarder.halt)?;
     Ok("ok\n")
 }
 
@@ -102,7 +110,8 @@ async fn metrics(
         return Err(RequestFault::ReadToken.into());
     }
     let kind = [(header::CONTENT_TYPE, probes::OPEN_METRICS)];
-    Ok((kind, forwarder.metrics.text()))
+    let is_halted = forwarder.halt.borrow().is_some();
+    Ok((kind, forwarder.metrics.text(is_halted)))
 }
 
 fn end_to_end(mut headers: HeaderMap) -> HeaderMap {
@@ -122,7 +131,7 @@ async fn forward(
     // Read here, so that a slow client holds no connection to the active replica.
     let body = read_body(body, MAX_ANSWER_BYTES, &bodies, connection).await?;
     let mut leadership = forwarder.leadership;
-    let url = active(&leadership.borrow_and_update())?;
+    let url = active(&leadership.borrow_and_update(), &forwarder.halt)?;
     if parts.headers.contains_key(FORWARDED) {
         let cause = "the replica that this one forwards to is a standby too".to_owned();
         return Err(RequestFault::NoActiveRegistry { cause }.into());

@@ -1,7 +1,8 @@
-//! The one alert that a replica sends in any role, because no registry is active then: etcd cannot be used.
+//! The alerts that a replica sends while no registry is active: etcd cannot be used, and blocks have stopped.
 
 use std::time::{Duration, Instant};
 
+use axolotl_common::registry_api::Halt;
 use tokio::{
     sync::{mpsc, watch},
     time::sleep,
@@ -20,7 +21,11 @@ use crate::{
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
-pub async fn run(settings: AlertSettings, leadership: watch::Receiver<Leadership>) {
+pub async fn run(
+    settings: AlertSettings,
+    leadership: watch::Receiver<Leadership>,
+    halt: watch::Receiver<Option<Halt>>,
+) {
     let mut book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
     let sender = match Sender::new(settings) {
         Ok(sender) => sender,
@@ -40,7 +45,8 @@ pub async fn run(settings: AlertSettings, leadership: watch::Receiver<Leadership
                 }
                 _ => None,
             };
-            for alert in book.follow(started.elapsed(), condition) {
+            let halted = halt.borrow().as_ref().map(Alert::halted);
+            for alert in book.follow(started.elapsed(), halted.into_iter().chain(condition)) {
                 // The sender outlives this loop.
                 let _ = queue.send(alert).await;
             }

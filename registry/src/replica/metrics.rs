@@ -38,10 +38,22 @@ impl ReplicaMetrics {
     }
 
     /// Returns these metrics alone, in Prometheus' text format.
-    pub fn text(&self) -> String {
+    pub fn text(&self, is_halted: bool) -> String {
         let (mut registry, mut out) = (Registry::default(), String::new());
-        self.declare(&mut Catalog::new(&mut registry));
+        let (mut catalog, halted) = (Catalog::new(&mut registry), Gauge::default());
+        self.declare(&mut catalog);
+        halted.set(is_halted.into());
+        declare_halted(&mut catalog, halted);
         text::encode(&mut out, &registry).expect("writing to a String does not fail");
         out
     }
+}
+
+pub(crate) fn declare_halted(catalog: &mut Catalog<'_>, halted: Gauge<u64, AtomicU64>) {
+    catalog.gauge(
+        "axolotl_registry_halted",
+        &[],
+        "1 while no blocks are finalised; a standby reports it while no replica is active",
+        halted,
+    );
 }

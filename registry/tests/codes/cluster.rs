@@ -9,6 +9,7 @@ pub(crate) fn reasons() -> Vec<Notice> {
     let how = Crash::ExitCode { status: 1 };
     notices([
         Reason::DataLost,
+        Reason::Hung,
         Reason::KeyReplaced { by: node(5) },
         Reason::Vacant,
         Reason::RevokedByOwner,
@@ -270,6 +271,10 @@ pub(crate) fn warnings() -> Vec<Notice> {
         },
         Warning::HeadInFuture { seconds: 3_600 },
         Warning::StoreLostWrites,
+        Warning::CertificateExpiring {
+            nodes: vec![node(1), node(2)],
+            time: "2026-01-30T00:00:00Z".to_owned(),
+        },
         Warning::AlertsUndelivered {
             cause: "connection refused".to_owned(),
         },
@@ -356,6 +361,7 @@ pub(crate) fn disk_warnings() -> Vec<Notice> {
             days: 5,
         },
         DiskWarning::DiskNearlyFull {
+            zone: "m2".parse().ok(),
             node: node(3),
             left_mb: 700,
         },
@@ -422,6 +428,15 @@ pub(crate) fn occurrences() -> Vec<Notice> {
             fault: Notice::new("no_image", "there is no image axolotl-node"),
         },
         Occurrence::CanHeal,
+        Occurrence::BlocksStopped {
+            epoch: Epoch(1),
+            height: Height(120),
+            seconds: 20,
+        },
+        Occurrence::BlocksResumed {
+            height: Height(121),
+            seconds: 34,
+        },
         Occurrence::DataLost {
             node: NodeId::numbered(3),
         },

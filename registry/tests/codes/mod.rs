@@ -143,6 +143,7 @@ fn tables() -> Vec<Table> {
             Warning::VARIANTS,
             warnings(),
         ),
+        readiness::remedies(),
         readiness::brakes(),
         readiness::risks(),
         maintenance::steps(),

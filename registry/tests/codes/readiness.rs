@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_registry_core::planner::permits::Brake;
+use axolotl_registry_core::{planner::permits::Brake, types::remedy::Remedy};
 
 use super::*;
 
@@ -54,4 +54,25 @@ pub(super) fn risks() -> Table {
         others: &["refused", "recovery"],
         ..table("What a failure would lack", about, Risk::VARIANTS, samples)
     }
+}
+
+pub(super) fn remedies() -> Table {
+    let nodes = || vec![super::node(3), super::node(4)];
+    let samples = notices([
+        Remedy::SwitchOn {
+            zones: ["m1", "m3"].map(|zone| zone.parse().unwrap()).into(),
+            any: true,
+        },
+        Remedy::RestartNodes { nodes: nodes() },
+        Remedy::StartNodes { nodes: nodes() },
+        Remedy::FreeSpace {
+            places: vec!["m2".to_owned()],
+        },
+        Remedy::CheckDisks { nodes: nodes() },
+        Remedy::ChangeRelease { nodes: nodes() },
+        Remedy::AwaitNodes { nodes: nodes() },
+        Remedy::CheckNetwork,
+    ]);
+    let about = "`readiness.halted.advice` in `GET /status`, beside the advice of a recovery and the reasons for a refused operation.";
+    table("What to do about a halt", about, Remedy::VARIANTS, samples)
 }

@@ -8,6 +8,7 @@ pub(crate) fn holds() -> Vec<Notice> {
             validator: node(2),
         },
         Hold::UpgradeNeedsCalm { node: node(4) },
+        Hold::UpgradeNeedsBlocks,
         Hold::UpgradeStopsChain {
             node: node(3),
             lack: QuorumLack::Restart {

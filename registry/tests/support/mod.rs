@@ -315,6 +315,8 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         certificate: None,
         timestamp: None,
         damage: None,
+        past_halt: None,
+        tls_expiry: None,
         proposal: None,
         pool_epoch: None,
         state: None,

@@ -133,8 +133,10 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
             "See `axolotl status`; start nodes that are down",
         );
     }
-    if !status.warnings.is_empty() {
-        let warnings: Vec<&str> = status.warnings.iter().map(|w| w.message.as_str()).collect();
+    let warnings: Vec<&str> = crate::status::warnings(status)
+        .map(|w| w.message.as_str())
+        .collect();
+    if !warnings.is_empty() {
         let found = format!("{counts}; it warns: {}", warnings.join("; "));
         return warn("registry", found, "See `axolotl status`");
     }

@@ -98,7 +98,7 @@ pub(crate) async fn report(
                 stage: Stage::Pending,
                 ..
             }) if !is_delayed && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-            _ => break status,
+            _ => break super::await_nodes(registry, status).await,
         }
     };
     let mut text = format!("{decision}\n");

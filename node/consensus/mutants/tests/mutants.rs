@@ -22,8 +22,8 @@ use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
     budgets, byzantine::ActorKind, charters, disk_faults, failovers, failovers::Witnesses, fleets,
-    forecasts, losses::random_loss, lost_votes, outages, owners, random_setup, run, schedules,
-    thefts, vetoes, world::Setup,
+    forecasts, liveness, losses::random_loss, lost_votes, outages, owners, random_setup, run,
+    schedules, thefts, vetoes, world::Setup,
 };
 
 /// A rule that is switched off.
@@ -187,6 +187,23 @@ fn damage_costs_no_seat_that_it_need_not() {
 fn an_old_copy_is_exposed_for_good() {
     for mutant in [Mutant::CertificateIgnored, Mutant::UnfitnessForgotten] {
         finds(mutant, "agreement", 200, disk_faults::old_copies);
+    }
+}
+
+#[test]
+fn halts_are_reported_and_repairs_wait_for_no_health() {
+    finds(
+        Mutant::HangUnreported,
+        "progress",
+        200,
+        liveness::lasting_faults,
+    );
+    for (mutant, invariant) in [
+        (OfRegistry::HaltUnreported, "reported"),
+        (OfRegistry::RollbackNeedsCalm, "rollback"),
+        (OfRegistry::RevivalNeedsQuorum, "progress"),
+    ] {
+        finds(mutant, invariant, 300, liveness::lasting_faults);
     }
 }
 

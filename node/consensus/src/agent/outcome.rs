@@ -210,6 +210,9 @@ pub enum Unfitness {
     /// The epoch in force names another data directory for this key.
     #[error("the epoch names volume {0} for this key, and this is another one")]
     OtherVolume(VolumeId),
+    /// The node cannot vote for now, and may wake at any time.
+    #[error("its disk or consensus thread is hung")]
+    Hung,
 }
 
 impl Unfitness {
@@ -223,6 +226,7 @@ impl Unfitness {
             Self::LostVote => "unfit_lost_vote",
             Self::LostBlock(_) => "unfit_lost_block",
             Self::OtherVolume(_) => "unfit_other_volume",
+            Self::Hung => axolotl_common::registry_api::HUNG,
         }
     }
 }

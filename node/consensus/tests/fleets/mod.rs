@@ -273,3 +273,24 @@ fn the_outages_that_find_mutants_break_nothing_by_themselves() {
         run_all(3, setup);
     }
 }
+
+#[test]
+fn every_halt_is_reported_and_ends_by_its_own_advice() {
+    let seeds = SEEDS / 2;
+    let (runs, tally) = run_all(seeds, crate::sim::liveness::lasting_faults);
+    println!("{tally:#?}");
+    for what in [
+        "advice: start_nodes",
+        "advice: restart_nodes",
+        "advice: check_disks",
+        "advice: change_release",
+        "advice: check_network",
+        "disk woke",
+        "recovery record",
+    ] {
+        assert!(
+            (runs as u64) < seeds || tally.contains_key(what),
+            "no run with {what}"
+        );
+    }
+}

@@ -16,6 +16,7 @@ pub(crate) mod fleets;
 pub(crate) mod forecasts;
 pub(crate) mod invariants;
 pub(crate) mod ledger;
+pub(crate) mod liveness;
 pub(crate) mod losses;
 pub(crate) mod lost_votes;
 pub(crate) mod machine;

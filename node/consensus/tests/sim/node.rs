@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use axolotl_common::{Hash, Height, KeyPair, SignedRecord, genesis::Timing};
 use axolotl_consensus::{
-    Config, DiskEvidence, KnownHeads, Now, Startup, Terms, TimerId, Validator,
+    Config, DiskEvidence, HangDetector, KnownHeads, Now, Startup, Terms, TimerId, Validator,
     agent::{AgentConfig, Ticket},
     seats::SeatRules,
     timestamps,
@@ -66,6 +66,7 @@ pub(crate) struct Node {
 /// The memory of a running node.
 pub(crate) struct Running {
     pub(crate) validator: Validator,
+    pub(crate) hang: HangDetector,
     /// The log, until the chain has regained its lost blocks and consensus starts.
     pub(crate) unreplayed: Option<DiskEvidence>,
     /// Timers that are set, with the number of their latest setting.
@@ -146,6 +147,7 @@ impl Node {
                 },
             ),
             unreplayed: None,
+            hang: HangDetector::default(),
             timers: BTreeMap::new(),
             mempool: BTreeSet::new(),
             seen: HashSet::new(),
@@ -208,7 +210,7 @@ impl Node {
                     .votes
                     .is_some()
             }
-            None => running.validator.unfitness().is_some(),
+            None => running.validator.unfitness().is_some() || running.hang.is_hung(),
         };
         self.disk.conflict || self.running.as_ref().is_some_and(unfit)
     }

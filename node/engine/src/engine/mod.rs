@@ -37,7 +37,7 @@ mod worker;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::{Arc, OnceLock, PoisonError},
+    sync::{Arc, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -61,7 +61,7 @@ use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::TxPool;
 use tokio::{
     runtime::Handle,
-    sync::{mpsc, oneshot, watch},
+    sync::{SetOnce, mpsc, oneshot, watch},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -293,7 +293,7 @@ pub struct Engine {
     status: watch::Receiver<EngineStatus>,
     behind: watch::Receiver<Height>,
     /// The runtime of the consensus thread, once that has started.
-    thread: Arc<OnceLock<Handle>>,
+    thread: Arc<SetOnce<Handle>>,
 }
 
 impl Engine {
@@ -323,7 +323,7 @@ impl Engine {
         let (runner, status) = Runner::new(parts, jobs.clone())?;
         let behind = runner.behind.subscribe();
         spawn("worker", move || worker.run(job_queue))?;
-        let thread = Arc::new(OnceLock::new());
+        let thread = Arc::new(SetOnce::new());
         let published = Arc::clone(&thread);
         spawn("engine", move || {
             let outcome = match tokio::runtime::Builder::new_current_thread()
@@ -331,7 +331,7 @@ impl Engine {
                 .build()
             {
                 Ok(runtime) => {
-                    published.get_or_init(|| runtime.handle().clone());
+                    drop(published.set(runtime.handle().clone()));
                     runtime.block_on(runner.run(previous, inbound, introduced, answers, shutdown))
                 }
                 Err(source) => Err(EngineError::Thread {
@@ -361,10 +361,24 @@ impl Engine {
 
     /// Returns once the consensus thread has run a task: never while it is blocked on a lock or a disk.
     pub async fn ping(&self) {
-        if let Some(thread) = self.thread.get() {
-            // An error means that the engine has stopped, which ends the process.
-            let _ = thread.spawn(async {}).await;
-        }
+        // An error means that the engine has stopped, which ends the process.
+        let _ = self.thread.wait().await.spawn(async {}).await;
+    }
+
+    /// Records the verdict of the task that watches this engine from outside.
+    pub fn set_hung(&self, hung: bool) {
+        self.book
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .hung = hung;
+    }
+
+    /// Returns that verdict. While it holds, [`Self::status`] is stale.
+    pub fn is_hung(&self) -> bool {
+        self.book
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .hung
     }
 
     /// Queues a consensus message from a peer.

@@ -28,6 +28,8 @@ pub struct StatusFacts {
     pub sealed: Option<Epoch>,
     /// Whether this node may not vote with its volume. Then `votes` may be incomplete.
     pub unfit: bool,
+    /// Whether the engine or the disk does not respond.
+    pub hung: bool,
 }
 
 impl StatusFacts {
@@ -39,6 +41,7 @@ impl StatusFacts {
             arrivals: Arrivals::default(),
             seals: BTreeMap::new(),
             sealed: None,
+            hung: false,
             unfit: previous.unfit.is_some() || previous.decide(chain).amnesia.votes.is_some(),
         }
     }

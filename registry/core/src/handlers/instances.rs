@@ -93,6 +93,9 @@ impl Instances<'_> {
             release: self.state.upgrades.release_for(&managed.record),
             ..managed.record.clone()
         };
+        if record.release != managed.record.release {
+            self.state.fleet.forget_crashes(label);
+        }
         let instance = record.instance.as_ref();
         let home = instance.and_then(|instance| instance.machine.clone());
         let spec = SpawnSpec {

@@ -281,7 +281,10 @@ fn onset_ms(state: &State, timeline: &Timeline, at: Moment) -> u64 {
         let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote));
         let without_votes = without_votes.unwrap_or_default().as_millis() as u64;
         let last_vote = at.wall_ms.saturating_sub(without_votes);
-        node.live.heard_ms.min(last_vote)
+        node.live
+            .heard_ms
+            .max(node.record.registered_ms)
+            .min(last_vote)
     };
     let nodes = timeline.nodes().iter();
     let nodes = nodes.filter_map(|label| state.nodes.all().get(label));

@@ -248,6 +248,7 @@ impl Registrar<'_> {
             .by_key(&signed.key)
             .is_some_and(Node::has_lost_data);
         let certificate = beat.certificate.take().map(|boxed| *boxed);
+        let past_halt = beat.past_halt.take();
         let (data_lost, archive) = (beat.data_lost, beat.archive);
         heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, beat)?;
         let record = self
@@ -258,6 +259,9 @@ impl Registrar<'_> {
         if let Some(record) = record.filter(|record| self.state.is_trusted(record)) {
             if let Some(chain) = self.state.membership.chain() {
                 self.state.finality.reported(chain, certificate, self.out);
+            }
+            if let Some(halt) = past_halt {
+                self.state.progress.note_past(&halt, self.out);
             }
             if data_lost && !had_lost_data {
                 self.out.event(&Occurrence::DataLost {

@@ -51,6 +51,7 @@ impl Upgrader<'_> {
         let upgrade = self.state.upgrades.last().cloned()?;
         match step {
             UpgradeStep::Restart(node) => return self.restart(upgrade, node),
+            UpgradeStep::Revive(node) => return self.revive(upgrade, node),
             UpgradeStep::Passed(node) => {
                 if upgrade.turn.as_ref() == Some(&node) {
                     self.put(Upgrade {
@@ -69,7 +70,7 @@ impl Upgrader<'_> {
                 }
             }
             UpgradeStep::Failed { node, why } => {
-                if upgrade.turn.as_ref() == Some(&node) {
+                if upgrade.turn.as_ref() == Some(&node) || upgrade.revived.contains(&node) {
                     self.fail(upgrade, node, why);
                 }
             }
@@ -94,9 +95,25 @@ impl Upgrader<'_> {
             let node = node.clone();
             self.event(UpgradeEvent::UpgradeRestarts { node });
         }
-        // Its time begins when it is stopped, however long that had to wait.
-        self.state.upgrades.reset_clock();
         follow_turn(self.state, self.out.at.now);
+        self.state.upgrades.note_stop(self.out.at.now);
+        self.state
+            .fleet
+            .order_stop(&node, self.out)
+            .map(Command::Stop)
+    }
+
+    fn revive(&mut self, mut upgrade: Upgrade, node: NodeId) -> Option<Command> {
+        let managed = self.state.fleet.managed().get(&node)?;
+        if !upgrade.phase.is_active() || managed.record.release.as_deref() == upgrade.target() {
+            return None;
+        }
+        if !upgrade.revived.contains(&node) {
+            upgrade.revived.push(node.clone());
+            self.put(upgrade);
+            self.event(UpgradeEvent::UpgradeRestarts { node: node.clone() });
+        }
+        self.state.fleet.forget_crashes(&node);
         self.state
             .fleet
             .order_stop(&node, self.out)
@@ -118,11 +135,16 @@ impl Upgrader<'_> {
             rollout::params_between(self.state, &upgrade)
                 .then(|| (node.clone(), Setback::ParamsChanged))
         });
-        if is_back || barrier.is_some() {
+        if is_back
+            || barrier.is_some()
+            || rollout::is_previous_failing(self.state, &upgrade, self.out.at.now)
+        {
             let (node, why) = barrier.unwrap_or((node, why));
             self.put(Upgrade {
                 phase: UpgradePhase::Halted,
                 turn: None,
+                // Those of a rollback say nothing against the previous release.
+                revived: if is_back { Vec::new() } else { upgrade.revived },
                 fault: Some((node.clone(), why.clone())),
                 ..upgrade
             });
@@ -171,7 +193,10 @@ impl Upgrader<'_> {
             return Err(Refusal::StillForming.into());
         };
         let (n, quorum) = (chain.validators.len(), chain.validators.quorum());
-        if n <= quorum && !request.allow_stop {
+        let is_halted = self.state.progress.is_halted();
+        let is_needed = n <= quorum;
+        let allow_stop = request.allow_stop || (is_needed && is_halted);
+        if is_needed && !allow_stop {
             let voting = n - 1;
             let lack = QuorumLack::Restart { voting, n, quorum };
             return Err(Refusal::UpgradeStopsChain { lack }.into());
@@ -191,7 +216,7 @@ impl Upgrader<'_> {
         let is_same =
             |open: &Upgrade| open.release == release && open.phase != UpgradePhase::RollingBack;
         let terms = |upgrade: Upgrade| Upgrade {
-            allow_stop: request.allow_stop,
+            allow_stop,
             node_timeout: Duration::from_secs(request.node_timeout_s),
             ..upgrade
         };
@@ -210,11 +235,11 @@ impl Upgrader<'_> {
                 phase: UpgradePhase::Upgrading,
                 ..open.clone()
             },
-            Some(open) => {
+            Some(open) if !is_halted => {
                 let release = open.name.clone();
                 return Err(Refusal::UpgradeUnderWay { release }.into());
             }
-            None => {
+            _ => {
                 let versions = self.state.nodes.all().values().filter_map(|node| {
                     self.state.fleet.managed_of(&node.record)?;
                     Some(node.record.versions)
@@ -232,16 +257,20 @@ impl Upgrader<'_> {
                     node_timeout: Duration::ZERO,
                     data_format: match last {
                         // Some nodes may run the release that did not work, and the way back leads to the one before it.
-                        Some(last) if last.phase == UpgradePhase::Halted => last.data_format,
+                        Some(last) if last.phase == UpgradePhase::Halted || open.is_some() => {
+                            last.data_format
+                        }
                         _ => formats.max().unwrap_or_default(),
                     },
                     fork: forks.max().unwrap_or_default(),
                     params: params.max().unwrap_or_default(),
                     turn: None,
                     fault: None,
+                    revived: Vec::new(),
                 }
             }
         };
+        self.state.upgrades.note_request(is_halted);
         self.put(terms(upgrade));
         let release = request.release.clone();
         Ok(UpgradeEvent::UpgradeStarted { release, nodes })
@@ -295,6 +324,9 @@ pub(crate) fn follow_turn(state: &mut State, now: Now) {
         .last()
         .and_then(|upgrade| upgrade.turn.as_ref());
     let works = turn.is_some_and(|node| rollout::works_with_target(state, node));
+    if turn.is_some_and(|node| rollout::awaits_quorum(state, node, now)) {
+        state.upgrades.reset_clock();
+    }
     state.upgrades.tick(works, now);
 }
 

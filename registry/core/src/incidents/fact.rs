@@ -52,12 +52,15 @@ impl Trigger {
             "ballot_opened" if is("/why", "quorum_lost") => Self::QuorumLost,
             _ => return None,
         };
-        let cause = Notice {
-            code: event.code.clone(),
-            message: event.message.clone(),
-            data: event.data.clone(),
-        };
-        Some((trigger, cause))
+        Some((trigger, as_cause(event)))
+    }
+}
+
+fn as_cause(event: &Event) -> Notice {
+    Notice {
+        code: event.code.clone(),
+        message: event.message.clone(),
+        data: event.data.clone(),
     }
 }
 
@@ -72,6 +75,10 @@ pub(super) enum Fact {
     Added { node: NodeId, replaces: NodeId },
     /// An epoch is in force.
     Epoch { validators: BTreeSet<NodeId> },
+    /// Blocks stopped so long before the event.
+    Halted { cause: Notice, ago_ms: u64 },
+    /// Blocks have resumed.
+    Resumed,
     /// A recovery opened a ballot.
     Ballot,
     /// A recovery signed its record.
@@ -83,7 +90,7 @@ pub(super) enum Fact {
 }
 
 /// Returns the part of an event's data at a JSON pointer.
-fn field<T: DeserializeOwned>(event: &Event, pointer: &str) -> Option<T> {
+pub(crate) fn field<T: DeserializeOwned>(event: &Event, pointer: &str) -> Option<T> {
     T::deserialize(event.data.as_ref()?.pointer(pointer)?).ok()
 }
 
@@ -113,6 +120,11 @@ impl Fact {
             "genesis_formed" | "epoch_in_force" => Some(Self::Epoch {
                 validators: field(event, "/validators")?,
             }),
+            "blocks_stopped" => Some(Self::Halted {
+                cause: as_cause(event),
+                ago_ms: field::<u64>(event, "/seconds")?.saturating_mul(1_000),
+            }),
+            "blocks_resumed" => Some(Self::Resumed),
             "ballot_opened" => Some(Self::Ballot),
             "record_signed" => Some(Self::RecoverySigned),
             "started" | "quorum_returned" | "given_up" => Some(Self::RecoveryEnded),

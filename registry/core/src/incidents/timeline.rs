@@ -32,6 +32,8 @@ pub(crate) struct Timeline {
     steps: Vec<IncidentStep>,
     /// Whether a recovery is under way, which keeps the incident open.
     is_recovering: bool,
+    /// Whether blocks have stopped, likewise.
+    is_halted: bool,
     is_recovered: bool,
     ended_ms: Option<u64>,
     impact: Option<ClientImpact>,
@@ -56,6 +58,7 @@ impl Timeline {
             down: BTreeMap::new(),
             steps: Vec::new(),
             is_recovering: false,
+            is_halted: false,
             is_recovered: false,
             ended_ms: None,
             impact: None,
@@ -87,8 +90,8 @@ impl Timeline {
         self.impact.is_some()
     }
 
-    pub(super) fn is_recovering(&self) -> bool {
-        self.is_recovering
+    pub(super) fn is_outage(&self) -> bool {
+        self.is_recovering || self.is_halted
     }
 
     /// Whether the incident waits for this validator to vote.
@@ -202,6 +205,8 @@ impl Timeline {
             include(&mut self.successors, node);
         }
         self.down.extend(other.down);
+        self.is_recovering |= other.is_recovering;
+        self.is_halted |= other.is_halted;
         self.steps.extend(other.steps);
         self.steps.sort_by_key(|step| step.event);
         self.steps.dedup();
@@ -211,6 +216,15 @@ impl Timeline {
     pub(super) fn quorum_lost(&mut self, event: Dated<'_>) {
         self.is_recovering = true;
         self.push(IncidentStage::QuorumLost, None, event);
+    }
+
+    pub(super) fn halted(&mut self, event: Dated<'_>) {
+        self.is_halted = true;
+        self.push(IncidentStage::Halted, None, event);
+    }
+
+    pub(super) fn resumed(&mut self) {
+        self.is_halted = false;
     }
 
     pub(super) fn recovered(&mut self) {
@@ -223,7 +237,7 @@ impl Timeline {
     }
 
     pub(super) fn end_if_healed(&mut self, ms: u64) {
-        if self.down.is_empty() && !self.is_recovering {
+        if self.down.is_empty() && !self.is_outage() {
             self.ended_ms = Some(ms);
             self.expected = None;
         }

@@ -2,6 +2,7 @@
 //!
 //! | heard in time | runtime says | peers reach it | state |
 //! |---|---|---|---|
+//! | its last heartbeat says that it is hung | - | - | `failed` |
 //! | yes | anything but stopped | - | `healthy`, `syncing`, or `starting` before the first heartbeat |
 //! | no | stopped on purpose | - | `stopped` |
 //! | no | down | - | `failed` |
@@ -48,6 +49,8 @@ pub struct Facts {
     pub beat: bool,
     /// Whether the node was syncing at the last heartbeat.
     pub syncing: bool,
+    /// Whether that heartbeat said that it is hung.
+    pub hung: bool,
     /// Newest report of a healthy peer that it reaches this node.
     pub reached: Option<Now>,
 }
@@ -73,6 +76,11 @@ pub fn judge(facts: &Facts, now: Now, unhealthy_after: Duration, peer_word: Dura
     if let Some(by) = &facts.superseded {
         let by = by.clone();
         return verdict(NodeState::Stopped, Some(Reason::KeyReplaced { by }), None);
+    }
+    let heard_until = facts.heard.map(|at| at + unhealthy_after);
+    let runs_until = heard_until.max(facts.reached.map(|at| at + peer_word));
+    if facts.hung && Some(now) < runs_until {
+        return verdict(NodeState::Failed, Some(Reason::Hung), runs_until);
     }
     if let Some(heard) = facts.heard {
         let until = heard + unhealthy_after;
@@ -132,6 +140,7 @@ mod tests {
             heard: Some(s(100)),
             beat: true,
             syncing: false,
+            hung: false,
             reached: None,
         }
     }

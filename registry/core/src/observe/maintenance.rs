@@ -13,7 +13,7 @@ use crate::{
     Now, mutant,
     nodes::{Node, liveness::Verdicts},
     planner::{
-        maintenance::{movable, shortfall},
+        maintenance::{movable, next_move, shortfall},
         observed::{Seat, Stage},
         permits::{Brake, Operation},
         spares,
@@ -108,7 +108,10 @@ impl ZoneCheck<'_> {
         };
         let wait = self
             .pending_epoch()
-            .or((moves > 0).then_some(MaintenanceWait::SeatsMoving))
+            .or(
+                (moves > 0 || next_move(&self.deployment.observed).is_some())
+                    .then_some(MaintenanceWait::SeatsMoving),
+            )
             .or_else(|| self.missing_voters(|seat| !seat.is_in(zone)))
             .or_else(|| self.unprobed(reservation));
         wait.as_ref().map(Notice::from)

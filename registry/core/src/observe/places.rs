@@ -28,6 +28,9 @@ pub(crate) fn place(state: &State, managed: &Managed, verdicts: &Verdicts, now: 
     Place {
         label: label.clone(),
         number: managed.record.number,
+        hung_since: node
+            .filter(|node| node.is_hung())
+            .and_then(|node| node.live.hung_since),
         origin,
         running: managed.is_running(),
         leads: node.is_some_and(|node| state.conduct.leader() == Some(&node.record.label)),
@@ -52,6 +55,12 @@ fn uselessness(
     verdicts: &Verdicts,
     now: Now,
 ) -> Option<Removal> {
+    // A stall of shared storage must not cost the spares. They are restarted first.
+    if node
+        .is_some_and(|node| node.is_hung() && !state.membership.has_named(&node.record.public_key))
+    {
+        return None;
+    }
     let beat = node.and_then(|node| node.live.beat.as_ref());
     if beat.is_some_and(|(_, beat)| beat.unfit.is_some() || beat.data_lost) {
         let conflict = node.is_some_and(|node| expiry::has_conflict(state, &node.record.label));
@@ -92,7 +101,10 @@ fn uselessness(
     let verdict = verdict.or_else(|| verdicts.get(label));
     // In its turn of an upgrade, a node may convert its data before it reports.
     let is_gone = state.membership.chain().is_some()
-        && state.upgrades.excused_until(label).is_none()
+        && state
+            .upgrades
+            .excused_until(label)
+            .is_none_or(|until| until <= now && managed.record.awaits_stop())
         && managed.is_running()
         && managed
             .blocked_since()

@@ -4,20 +4,26 @@
 //! |---|---|
 //! | is stopped or removed by an operator, or has lost its seat and is not started again | ends, without a verdict |
 //! | runs another release than it is to run | is due: it is restarted |
-//! | crashed with the new release, or does not speak with the others | failed |
+//! | crashed or hung with the new release, or does not speak with the others | failed |
 //! | is a validator, and more others than may lie received votes of it for [`VOTES_FOR`] | passed |
 //! | is none, and has caught up for [`VOTES_FOR`] | passed |
-//! | none of that in time | failed |
+//! | none of that in time, counted while a quorum could vote | failed |
+//!
+//! While the chain is halted, nodes that are down get the release at once: no turn could prove it.
 
 use std::time::Duration;
 
-use axolotl_common::{Fork, NodeId, PublicKey, registry_api::UpgradePhase};
+use axolotl_common::{
+    Fork, NodeId, PublicKey,
+    registry_api::{Heartbeat, RecoveryPhase, UpgradePhase},
+};
 
 use super::candidates;
 use crate::{
     Now,
     fleet::lifecycle::Managed,
-    nodes::Node,
+    mutant,
+    nodes::{Node, liveness::RuntimeFact},
     planner::observed::{Rollout, Turn, TurnStage},
     state::State,
     types::{
@@ -81,10 +87,172 @@ pub(crate) fn rollout(state: &State, now: Now) -> Option<Rollout> {
             node: clock.node.clone(),
             began: clock.began,
             until: clock.began + upgrade.turn_timeout(),
+            has_quorum: has_quorum_with(state, &clock.node, now),
+            has_failed: upgrade.fault.as_ref().is_some_and(|(node, why)| {
+                *node == clock.node && !matches!(why, Setback::AnotherFailed { .. })
+            }),
             stage: stage_of(state, upgrade, clock, now),
         }),
         others: runs_other_release(state, upgrade),
+        to_revive: to_revive(state, upgrade, now),
+        awaits_blocks: awaits_blocks(state, upgrade),
+        relapse: relapse(state, upgrade, now),
     })
+}
+
+/// Whether the validators that say that they vote are a quorum together with this instance.
+fn has_quorum_with(state: &State, label: &NodeId, now: Now) -> bool {
+    state.membership.chain().is_none_or(|chain| {
+        let nodes = chain
+            .validators
+            .members()
+            .iter()
+            .filter_map(|member| state.nodes.by_key(&member.public_key));
+        let voters = nodes.filter(|node| {
+            node.record.instance.as_ref() == Some(label)
+                || report(state, node, now).is_some_and(|beat| beat.voting)
+        });
+        voters.count() >= chain.validators.quorum()
+    })
+}
+
+fn report<'a>(state: &State, node: &'a Node, now: Now) -> Option<&'a Heartbeat> {
+    let (at, beat) = node.live.beat.as_ref()?;
+    (now < *at + state.rules.timings.unhealthy_after).then_some(beat)
+}
+
+/// Whether the node whose turn it is runs its release, and too few others vote for it to prove anything.
+pub(crate) fn awaits_quorum(state: &State, label: &NodeId, now: Now) -> bool {
+    let target = state.upgrades.last().and_then(Upgrade::target);
+    state
+        .fleet
+        .managed()
+        .get(label)
+        .is_some_and(|managed| managed.record.release.as_deref() == target)
+        && state
+            .nodes
+            .node_run_by(label)
+            .is_some_and(|node| report(state, node, now).is_some() && !node.is_hung())
+        && !has_quorum_with(state, label, now)
+}
+
+fn loops(managed: &Managed, now: Now) -> bool {
+    managed
+        .backoff
+        .loops_until()
+        .is_some_and(|until| now < until)
+}
+
+/// Returns the outdated nodes that have crashed, or say that they do not vote, while the chain is halted. Missing heartbeats
+/// prove nothing.
+fn to_revive(state: &State, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
+    let (Some(chain), true) = (
+        state.membership.chain(),
+        upgrade.phase.is_active() && state.progress.is_halted(),
+    ) else {
+        return Vec::new();
+    };
+    let has_failed = |label: &NodeId| {
+        let managed = &state.fleet.managed()[label];
+        loops(managed, now)
+            || managed
+                .ended()
+                .is_some_and(|ended| matches!(ended.how, End::Crash(_)))
+            || state.nodes.node_run_by(label).is_some_and(Node::is_hung)
+    };
+    let is_mute = |label: &NodeId| {
+        let beat = state
+            .nodes
+            .node_run_by(label)
+            .and_then(|node| report(state, node, now));
+        state.is_member(label) && beat.is_some_and(|beat| !beat.voting && !beat.syncing)
+    };
+    let mut down = runs_other_release(state, upgrade);
+    down.retain(|label| has_failed(label) || is_mute(label));
+    // A power cut or a full disk must not spread a release that no turn has proven.
+    let is_broken = |label: &&NodeId| {
+        let node = state.nodes.node_run_by(label);
+        state.is_member(label)
+            && node.is_none_or(|node| node.full_disk().is_none())
+            && (loops(&state.fleet.managed()[*label], now) || node.is_some_and(Node::is_hung))
+    };
+    let is_repair = state.upgrades.began_in_halt()
+        || !upgrade.revived.is_empty()
+        || upgrade.phase == UpgradePhase::RollingBack
+        || down.iter().filter(is_broken).count() >= chain.validators.blocking();
+    if !is_repair || mutant!(RevivalNeedsQuorum) {
+        return Vec::new();
+    }
+    match state.recovering.as_ref().map(|recovery| recovery.phase) {
+        None | Some(RecoveryPhase::Waiting) => {}
+        Some(RecoveryPhase::Recorded) => down.retain(has_failed),
+        // It has its survivors, and needs only replacements that run.
+        Some(_) => down.retain(|label| !state.is_member(label)),
+    }
+    down
+}
+
+/// Whether revived validators have yet to vote, or the chain to resume.
+fn awaits_blocks(state: &State, upgrade: &Upgrade) -> bool {
+    let is_awaited = |label: &NodeId| {
+        state.is_member(label)
+            && !works_with_target(state, label)
+            && !runs_other_release(state, upgrade).contains(label)
+    };
+    upgrade
+        .revived
+        .iter()
+        .any(|label| state.progress.is_halted() || is_awaited(label))
+}
+
+/// Returns one of the revived validators that fail with their new release too, if they cost the quorum.
+fn relapse(state: &State, upgrade: &Upgrade, now: Now) -> Option<(NodeId, Setback)> {
+    let revived = upgrade
+        .revived
+        .iter()
+        .filter(|label| upgrade.phase.is_active() && state.is_member(label));
+    let mut failing = revived.filter_map(|label| {
+        let managed = state
+            .fleet
+            .managed()
+            .get(label)
+            .filter(|managed| managed.record.release.as_deref() == upgrade.target())?;
+        let why = match managed.ended().map(|ended| ended.how.clone()) {
+            Some(End::Crash(how))
+                if loops(managed, now) || managed.backoff.is_refused_repeatedly() =>
+            {
+                Setback::ReleaseCrashed { how }
+            }
+            _ => {
+                let hung = state
+                    .nodes
+                    .node_run_by(label)
+                    .filter(|node| node.is_hung())?;
+                let RuntimeFact::Running(since) = managed.fact() else {
+                    return None;
+                };
+                Setback::ReleaseNotVoting {
+                    seconds: hung.live.hung_since?.saturating_sub(since).as_secs(),
+                }
+            }
+        };
+        Some((label.clone(), why))
+    });
+    failing.nth(state.membership.chain()?.validators.blocking() - 1)
+}
+
+/// Whether the previous release has cost the quorum, so that a rollback would repair nothing.
+pub(crate) fn is_previous_failing(state: &State, upgrade: &Upgrade, now: Now) -> bool {
+    let failing = state.fleet.managed().values().filter(|managed| {
+        managed.record.release == upgrade.previous
+            && loops(managed, now)
+            && state.is_member(&managed.record.label)
+    });
+    !upgrade.revived.is_empty()
+        || state
+            .membership
+            .chain()
+            .is_some_and(|chain| failing.count() >= chain.validators.blocking())
 }
 
 fn stage_of(state: &State, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnStage {
@@ -110,6 +278,10 @@ fn stage_of(state: &State, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnSt
     let reports = node.filter(|node| node.live.beat.is_some());
     if reports.is_some_and(|node| !state.speaks_with_validators(&node.record)) {
         return TurnStage::Failed(Setback::ReleaseIncompatible);
+    }
+    if is_new && reports.is_some_and(Node::is_hung) {
+        let seconds = now.saturating_sub(clock.began).as_secs();
+        return TurnStage::Failed(Setback::ReleaseNotVoting { seconds });
     }
     if let Some((node, since)) = reports.zip(clock.works_since) {
         let proven_from = since + VOTES_FOR;

@@ -15,7 +15,7 @@
 //! | crashed, and is being started again | waited for, failed after `unhealthy_after` |
 //! | the runtime refused three starts in a row | failed |
 //! | not heard of yet | waited for |
-//! | silent | failed |
+//! | silent, or hung | failed |
 
 use axolotl_common::{Member, registry_api::NodeState};
 
@@ -91,6 +91,7 @@ fn is_gone(state: &State, member: &Member, reached: Option<Now>, now: Now) -> bo
         heard: None,
         beat: false,
         syncing: false,
+        hung: false,
         reached,
     };
     let timings = &state.rules.timings;
@@ -164,6 +165,7 @@ fn condition(
         NodeState::Healthy => waiting(Reason::NotVotingYet, None),
         NodeState::Syncing => waiting(Reason::Syncing, None),
         NodeState::Stopped => failed(why, managed.map_or(Now::ZERO, Managed::ended_at), false),
+        NodeState::Failed if node.is_hung() => failed(why, Now::ZERO, false),
         NodeState::Failed => match managed {
             Some(managed) if !managed.is_running() || managed.blocked_since().is_some() => {
                 let since = managed.blocked_since().unwrap_or(managed.ended_at());

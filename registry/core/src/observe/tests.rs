@@ -121,6 +121,8 @@ fn beat_reaching(state: &mut State, now: Now, i: u8, height: u64, others: &[u8])
         certificate: None,
         timestamp: None,
         damage: None,
+        past_halt: None,
+        tls_expiry: None,
         proposal: None,
         pool_epoch: None,
         state: None,

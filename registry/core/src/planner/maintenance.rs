@@ -1,6 +1,6 @@
-//! Moves seats out of a reserved zone until the seats elsewhere are a quorum, and keeps them one.
+//! Moves seats out of a reserved zone, and keeps the seats elsewhere a quorum.
 //!
-//! Only that many move: each move is an epoch, and uses up a spare that a failure may need.
+//! Nodes are added for that quorum only, but every ready spare takes a seat: once the quorum is lost, an idle one is of no use.
 
 use std::cmp::Reverse;
 
@@ -24,7 +24,7 @@ pub(crate) fn shortfall(observed: &Observed, zone: &Zone) -> usize {
     observed.quorum_now().saturating_sub(outside.count())
 }
 
-/// Returns how many seats are to leave the reserved zone, besides those that are being replaced anyway.
+/// Returns how many seats must leave the reserved zone, besides those that are being replaced anyway.
 pub(super) fn moves(observed: &Observed) -> usize {
     match observed.reserved() {
         Some(hold) if hold.stage == ReservationStage::Held && observed.recovering.is_none() => {
@@ -81,23 +81,27 @@ pub(crate) fn movable(observed: &Observed, zone: &Zone, additions: usize) -> usi
     served + open.count().min(additions)
 }
 
-/// Plans the next move out of the reserved zone. Every other change comes first.
+/// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
+pub(crate) fn next_move(observed: &Observed) -> Option<(&Seat, &Member)> {
+    let hold = observed.reserved().filter(|hold| {
+        hold.stage == ReservationStage::Held
+            && observed.recovering.is_none()
+            && !observed.awaits_approval()
+    })?;
+    let mut pairs = successors(observed, &hold.zone).into_iter();
+    pairs.find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)))
+}
+
+/// Plans that move. Every other change comes first.
 pub(super) fn evacuate(view: View<'_>, plan: &mut Plan) {
     let observed = view.observed;
-    let Some(hold) = observed.reserved() else {
-        return;
-    };
     let proposes = |action: &Action| matches!(action, Action::Propose { .. });
-    let is_busy = observed.pending.is_some()
-        || observed.awaits_approval()
-        || upgrades::has_turn(view)
-        || plan.actions.iter().any(proposes);
-    if is_busy || moves(observed) == 0 || !view.may(Operation::ChangeValidators, plan) {
-        return;
-    }
-    let mut pairs = successors(observed, &hold.zone).into_iter();
-    let found = pairs.find_map(|(seat, spare)| Some((seat, ready_member(spare?)?)));
-    if let Some((seat, newcomer)) = found {
+    let is_busy =
+        observed.pending.is_some() || upgrades::has_turn(view) || plan.actions.iter().any(proposes);
+    if let Some((seat, newcomer)) = next_move(observed)
+        && !is_busy
+        && view.may(Operation::ChangeValidators, plan)
+    {
         let (node, by) = (seat.member.node_id.clone(), newcomer.node_id.clone());
         let members = swapped(observed, seat, newcomer);
         propose(observed, members, SeatChange::Evacuated { node, by }, plan);

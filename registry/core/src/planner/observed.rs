@@ -145,6 +145,8 @@ pub struct Candidate {
 /// An instance of the runtime.
 #[derive(Clone, Debug)]
 pub struct Place {
+    /// Since when its node reports that it is hung.
+    pub hung_since: Option<Now>,
     /// Label.
     pub label: NodeId,
     /// Number of the node.
@@ -411,11 +413,21 @@ pub struct Rollout {
     pub turn: Option<Turn>,
     /// Managed nodes that run another release than they are to run.
     pub others: Vec<NodeId>,
+    /// Those of them that get the release without a turn, because they are down and the chain is halted.
+    pub to_revive: Vec<NodeId>,
+    /// Whether nodes got it that way, and no block has proven it yet.
+    pub awaits_blocks: bool,
+    /// One of those nodes with which the release has failed.
+    pub relapse: Option<(NodeId, Setback)>,
 }
 
 /// The turn of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turn {
+    /// Whether the other validators that vote would be a quorum with this one.
+    pub has_quorum: bool,
+    /// Whether the node has failed with the new release, and is to be rolled back.
+    pub has_failed: bool,
     /// The managed node.
     pub node: NodeId,
     /// When the turn began, or when this process started.

@@ -171,7 +171,7 @@ impl fmt::Display for Brake {
             }
             Self::RuntimeDown { fault } => write!(f, "the runtime does not respond: {fault}"),
             Self::SignerDown { fault } => write!(f, "nothing can be signed: {fault}"),
-            Self::NoRuntime => f.write_str("this registry does not start nodes (RUNTIME=none)"),
+            Self::NoRuntime => f.write_str("this registry does not start nodes"),
             &Self::Contact { have, needed } => Waiting::Contact { have, needed }.fmt(f),
             Self::CannotHeal { fault } => write!(f, "the runtime cannot start a node: {fault}"),
             Self::SpawnPause { .. } => Waiting::SpawnPause.fmt(f),

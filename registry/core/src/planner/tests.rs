@@ -292,6 +292,9 @@ fn an_upgrade_stops_no_chain_by_a_validator_that_is_a_block_behind() {
             until: None,
         };
         observed.rollout = Some(Rollout {
+            to_revive: Vec::new(),
+            awaits_blocks: false,
+            relapse: None,
             phase: UpgradePhase::Upgrading,
             allow_stop: false,
             turn: None,

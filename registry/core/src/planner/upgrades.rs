@@ -40,6 +40,20 @@ pub(super) fn has_failed(view: View<'_>, label: &NodeId) -> bool {
     turn.is_some_and(|turn| turn.node == *label && matches!(turn.stage, TurnStage::Failed(_)))
 }
 
+/// Plans the restarts that wait for nothing.
+pub(super) fn revive(view: View<'_>, plan: &mut Plan) {
+    let Some(rollout) = &view.observed.rollout else {
+        return;
+    };
+    let steps = rollout.to_revive.iter().cloned().map(UpgradeStep::Revive);
+    let failure = rollout
+        .relapse
+        .clone()
+        .map(|(node, why)| UpgradeStep::Failed { node, why });
+    plan.actions
+        .extend(steps.chain(failure).map(Action::Upgrade));
+}
+
 /// Plans the next step of an upgrade.
 pub(super) fn roll_out(view: View<'_>, plan: &mut Plan) {
     let Some(rollout) = &view.observed.rollout else {
@@ -49,6 +63,11 @@ pub(super) fn roll_out(view: View<'_>, plan: &mut Plan) {
         Some(turn) if turn.stage != TurnStage::Due => return follow(view, turn, plan),
         Some(turn) => view.observed.places.iter().find(|p| p.label == turn.node),
         None if !rollout.phase.is_active() => return,
+        None if rollout.awaits_blocks => {
+            return plan
+                .waiting
+                .push(Waiting::Upgrade(Hold::UpgradeNeedsBlocks));
+        }
         None => next(view, rollout),
     };
     let Some(place) = place else {
@@ -115,12 +134,24 @@ fn hold(view: View<'_>, rollout: &Rollout, place: &Place, plan: &Plan) -> Option
     let observed = view.observed;
     let node = place.label.clone();
     let cost = cost(view, place);
-    if rollout.turn.is_some() && cost != RestartCost::Vote {
-        // It did not vote with its release, and goes back.
+    let has_failed = |turn: &Turn| turn.has_failed && !mutant!(RollbackNeedsCalm);
+    if rollout
+        .turn
+        .as_ref()
+        .is_some_and(|turn| cost != RestartCost::Vote || has_failed(turn))
+    {
+        // It did not vote with its release, whatever it reports.
         return None;
     }
-    // A node without a seat may ignore that it is to stop, and the order is repeated for ever.
-    let changes = |action: &Action| !matches!(action, Action::Probe | Action::Dismiss(_));
+    // A node may ignore that it is to stop, and the order is repeated for ever.
+    let changes = |action: &Action| match action {
+        Action::Probe | Action::Dismiss(_) | Action::Stop(_) => false,
+        Action::Remove { label, .. } => !observed
+            .places
+            .iter()
+            .any(|place| place.label == *label && place.hung_since.is_some()),
+        _ => true,
+    };
     let is_busy = observed.pending.is_some()
         || !view.permits.allows(Operation::Upgrade)
         || spares::is_syncing(view, &place.label)
@@ -187,7 +218,7 @@ fn hurried(view: View<'_>, turn: &Turn) -> Option<NodeId> {
     let has_turn = |seat: &Seat| runs_as(seat, &turn.node);
     let is_late = view.now >= turn.began + HURRIED_AFTER && turn.stage == TurnStage::Away;
     let seats = &view.observed.seats;
-    if !is_late || !seats.iter().any(has_turn) {
+    if !is_late || !turn.has_quorum || !seats.iter().any(has_turn) {
         return None;
     }
     let other = seats.iter().find(|seat| failed(seat) && !has_turn(seat))?;

@@ -355,7 +355,7 @@ impl fmt::Display for Lack {
             ),
             Self::Replacements { missing } => write!(
                 f,
-                "{missing} more replacements must register: the new validator set must be as large as the old one"
+                "too few nodes are running to fill every seat ({missing} missing)"
             ),
             Self::RecordSize { bytes } => write!(
                 f,

@@ -246,7 +246,7 @@ impl fmt::Display for Arithmetic {
             validators,
             quorum,
             survivors,
-            shared,
+            shared: _,
             margin,
             new_validators,
             new_voting,
@@ -254,8 +254,8 @@ impl fmt::Display for Arithmetic {
         } = self;
         write!(
             f,
-            "{survivors} of {validators} validators of epoch {epoch} respond (quorum {quorum}): {survivors} + {quorum} - \
-             {validators} = {shared} shared with every quorum, of which {margin} may be Byzantine; {new_voting} of \
+            "{survivors} of {validators} validators of epoch {epoch} respond (quorum {quorum}), enough to keep every \
+             final block if at most {margin} of them are Byzantine; {new_voting} of \
              {new_validators} new validators can vote immediately (quorum {new_quorum})"
         )
     }

@@ -337,6 +337,22 @@ pub enum Occurrence {
         /// The runtime's reason.
         fault: Notice,
     },
+    /// No block has become final for too long.
+    BlocksStopped {
+        /// The epoch in force.
+        epoch: Epoch,
+        /// The last block.
+        height: Height,
+        /// Its age.
+        seconds: u64,
+    },
+    /// A halt is over.
+    BlocksResumed {
+        /// The head.
+        height: Height,
+        /// Its duration.
+        seconds: u64,
+    },
     /// The runtime can start nodes again.
     CanHeal,
     /// The data directory of a running node vanished.
@@ -398,11 +414,13 @@ impl Occurrence {
             | Self::VotesAgain { .. }
             | Self::CaughtUp { .. }
             | Self::StartedVoting { .. }
+            | Self::BlocksResumed { .. }
             | Self::IncidentMeasured { .. } => EventKind::Healthy,
             Self::Failed { .. }
             | Self::Unreachable { .. }
             | Self::NotVoting { .. }
             | Self::IncidentDetected { .. }
+            | Self::BlocksStopped { .. }
             | Self::Equivocated { .. } => EventKind::Unhealthy,
             Self::Waiting(waiting) if waiting.is_alert() => EventKind::Warning,
             Self::Data(step) => step.kind(),
@@ -482,6 +500,8 @@ impl Occurrence {
             | Self::RuntimeReturned
             | Self::CannotHeal { .. }
             | Self::CanHeal
+            | Self::BlocksStopped { .. }
+            | Self::BlocksResumed { .. }
             | Self::IncidentMeasured { .. }
             | Self::GenesisFormed { .. }
             | Self::EpochSigned { .. }
@@ -507,6 +527,15 @@ impl fmt::Display for Occurrence {
         match self {
             Self::CannotHeal { fault } => {
                 write!(f, "failed nodes may not be restarted or replaced: {fault}")
+            }
+            Self::BlocksStopped {
+                height, seconds, ..
+            } => write!(
+                f,
+                "the chain halted at block {height}: no new block for {seconds} s"
+            ),
+            Self::BlocksResumed { seconds, .. } => {
+                write!(f, "blocks have resumed after {seconds} s")
             }
             Self::CanHeal => f.write_str("nodes can be started again"),
             Self::DataLost { node } => write!(f, "the data directory of {node} has vanished"),

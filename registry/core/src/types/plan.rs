@@ -523,7 +523,7 @@ impl fmt::Display for Waiting {
             ),
             Self::Others { missing } => write!(
                 f,
-                "{missing} more {} needed; this registry does not start nodes (RUNTIME=none)",
+                "{missing} more {} needed; start any node or machine that is down, or add one",
                 if *missing == 1 { "node is" } else { "nodes are" }
             ),
             Self::SeatWaits { node, owner } => write!(

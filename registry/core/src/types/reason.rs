@@ -140,6 +140,8 @@ pub enum Reason {
         /// The node's reason.
         why: Notice,
     },
+    /// The node reports that its disk or its consensus thread does not respond.
+    Hung,
     /// The node's votes do not reach the other validators.
     VotesMissing,
     /// The node signed two conflicting messages.
@@ -184,7 +186,7 @@ impl Reason {
 fn silence(f: &mut fmt::Formatter<'_>, seconds: Option<u64>) -> fmt::Result {
     match seconds {
         Some(seconds) => write!(f, "no heartbeat for {seconds} s"),
-        None => f.write_str("no heartbeat since it started"),
+        None => f.write_str("its process was not seen by this registry"),
     }
 }
 
@@ -218,7 +220,8 @@ impl fmt::Display for Reason {
             ),
             Self::CrashLoop => f.write_str("crashed three times within a minute"),
             Self::Unfit { why } => write!(f, "unfit to vote: {why}"),
-            Self::VotesMissing => f.write_str("its votes do not reach the other validators"),
+            Self::Hung => f.write_str("its disk or consensus thread is hung"),
+Self::VotesMissing => f.write_str("its votes do not reach the other validators"),
             Self::Equivocated => f.write_str("it signed two conflicting messages"),
             Self::NotVotingYet => f.write_str("not voting yet"),
             Self::Syncing => f.write_str("syncing blocks"),
@@ -271,6 +274,10 @@ pub enum Fence {
     TakeOverNeeded,
 }
 
+/// For macOS and Windows, where the program does not run.
+const WIPE_WITH_DOCKER: &str = "With Docker alone: `docker compose stop registry`, `docker rm -f` and `docker volume rm` for all that has the \
+    label org.axolotl.network, then `docker compose down -v` (docs/install.md, \"Delete a chain\")";
+
 impl fmt::Display for Fence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -279,7 +286,7 @@ impl fmt::Display for Fence {
                 "the registry's store is empty, but data of an existing chain was found ({}), so no genesis is formed; stop \
                  the registry and run `axolotl registry restore` or `axolotl registry adopt`. To delete that chain and form a \
                  new one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe` (in a checkout: \
-                 `./scripts/stop-auto-scaling.sh --wipe`)",
+                 `./scripts/stop-auto-scaling.sh --wipe`). {WIPE_WITH_DOCKER}",
                 names(nodes, ", ")
             ),
             Self::TakeOverNeeded => f.write_str(
@@ -290,7 +297,7 @@ impl fmt::Display for Fence {
                 f,
                 "a chain with genesis {genesis} exists, but this registry's store is empty: restore the store, or adopt the \
                  chain (axolotl registry adopt --help); no second genesis will be formed. To delete that chain and form a new \
-                 one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe`"
+                 one, run `axolotl down --wipe`, or for containers `axolotl down --docker --wipe`. {WIPE_WITH_DOCKER}"
             ),
             Self::OldStore { reported } => write!(
                 f,

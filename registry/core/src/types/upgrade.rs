@@ -47,6 +47,9 @@ pub struct Upgrade {
     pub turn: Option<NodeId>,
     /// The node that did not vote, and why.
     pub fault: Option<(NodeId, Setback)>,
+    /// Nodes that were down while the chain was halted, and get the target release without a turn.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revived: Vec<NodeId>,
 }
 
 impl Upgrade {
@@ -74,6 +77,12 @@ impl Upgrade {
     pub(crate) fn proven(&self) -> Option<&str> {
         match self.phase {
             UpgradePhase::Completed => Some(&self.release),
+            // The previous one has halted the chain.
+            UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::Halted
+                if !self.revived.is_empty() =>
+            {
+                Some(&self.release)
+            }
             _ => self.previous.as_deref(),
         }
     }
@@ -162,6 +171,8 @@ impl fmt::Display for Setback {
 pub enum UpgradeStep {
     /// Stop this node, so that it is started again with the release that it is to run.
     Restart(NodeId),
+    /// The same without a turn, for a node that is down while the chain is halted.
+    Revive(NodeId),
     /// The node has voted for a while.
     Passed(NodeId),
     /// Nobody wants the node to run any more.
@@ -182,6 +193,8 @@ pub enum UpgradeStep {
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum Hold {
+    /// The nodes of a halted chain were restarted together.
+    UpgradeNeedsBlocks,
     /// A node must vote for a while with its release.
     UpgradeTurn {
         /// The node.
@@ -218,6 +231,9 @@ impl Hold {
 impl fmt::Display for Hold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::UpgradeNeedsBlocks => {
+                f.write_str("restarted the failed nodes with another release; waiting for blocks")
+            }
             Self::UpgradeTurn { node } => write!(
                 f,
                 "restarting {node} with another release; it must vote for a while before the next node is restarted"

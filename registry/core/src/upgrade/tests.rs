@@ -3,7 +3,7 @@
 
 mod network;
 
-use axolotl_common::{Height, registry_api::Coded};
+use axolotl_common::{Height, NodeId, registry_api::Coded, registry_api::ProposalState};
 use proptest::prelude::*;
 
 use super::{
@@ -276,6 +276,77 @@ fn a_node_whose_data_was_converted_does_not_go_back() {
     let shown = network.status().upgrade.unwrap();
     assert_eq!(shown.fault.unwrap().code, "data_converted");
     assert_eq!(code(network.change(UpgradeChange::Abort)), "no_way_back");
+}
+
+#[test]
+fn a_process_that_cannot_be_killed_in_its_turn_is_replaced() {
+    let mut network = Network::new(4);
+    network.undying = Some(4);
+    network.upgrade("good", false).unwrap();
+    network.run(LONG, |network| network.restarts == [(5, None)]);
+}
+
+#[test]
+fn a_change_is_in_force_once_every_node_has_it() {
+    let mut network = Network::new(4);
+    network.upgrade("good", false).unwrap();
+    network.run(LONG, |network| {
+        network.phase() == Some(UpgradePhase::Completed)
+    });
+    network.set_gas_limit(Some(30_000_000), None).unwrap();
+    for (slow, state) in [
+        (Some(1), ProposalState::Approved),
+        (None, ProposalState::InForce),
+    ] {
+        network.slow = slow;
+        network.carry();
+        network.pass();
+        let status = network.status();
+        assert_eq!(
+            (status.proposals[0].state, status.readiness.lagging),
+            (state, Vec::from_iter(slow.map(NodeId::numbered)))
+        );
+    }
+}
+
+#[test]
+fn a_full_disk_stays_the_cause_after_the_heartbeats_end() {
+    let mut network = Network::new(4);
+    network.free_bytes = Some(0);
+    network.pass();
+    network.free_bytes = None;
+    network.silence(3);
+    network.silence(4);
+    (0..100).for_each(|_| network.pass());
+    let status = network.status();
+    let advice = status.readiness.halted.unwrap().advice.unwrap().message;
+    assert!(
+        advice.starts_with("the disk of node3 and node4 is full"),
+        "{advice}"
+    );
+    assert!(
+        status
+            .warnings
+            .iter()
+            .any(|warning| warning.code == "disk_nearly_full")
+    );
+    assert!(
+        status.nodes[&NodeId::numbered(3)]
+            .detail
+            .as_ref()
+            .unwrap()
+            .contains("last report: 0 MB free")
+    );
+}
+
+#[test]
+fn a_registry_that_starts_has_seen_no_node() {
+    let mut network = Network::new(4);
+    network.restart_registry();
+    assert_eq!(
+        network.status().nodes[&NodeId::numbered(1)].last_seen,
+        "1970-01-01T00:00:00Z"
+    );
 }
 
 proptest! {

@@ -1,9 +1,13 @@
-//! Warnings about disks and clocks that have gone wrong.
+//! Warnings about disks, clocks and certificates.
 
 use axolotl_common::{NodeId, registry_api::Heartbeat};
 
 use super::warnings::Warning;
-use crate::{recovery::Recovery, state::State, types::effect::Moment};
+use crate::{
+    recovery::Recovery,
+    state::State,
+    types::{effect::Moment, text::rfc3339},
+};
 
 /// Lead of the last block over the registry's clock that counts as a fault. Validators allow each other 15 s.
 const MAX_AHEAD_S: u64 = 20;
@@ -36,6 +40,9 @@ pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Wa
         .max()
         .unwrap_or(0);
     let seconds = timestamp.saturating_sub(at.wall_ms / 1_000);
+    let expiring = beats
+        .iter()
+        .filter_map(|beat| Some((beat.tls_expiry?, &beat.node_id)));
     let ledger = &recovery.memory().ledger;
     let warnings = [
         lowest.map(|block| Warning::BlocksDamaged {
@@ -44,6 +51,13 @@ pub(crate) fn warnings(state: &State, recovery: &Recovery, at: Moment) -> Vec<Wa
         }),
         (!repaired.is_empty()).then_some(Warning::BlocksRepaired { nodes: repaired }),
         (seconds > MAX_AHEAD_S).then_some(Warning::HeadInFuture { seconds }),
+        expiring
+            .clone()
+            .min()
+            .map(|(end, _)| Warning::CertificateExpiring {
+                nodes: expiring.map(|(_, node)| node.clone()).collect(),
+                time: rfc3339(end.saturating_mul(1_000)),
+            }),
         ledger.lost_writes.then_some(Warning::StoreLostWrites),
     ];
     warnings.into_iter().flatten().collect()

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use axolotl_common::{NodeId, registry_api::Notice};
+use axolotl_common::{NodeId, Zone, registry_api::Notice};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
@@ -44,6 +44,9 @@ pub enum DiskWarning {
     DiskNearlyFull {
         /// Label of the node.
         node: NodeId,
+        /// Its zone.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        zone: Option<Zone>,
         /// Megabytes left.
         left_mb: u64,
     },
@@ -92,7 +95,14 @@ impl fmt::Display for DiskWarning {
                 }
                 f.write_str(" at the recent rate of growth")?;
             }
-            Self::DiskNearlyFull { node, left_mb } => {
+            Self::DiskNearlyFull {
+                node,
+                zone,
+                left_mb,
+            } => {
+                let place = zone.as_ref().map_or(node.as_str(), Zone::as_str);
+                let how = if *left_mb == 0 { "full" } else { "nearly full" };
+                write!(f, "the disk of {place} is {how}: ")?;
                 write!(f, "{node} has {left_mb} MB left for its data")?;
             }
             Self::VolumeNotExpanded { nodes, fault } => {
@@ -185,10 +195,23 @@ fn nearly_full(state: &State, nodes: &[&Node]) -> Option<DiskWarning> {
         let (left, total) = space(&beat.resources?, state.disk_limit(&node.record));
         (left < total / LEAST_PART).then_some((left, &node.record.label))
     });
-    short.min().map(|(left, node)| DiskWarning::DiskNearlyFull {
-        node: node.clone(),
-        left_mb: left / 1_000_000,
-    })
+    // A full disk ends the heartbeats, and must not end the warning.
+    let all = state.nodes.all();
+    let full = all.iter().filter_map(|(label, node)| {
+        Some((
+            node.full_disk()
+                .filter(|_| state.is_trusted(&node.record) && state.is_expected_back(node))?,
+            label,
+        ))
+    });
+    short
+        .chain(full)
+        .min()
+        .map(|(left, node)| DiskWarning::DiskNearlyFull {
+            zone: state.zone_of(&all[node].record).cloned(),
+            node: node.clone(),
+            left_mb: left / 1_000_000,
+        })
 }
 
 fn fills_up(nodes: &[&Node]) -> Option<DiskWarning> {

@@ -11,23 +11,32 @@ use axolotl_common::{
 };
 use strum::VariantArray;
 
-use super::warnings::Warning;
+use super::{halt, proposals, warnings::Warning};
 use crate::{
+    Now,
     planner::{
         is_victim,
         permits::{Brake, Operation},
     },
     readiness::{Deployment, Outage},
+    state::State,
     types::plan::{Plan, Waiting},
 };
 
 /// Returns the table of permitted actions, and what the loss of validators would cause.
-pub(crate) fn readiness(deployment: &Deployment<'_>, plan: &Plan) -> Readiness {
+pub(crate) fn readiness(
+    state: &State,
+    deployment: &Deployment<'_>,
+    plan: &Plan,
+    now: Now,
+) -> Readiness {
     let refused = Operation::VARIANTS.iter().filter_map(|operation| {
         let brake = deployment.permits.refusal(*operation)?;
         Some((<&str>::from(operation).to_owned(), Notice::from(brake)))
     });
     Readiness {
+        halted: halt::shown(state, deployment, now),
+        lagging: proposals::lagging(state, now),
         blocked: blocked(deployment, plan),
         refused: refused.collect(),
         losses: losses(deployment),

@@ -118,7 +118,17 @@ fn node_status(state: &State, node: &Node, mut verdict: Verdict, now: Now) -> No
         state: verdict.state,
         reason: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         reason_data: verdict.reason.as_ref().and_then(Coded::data),
-        detail: verdict.reason.as_ref().map(detail),
+        detail: verdict
+            .reason
+            .as_ref()
+            .map(detail)
+            .map(|detail| match node.full_disk() {
+                Some(free) => format!(
+                    "{detail}; its disk is full (last report: {} MB free)",
+                    free / 1_000_000
+                ),
+                None => detail,
+            }),
         voting: votes && verdict.state == NodeState::Healthy && symptom.is_none(),
         catching_up: beat.and_then(|beat| beat.catching_up),
         resources: beat.and_then(|beat| beat.resources),
@@ -268,7 +278,9 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
         min_nodes: state.rules.min_nodes,
         max_nodes: state.rules.max_nodes,
         target_nodes: state.membership.target(),
-        consensus_possible: validators.is_some() && healthy_voters >= quorum,
+        consensus_possible: validators.is_some()
+            && healthy_voters >= quorum
+            && !state.progress.is_halted(),
         scale_threshold: state.rules.min_nodes / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),

@@ -129,6 +129,13 @@ pub enum Warning {
         /// By how much.
         seconds: u64,
     },
+    /// TLS certificates of nodes are due for renewal.
+    CertificateExpiring {
+        /// Labels of the nodes.
+        nodes: Vec<NodeId>,
+        /// When the first one expires, RFC 3339.
+        time: String,
+    },
     /// The store lacks writes that it had synced.
     StoreLostWrites,
     /// The webhook receiver did not accept an alert.
@@ -163,7 +170,8 @@ Self::BlocksRepaired { nodes } => write!(f, "damaged blocks were repaired on {} 
 Self::HeadInFuture { seconds } => write!(f,
                 "the last block's timestamp is {seconds} s ahead of the registry's clock; check all clocks. Blocks continue, \
                  but their timestamps stand still until the validators' clocks reach it"),
-Self::StoreLostWrites => f.write_str(
+Self::CertificateExpiring { nodes, time } => write!(f, "the TLS certificate of {} is valid only until {time}; renew it (no restart needed)", names(nodes, ", ")),
+            Self::StoreLostWrites => f.write_str(
                 "the registry's store has lost writes: its disk is damaged, or it is an older copy. Repeat recent revocations \
                  and other changes, and run `axolotl registry take-over`"),
 Self::AlertsUndelivered { cause } => write!(
@@ -248,7 +256,7 @@ Self::AlertsUndelivered { cause } => write!(
                 write!(f, "{ready} of {wanted} spares are ready; ")?;
                 f.write_str(match managed {
                     true => "more are added once no validator is down and there is room: see `plan` in GET /status",
-                    false => "this registry does not start nodes (RUNTIME=none): start and approve more",
+                    false => "start any node or machine that is down, or add one",
                 })
             }
             Self::OwnerShare { owner, seats, n } => write!(

@@ -39,21 +39,27 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader key with this replica's URL that lasts longer is not a leftover.
 const NAMESAKE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(5);
 
+/// Returns a client for other replicas.
+pub(super) fn client(replica: &Replica) -> reqwest::Result<reqwest::Client> {
+    let ca = replica.derived.ca.hash();
+    http_client::trusting(Trust::Registry(Arc::new(move || Some(ca))))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .redirect(redirect::Policy::none())
+        .no_proxy()
+        .build()
+}
+
 /// Stands by until this replica wins the election. Returns its lease and the start of its term; `None` after `stop`.
 pub(super) async fn run(
     replica: &Arc<Replica>,
     handicap: Duration,
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<(Candidacy, Revision)>> {
-    let ca = replica.derived.ca.hash();
-    let http = http_client::trusting(Trust::Registry(Arc::new(move || Some(ca))))
-        .connect_timeout(CONNECT_TIMEOUT)
-        .redirect(redirect::Policy::none())
-        .no_proxy()
-        .build()?;
+    let http = client(replica)?;
     let router = standby::router(Forwarder {
         http: http.clone(),
         leadership: replica.leadership.subscribe(),
+        halt: replica.halt.subscribe(),
         metrics: replica.metrics.clone(),
         admin_token: replica.admin_token.clone(),
         read_token: replica.read_token.clone(),

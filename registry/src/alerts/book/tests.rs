@@ -297,3 +297,38 @@ fn a_maintenance_excuses_its_own_nodes_only() {
     }
     assert_eq!(severity_of_warning(MAINTENANCE_EXPIRED), Severity::Warning);
 }
+
+#[test]
+fn a_halt_is_one_alert_and_its_end_another() {
+    let (mut book, mut halted) = (AlertBook::new(Severity::Warning), status(0));
+    halted.readiness.halted = Some(Box::new(Halt {
+        height: Height(7),
+        seconds: 20,
+        advice: None,
+    }));
+    let sent = (0..60).flat_map(|at| {
+        book.compare(
+            at * SECOND,
+            &if at < 30 { halted.clone() } else { status(0) },
+        )
+        .into_iter()
+        .map(move |alert| format!("{at}: {}", alert.message))
+    });
+    assert_eq!(
+        Vec::from_iter(sent),
+        [
+            "3: the chain is halted at block 7, with no new block for 20 s",
+            "39: blocks have resumed"
+        ]
+    );
+}
+
+#[test]
+fn a_full_disk_is_sent_at_once() {
+    let mut status = status(0);
+    status
+        .warnings
+        .push(Notice::new("disk_nearly_full", "text"));
+    let sent = AlertBook::new(Severity::Warning).compare(SECOND, &status);
+    assert_eq!(codes(&sent), [(AlertStatus::Firing, "disk_nearly_full")]);
+}

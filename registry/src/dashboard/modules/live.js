@@ -60,11 +60,11 @@ export class Follower {
     }
   }
 
-  #connection(mode) {
+  #connection(mode, refusal) {
     if (mode !== "cut") this.#heard = new Date();
-    if (this.#mode === mode) return;
+    if (this.#mode === mode && !refusal) return;
     this.#mode = mode;
-    this.#on.connection({ mode, since: this.#heard });
+    this.#on.connection({ mode, since: this.#heard, refusal });
   }
 
   /** Reads the stream to its end. Returns whether anything came. */
@@ -114,7 +114,7 @@ export class Follower {
       this.#on.events(status.decisions);
       this.#on.status(status);
     } catch (error) {
-      this.#connection(error instanceof Refusal && error.status === 401 ? "locked" : "cut");
+      this.#connection(error instanceof Refusal && error.status === 401 ? "locked" : "cut", error.status === 503 ? error.message : undefined);
     }
   }
 }

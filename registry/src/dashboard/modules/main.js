@@ -42,7 +42,7 @@ function showConnection() {
 /** Shows the state in the view that is open. */
 function showState() {
   showConnection();
-  showNotices(status, connection.mode, clock(connection.since));
+  showNotices(status, connection.mode, clock(connection.since), connection.refusal);
   if (view === "operate") operations.update(status);
   if (!status) return;
   say(byId("chain"), status.chain_id ? t("chain", { id: status.chain_id }) : "");

@@ -186,13 +186,17 @@ function notice({ key, kind }) {
 }
 
 /** Shows what somebody should know on every view. */
-export function showNotices(status, connection, since) {
+export function showNotices(status, connection, since, refusal) {
   const notices = [];
   if (connection === "cut") notices.push({ key: "cut", kind: "bad", text: t("cut_notice", { time: since }) });
   if (connection === "locked") notices.push({ key: "locked", kind: "", text: t("locked_notice") });
+  const halt = status?.readiness?.halted;
+  if (halt) notices.push({ key: "halted", kind: "bad", text: t("halted_notice", { height: number(halt.height), advice: explain(halt.advice) }) });
+  // A standby without an active registry says whether blocks have stopped.
+  if (refusal) notices.push({ key: "refusal", kind: "bad", text: refusal });
   const reserved = status?.maintenance;
   if (reserved && reserved.phase !== "expired") notices.push({ key: "maintenance", kind: "", text: t("maintenance_notice", { zone: reserved.zone }) });
-  const ofRegistry = [...(status?.warnings ?? []), status?.forming].filter(Boolean);
+  const ofRegistry = [...(status?.warnings ?? []), status?.forming].filter((found) => found && !(found.code === "full_zone" && found.data.loss !== "stop"));
   // What blocks healing, unless a warning says it already.
   const blocked = status?.readiness?.blocked.find((why) => ofRegistry.every((shown) => shown.code !== why.code));
   if (blocked) notices.push({ key: "healing_blocked", kind: "bad", text: t("healing_blocked", { cause: explain(blocked) }) });

@@ -34,7 +34,7 @@ export const texts = {
   ongoing: "ongoing", resolved_in: "resolved {time} after detection", validators: "the validators",
   incident_open: "Failure of {nodes}", incident_restart: "{nodes} restarted", incident_return: "{nodes} came back", incident_replacement: "{successors} replaced {nodes}",
   incident_spare: "Spare {successors} replaced {nodes}", incident_removal: "{nodes} left the validator set", incident_recovery: "Quorum recovered after the failure of {nodes}",
-  stage_detected: "Detected", stage_quorum_lost: "Quorum lost", stage_started: "Started", stage_synced: "Synced", stage_seated: "New epoch", stage_voting: "Voting",
+  stage_detected: "Detected", stage_halted: "Halted", stage_quorum_lost: "Quorum lost", stage_started: "Started", stage_synced: "Synced", stage_seated: "New epoch", stage_voting: "Voting",
   clients: "Clients", impact_wait: "the longest wait for a block was {time}", impact_none: "no transactions were pending", impact_so_far: "{text} (still measuring)",
   impact_not_yet: "no measurement so far", impact_unknown: "not measured: no other validator reported throughout",
 
@@ -50,7 +50,7 @@ export const texts = {
   starting: "starting", syncing: "syncing", healthy: "healthy", unreachable: "unreachable", failed: "failed", unfit: "unfit", sealed: "sealed", draining: "draining", stopped: "stopped",
   validator: "validator", learner: "learner", standby: "standby", observer: "observer",
   votes: "voting", does_not_vote: "not voting", leads: "leader", unreached: "cannot reach {nodes}",
-  healing_blocked: "Healing is blocked: {cause}",
+  halted_notice: "The chain is halted at block {height}: {advice}", healing_blocked: "Healing is blocked: {cause}",
   zone: "Zone {zone}", zone_unknown: "Zone unknown", zone_validators: "validators: {count}",
   loss_replacement: "if it fails, the chain keeps running", loss_recovery: "if it fails, the chain halts until it is recovered", loss_stop: "if it fails, the chain halts",
   network_picture: "{count} nodes around height {height}",

@@ -34,7 +34,7 @@ export const texts = {
   ongoing: "đang diễn ra", resolved_in: "khắc phục {time} sau khi phát hiện", validators: "các validator",
   incident_open: "Sự cố ở {nodes}", incident_restart: "{nodes} đã khởi động lại", incident_return: "{nodes} đã hoạt động trở lại", incident_replacement: "{successors} đã thay thế {nodes}",
   incident_spare: "Nút dự phòng {successors} đã thay thế {nodes}", incident_removal: "{nodes} đã rời nhóm validator", incident_recovery: "Đã khôi phục túc số sau sự cố ở {nodes}",
-  stage_detected: "Phát hiện", stage_quorum_lost: "Mất túc số", stage_started: "Khởi động", stage_synced: "Đồng bộ xong", stage_seated: "Kỷ nguyên mới", stage_voting: "Bỏ phiếu",
+  stage_detected: "Phát hiện", stage_halted: "Chuỗi dừng", stage_quorum_lost: "Mất túc số", stage_started: "Khởi động", stage_synced: "Đồng bộ xong", stage_seated: "Kỷ nguyên mới", stage_voting: "Bỏ phiếu",
   clients: "Người dùng", impact_wait: "thời gian chờ khối lâu nhất là {time}", impact_none: "không có giao dịch nào phải chờ", impact_so_far: "{text} (vẫn đang đo)",
   impact_not_yet: "chưa có số đo", impact_unknown: "không đo được: không validator nào khác báo cáo liên tục",
 
@@ -50,7 +50,7 @@ export const texts = {
   starting: "đang khởi động", syncing: "đang đồng bộ", healthy: "khỏe", unreachable: "không liên lạc được", failed: "hỏng", unfit: "không đủ điều kiện", sealed: "đã niêm phong", draining: "đang rút", stopped: "đã dừng",
   validator: "validator", learner: "đang học", standby: "dự phòng", observer: "quan sát",
   votes: "có bỏ phiếu", does_not_vote: "không bỏ phiếu", leads: "dẫn đầu", unreached: "không kết nối được với {nodes}",
-  healing_blocked: "Tự phục hồi đang bị chặn: {cause}",
+  halted_notice: "Chuỗi đã dừng ở khối {height}: {advice}", healing_blocked: "Tự phục hồi đang bị chặn: {cause}",
   zone: "Vùng {zone}", zone_unknown: "Không rõ vùng", zone_validators: "validator: {count}",
   loss_replacement: "nếu hỏng, các khối vẫn tiếp tục", loss_recovery: "nếu hỏng, chuỗi đứng yên cho đến khi được khôi phục", loss_stop: "nếu hỏng, chuỗi dừng lại",
   network_picture: "{count} nút quanh độ cao {height}",

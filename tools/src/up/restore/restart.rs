@@ -264,7 +264,7 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
     }
     fs::rename(&files, directory).at("rename to", directory)?;
     output::note(&format!(
-        "Wrote {}, and started nothing. A restart from its snapshot needs --epoch {} (docs/disasters.md).",
+        "Wrote {}, and started nothing. Only if the validators are lost too, restart from its snapshot with --epoch {} (docs/disasters.md).",
         directory.display(),
         restore.plan.epoch.unwrap_or_default()
     ));

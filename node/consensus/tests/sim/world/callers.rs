@@ -203,6 +203,10 @@ impl World {
         let counter = self.counter();
         let mut beat = Heartbeat {
             seq: counter,
+            last_commit_age_ms: self.nodes[node]
+                .running
+                .as_ref()
+                .and_then(|running| Some((now - running.decided?) / 1_000)),
             height: self.nodes[node].disk.chain.height(),
             certificate: self.nodes[node]
                 .disk
@@ -315,6 +319,8 @@ impl World {
             certificate: None,
             timestamp: None,
             damage: None,
+            past_halt: None,
+            tls_expiry: None,
             proposal: None,
             pool_epoch: None,
             state: None,
@@ -355,7 +361,11 @@ impl World {
             });
             is_up && self.net.joins(node, other.number) && !self.deluded
         });
-        let unfit = of_node.is_unfit().then_some(Unfitness::LostVote);
+        let unfit = of_node.is_unfit().then_some(if running.hang.is_hung() {
+            Unfitness::Hung
+        } else {
+            Unfitness::LostVote
+        });
         Some(Heartbeat {
             node_id: NodeId::numbered(node as u64 + 1),
             incarnation: of_node.boot,
@@ -371,6 +381,8 @@ impl World {
             certificate: None,
             timestamp: None,
             damage: None,
+            past_halt: None,
+            tls_expiry: None,
             proposal: None,
             pool_epoch: None,
             state: None,

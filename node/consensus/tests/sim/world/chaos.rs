@@ -62,6 +62,7 @@ impl World {
                 self.crash(node);
                 self.nodes[node].disk.chain.lose_tail(self.setup.n, count);
             }
+            Fault::Lasting(fault) => self.lasting_fault(fault)?,
             Fault::Disk(fault) => self.disk_fault(fault)?,
             Fault::Clock(node, error) => {
                 self.nodes[node].wall_clock = WALL_CLOCK.saturating_add_signed(error);
@@ -198,6 +199,10 @@ impl World {
     }
 
     pub(super) fn heal(&mut self) -> Result<(), Violation> {
+        if self.lasting.is_on {
+            (self.healed, self.healed_at) = (true, self.now);
+            return self.operate();
+        }
         self.log(format_args!("all faults are lifted"));
         self.check_idle()?;
         self.net.heal();

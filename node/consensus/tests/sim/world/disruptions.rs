@@ -4,20 +4,18 @@ use axolotl_common::{Epoch, EpochRecord, ValidatorSet, registry_api::UpgradeRequ
 use axolotl_registry_core::instance::Instance;
 
 use super::{World, fleet::number};
-use crate::sim::{
-    invariants::Violation, ledger::number_of, machine::BROKEN, net::Micros, node::Reply,
-};
+use crate::sim::{invariants::Violation, ledger::number_of, net::Micros, node::Reply};
 
 /// Time without a report after which a node does not count when the validators are changed.
 const SILENT: Micros = 4_000_000;
 
 impl World {
     /// Upgrades all nodes, as an operator.
-    pub(super) fn upgrade(&mut self, is_broken: bool) -> Result<(), Violation> {
+    pub(super) fn upgrade(&mut self, release: &str) -> Result<(), Violation> {
         let Some(which) = self.first_registry() else {
             return Ok(());
         };
-        let release = if is_broken { BROKEN } else { "newer" };
+
         let request = UpgradeRequest {
             release: release.to_owned(),
             max_unavailable: 1,
@@ -69,7 +67,9 @@ impl World {
             .iter()
             .max_by_key(|node| node.disk.chain.set.epoch());
         let set = newest.map(|node| node.disk.chain.set.clone());
-        let runs = self.nodes[node].running.is_some() && !self.machine.frozen.contains_key(&node);
+        let runs = self.nodes[node].running.is_some()
+            && !self.machine.frozen.contains_key(&node)
+            && !self.lasting.is_hung(node);
         let key = self.nodes[node].key.public();
         let Some(set) = set.filter(|set| has_voted && runs && set.contains(&key)) else {
             return Ok(());

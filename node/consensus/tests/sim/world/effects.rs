@@ -27,7 +27,9 @@ impl World {
     pub(super) fn effects_of(&mut self, node: usize, input: Input) -> Vec<Effect> {
         let now = self.clock(node);
         let running = self.nodes[node].running.as_mut();
-        let Some(running) = running.filter(|running| running.unreplayed.is_none()) else {
+        let Some(running) =
+            running.filter(|running| running.unreplayed.is_none() && !self.lasting.is_hung(node))
+        else {
             return Vec::new();
         };
         let effects = running.validator.step(now, input);

@@ -216,6 +216,7 @@ impl World {
                 })?;
             }
             (Command::Stop(instance), true) => self.stop_instance(&instance),
+            (Command::Remove { node, .. }, true) if !self.lasting.kill(number(&node)) => {}
             (Command::Remove { node, running }, true) => {
                 if let Some(instance) = running {
                     self.stop_instance(&instance);
@@ -267,6 +268,7 @@ impl World {
             hosted.exit = power_is_lost();
             hosted.stopped_by_hand = false;
             self.boot(node)?;
+            self.run_release(node, spec.release.clone());
             if self.machine.keyless.contains(&node) {
                 self.end(node, power_is_lost());
             }
@@ -334,6 +336,7 @@ impl World {
     pub(super) fn end(&mut self, node: usize, exit: Exit) {
         if let Some(hosted) = self.machine.hosted.get_mut(&node)
             && self.nodes[node].running.is_some()
+            && self.lasting.kill(node)
         {
             hosted.exit = exit;
             self.crash(node);
@@ -495,7 +498,9 @@ impl World {
             FleetFault::Scale(target) => self.scale(target)?,
             FleetFault::Budgets => self.machine.has_budgets = true,
             FleetFault::Reads(reads) => self.machine.reads = reads,
-            FleetFault::Upgrade { is_broken } => self.upgrade(is_broken)?,
+            FleetFault::Upgrade { is_broken } => {
+                self.upgrade(if is_broken { BROKEN } else { "newer" })?;
+            }
             FleetFault::Leave { place, delete } => {
                 let how = match delete {
                     true => Leaving::Delete,

@@ -93,6 +93,10 @@ impl World {
                 self.backfill(node);
                 Ok(())
             }
+            Event::CheckHangs => {
+                self.check_hangs();
+                Ok(())
+            }
             Event::Operator => self.operate(),
             _ => Ok(()),
         }

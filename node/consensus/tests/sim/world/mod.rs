@@ -18,6 +18,7 @@ mod fleet;
 mod forecasts;
 mod forks;
 mod late_calls;
+mod liveness;
 mod lives;
 mod loss;
 mod maintenance;
@@ -238,6 +239,8 @@ enum Event {
     },
     /// An operator checks the registry.
     Operator,
+    /// Each node checks whether it is hung.
+    CheckHangs,
     Fault(Fault),
     Heal,
 }
@@ -337,6 +340,7 @@ pub(crate) struct World {
     replicas: Replicas,
     late_calls: LateCalls,
     damage: disks::Harm,
+    lasting: liveness::Lasting,
     lives: u64,
     /// Nodes that ever met each start.
     met: BTreeMap<RegistryStart, BTreeSet<usize>>,
@@ -405,6 +409,7 @@ impl World {
             replicas: Replicas::default(),
             late_calls: LateCalls::default(),
             damage: disks::Harm::default(),
+            lasting: liveness::Lasting::default(),
             lives: 0,
             met: BTreeMap::new(),
             answered: BTreeMap::new(),

@@ -38,7 +38,9 @@ impl World {
                     what: "events without end".into(),
                 });
             }
-            self.handle(*event)?;
+            if let Some(event) = self.lasting.admit(*event) {
+                self.handle(event)?;
+            }
             if self.is_over()? {
                 self.check_turns()?;
                 let chains: Vec<_> = self
@@ -107,6 +109,9 @@ impl World {
 
     /// Returns whether the run is over; goes from one phase to the next.
     fn is_over(&mut self) -> Result<bool, Violation> {
+        if self.lasting.is_on {
+            return Ok(self.is_live());
+        }
         if self.healed
             && self.phase != Phase::Survivors
             && self.now > self.healed_at + 2 * LULL
@@ -269,6 +274,9 @@ impl World {
     /// Requests the take-over of a registry that is refused.
     pub(super) fn operate(&mut self) -> Result<(), Violation> {
         self.after(OPERATOR, Event::Operator);
+        if self.lasting.is_on {
+            return self.attend();
+        }
         if self.setup.fleet.is_some() {
             self.mend_fleet()?;
         }

@@ -38,6 +38,9 @@ fn spawn(have: usize, wanted: usize) -> Action {
 
 fn upgrade_of(numbers: &[u64]) -> Option<Rollout> {
     Some(Rollout {
+        to_revive: Vec::new(),
+        awaits_blocks: false,
+        relapse: None,
         phase: UpgradePhase::Upgrading,
         allow_stop: false,
         turn: None,

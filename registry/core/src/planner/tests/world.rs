@@ -278,6 +278,7 @@ impl World {
         let rule = QuorumRule::Byzantine;
         placement::sort(&mut candidates, &seats, rule, self.target);
         let places = self.nodes.iter().map(|(number, node)| Place {
+            hung_since: None,
             label: NodeId::numbered(*number),
             number: *number,
             origin: node.origin,

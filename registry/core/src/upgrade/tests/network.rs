@@ -67,6 +67,14 @@ pub(super) struct Network {
     epoch: Epoch,
     /// Nodes that the registry has stopped, and that do not vote yet.
     away: BTreeSet<u64>,
+    /// A node whose process ignores every signal, and no longer reports.
+    pub(super) undying: Option<u64>,
+    /// Free space that the nodes report.
+    pub(super) free_bytes: Option<u64>,
+    /// The head, which moves while a quorum votes.
+    height: Height,
+    /// A node that is slow to report a new epoch.
+    pub(super) slow: Option<u64>,
     /// Starts since the genesis, with the release.
     pub(super) restarts: Vec<(u64, Option<String>)>,
     /// Fewest validators that voted at a time since the genesis.
@@ -125,6 +133,10 @@ impl Network {
             epoch: Epoch(0),
             away: BTreeSet::new(),
             restarts: Vec::new(),
+            undying: None,
+            free_bytes: None,
+            height: Height(1),
+            slow: None,
             least_voting: 0,
         };
         network.meet_runtime();
@@ -303,6 +315,9 @@ impl Network {
                 self.away.remove(node);
             }
         }
+        self.height.0 += u64::from(
+            3 * (1..=self.n).filter(|node| self.votes(*node)).count() as u64 > 2 * self.n,
+        );
         for node in nodes {
             self.report(node);
         }
@@ -371,7 +386,7 @@ impl Network {
         let Some(process) = self.processes.get(&node).filter(|one| one.is_registered) else {
             return;
         };
-        let height = Height(1 + self.clock.as_millis() as u64 / 250);
+        let height = self.height;
         let others = self.votes.iter().filter(|(other, _)| **other != node);
         let report = |(other, at): (&u64, &Now)| VoteReport {
             validator: key(*other),
@@ -386,7 +401,7 @@ impl Network {
             seq: self.counter,
             height,
             oldest: Height(1),
-            epoch: self.epoch,
+            epoch: if self.slow == Some(node) { Epoch(0) } else { self.epoch },
             record: None,
             leader: Some(key(1)),
             tx_pool_size: 0,
@@ -395,6 +410,7 @@ impl Network {
             certificate: None,
             timestamp: None,
             damage: None,
+past_halt: None, tls_expiry: None,
             proposal: None,
             pool_epoch: None,
             state: None,
@@ -406,8 +422,11 @@ impl Network {
             reachable: Vec::new(),
             syncing: false,
             catching_up: None,
-            resources: None,
-            last_commit_age_ms: None,
+            resources: self.free_bytes.map(|free| {
+let found = serde_json::json!({ "cpu_percent": 0, "memory_bytes": 0, "disk_free_bytes": free, "disk_total_bytes": 1_u64 << 34 });
+serde_json::from_value(found).unwrap()
+}),
+            last_commit_age_ms: Some(0),
             commits: None,
             voting: self.votes(node),
             unfit: None,
@@ -427,6 +446,10 @@ impl Network {
     fn perform(&mut self, command: Command) {
         match command {
             Command::Spawn(spec) => self.spawn(&spec),
+            Command::Stop(instance) if instance.node.number() == self.undying => {
+                self.silence(instance.node.number().unwrap());
+            }
+            Command::Remove { .. } if self.undying.is_some() => {}
             Command::Stop(instance) => {
                 let node = instance.node.number().unwrap();
                 // The core goes by reports; this is what is so. A node that does not vote can be stopped at any time.
@@ -470,6 +493,11 @@ impl Network {
         if spec.release.as_deref() == Some("crashes") {
             self.crash(spec.number);
         }
+    }
+
+    /// Ends the reports of a node, while the runtime takes it for running.
+    pub(super) fn silence(&mut self, node: u64) {
+        self.processes.remove(&node);
     }
 
     /// Ends the process of a node with an error.
