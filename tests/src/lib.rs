@@ -24,6 +24,7 @@ pub mod events;
 pub mod files;
 pub mod filled;
 pub mod hands;
+pub mod hangs;
 pub mod hostile;
 pub mod isolation;
 pub mod kubernetes;

@@ -5,10 +5,12 @@ import os
 import random
 import shutil
 import signal
+import socket
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from statistics import mean, median
 from typing import Any
@@ -223,6 +225,34 @@ def recovery(chain: Chain) -> Figures:
         yield "Two of four stopped, until the next receipt, s", time.monotonic() - began
 
 
+def hang(chain: Chain) -> Figures:
+    """the disks of two of four validators hang; needs strace"""
+
+    def alerted_at() -> float:
+        while True:
+            with webhook.accept()[0] as connection:
+                request = b""
+                while not request.endswith(b"}") and (more := connection.recv(10_000)):
+                    request += more
+                connection.sendall(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
+                if b'"code":"halted"' in request:
+                    return time.monotonic()
+
+    with socket.create_server(("127.0.0.1", 0)) as webhook, ThreadPoolExecutor() as pool, ExitStack() as tracers:
+        webhook.settimeout(60)
+        chain.start(settings={"ALERT_WEBHOOK_URL": f"http://127.0.0.1:{webhook.getsockname()[1]}"})
+        [raw] = chain.sign([TRANSFER])
+        time.sleep(HOLD_DOWN_S)
+        began, alert = time.monotonic(), pool.submit(alerted_at)
+        for pid in voters()[:2]:
+            command = f"strace -qq -f -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=900s -p {pid}"
+            tracers.callback(tracers.enter_context(subprocess.Popen(command.split())).kill)
+        time.sleep(1)
+        transact(raw)
+        yield "Two of four disks hung, until the next receipt, s", time.monotonic() - began
+        yield "Two of four disks hung, until the alert, s", alert.result() - began
+
+
 def replace_leader(chain: Chain) -> float:
     """Stops the leader under load, and returns the seconds until four validators vote again."""
     with chain.load(100, 200 * max(1, chain.scale)):
@@ -300,6 +330,6 @@ def upgrade(chain: Chain) -> Figures:
 
 PARTS: dict[str, Callable[[Chain], Figures]] = {
     part.__name__: part
-    for part in (sequential, reads, transfers, rest, failover, disk, finality, contracts, validators, recovery, state, backup, upgrade)
+    for part in (sequential, reads, transfers, rest, failover, disk, finality, contracts, validators, recovery, hang, state, backup, upgrade)
 }
 DEFAULT_PARTS = ["sequential", "reads", "transfers", "rest", "failover"]

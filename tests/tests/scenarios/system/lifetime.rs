@@ -9,6 +9,7 @@ mod checks;
 mod client;
 mod deployment;
 mod governance;
+mod halts;
 mod maintenance;
 mod outages;
 mod regressions;

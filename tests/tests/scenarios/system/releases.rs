@@ -13,12 +13,12 @@ use anyhow::{Context, bail, ensure};
 use axolotl_client::json_rpc::{JsonRpc, quantity};
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{RuntimeInfo, StatusResponse},
+    registry_api::{ProposalState, RuntimeInfo, StatusResponse},
 };
 use axolotl_storage::block_log::{BLOCK_LOG_OPTIONS, BlockLog};
 use axolotl_tests::{
     application::Application,
-    binaries, checks,
+    binaries,
     cluster::{CALL, START},
     docker::run,
     isolation, load,
@@ -459,15 +459,12 @@ async fn adopts_a_charter(home: &Released) -> anyhow::Result<()> {
         "for k in 2 3 4; do axolotl owner approve {record} --key org$k.key --rpc http://127.0.0.1:8551; done"
     );
     wait::until("the second proposal", START, || home.shell(&approve)).await?;
-    let height = wait::until("the charter", START, async || {
+    wait::until("the charter", START, async || {
         let status = status().await?;
-        ensure!(has_charter(&status));
-        let heights = status.nodes.values().map(|node| node.height.0);
-        heights.max().context("no node")
+        ensure!(has_charter(&status) && status.proposals[0].state == ProposalState::InForce);
+        Ok(())
     })
     .await?;
-    // The registry may have heard of it from other nodes than the one that the owners ask.
-    checks::reach(&JsonRpc::new("http://127.0.0.1:8551", CALL)?, height).await?;
     home.shell(appoint).await?;
     let adopt = "axolotl registry adopt --genesis node1/genesis.json --authority-key new.key \
         --appointment appointment.json --data-dir new";

@@ -2,7 +2,7 @@
 //! does not is taken back at the first.
 
 use std::{
-    env, fs,
+    fs,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -10,23 +10,11 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{PlanResponse, StatusResponse, UpgradePhase, UpgradeStatus};
-use axolotl_tests::{Cluster, Load, binaries, checks, monitoring::Monitoring, wait};
+use axolotl_tests::{Cluster, Load, binaries, checks, hangs::mute, monitoring::Monitoring, wait};
 use serde_json::json;
 
 /// Timeout of one upgrade of four nodes, or of its way back.
 const OVER: Duration = Duration::from_secs(180);
-
-/// Returns the lines of a release that registers and reports like any other, and never votes.
-fn mute(program: &Path) -> anyhow::Result<String> {
-    let tracer = binaries::repository().join("tests/src/mute.py");
-    // The registry knows its nodes by their environment: the tracer has another one.
-    let (home, path) = (env::var("HOME")?, env::var("PATH")?);
-    Ok(format!(
-        "env -i HOME='{home}' PATH='{path}' python3 '{}' $$ &\nexec '{}' \"$@\"",
-        tracer.display(),
-        program.display()
-    ))
-}
 
 /// Makes a program of the cluster's own that does nothing but this.
 fn script(cluster: &Cluster, name: &str, lines: &str) -> anyhow::Result<PathBuf> {

@@ -4,10 +4,11 @@ use anyhow::ensure;
 use axolotl_client::json_rpc::JsonRpc;
 use axolotl_common::registry_api::{NodeState, NodeStatus, Role, StatusResponse};
 use axolotl_tests::{dice::Dice, processes::Signal};
+use std::collections::BTreeMap;
 
 use super::{
     deployment::{Deployment, VALIDATORS, registry_dir},
-    governance, maintenance, outages,
+    governance, halts, maintenance, outages,
     shell::Kind,
     site::{Site, validators},
     view::View,
@@ -19,6 +20,9 @@ pub(super) enum Action {
     Crash(Kind),
     PowerCut,
     BadDisks,
+    HungDisks,
+    MuteRelease,
+    LateFailure,
     Reboot,
     Maintenance,
     LoseMachine,
@@ -57,6 +61,7 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
         Crash(Kind::Registry),
         PowerCut,
         BadDisks,
+        HungDisks,
         Maintenance,
         LoseNodes,
         LoseNodes,
@@ -68,7 +73,9 @@ pub(super) fn possible(deployment: &Deployment) -> Vec<Action> {
         MoveGenesis,
         CommandTimesOut,
     ];
-    if !deployment.managed {
+    if deployment.managed {
+        all.extend([MuteRelease, LateFailure]);
+    } else {
         all.extend([
             Restart(Kind::Node),
             Crash(Kind::Node),
@@ -106,10 +113,14 @@ pub(super) async fn perform(
         }
         Action::PowerCut => site.cut_power().await?,
         Action::BadDisks => outages::damage_disks(site, dice).await?,
+        Action::HungDisks => drop(halts::hang_disks(site, dice.pick(&[1, 2, 2, 3])).await?),
+        Action::MuteRelease => halts::mute_release(site).await?,
+        Action::LateFailure => halts::late_failure(site).await?,
         Action::Govern => governance::interleave(site, dice).await?,
         Action::Reboot | Action::LoseMachine => {
             let machine = dice.pick(&site.deployment.machines);
             outages::lose_machine(site, machine, matches!(action, Action::Reboot)).await?;
+            halts::follow_advice(site, &mut BTreeMap::new()).await?;
         }
         Action::Maintenance => {
             let machine = dice.pick(&site.deployment.machines);
@@ -122,7 +133,15 @@ pub(super) async fn perform(
             outages::lose_nodes(site, &dice.pick(&losses[from..])).await?;
             if dice.one_in(2) && !site.deployment.managed {
                 outages::fail_over_with_open_alert(site).await?;
+                for registry in site
+                    .units
+                    .iter_mut()
+                    .filter(|unit| unit.kind == Kind::Registry && !unit.is_started())
+                {
+                    registry.start(&site.shell)?;
+                }
             }
+            halts::follow_advice(site, &mut BTreeMap::new()).await?;
         }
         Action::RebuildNode => {
             outages::rebuild_node(site, dice.pick(&site.all(Kind::Node))).await?;

@@ -268,3 +268,21 @@ async fn a_reservation_is_exclusive_outlives_the_registry_and_expires() -> anyho
     expect(&site, "end m2", "done", "maintenance_ending").await?;
     checks::finish(site).await
 }
+
+#[tokio::test]
+async fn a_failure_during_a_maintenance_halts_nothing() -> anyhow::Result<()> {
+    let mut site = Site::start(Deployment {
+        zones: true,
+        machines: vec![1, 1, 2, 3, 2, 3],
+        ..Deployment::default()
+    })
+    .await?;
+    let ready = switch_off(&mut site, 1).await?;
+    assert_eq!(seats_on(&site, &ready, 1), 0);
+    let unit = site.unit_of(validators(&ready)[0]).context("no unit")?;
+    site.units[unit].kill().await?;
+    site.client.progresses().await?;
+    site.start_stopped()?;
+    expect(&site, "end m1", "done", "maintenance_ending").await?;
+    checks::finish(site).await
+}

@@ -197,11 +197,13 @@ impl Unit {
         Ok(())
     }
 
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.child.as_ref().and_then(Child::id)
+    }
+
     pub(super) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         println!("kill -{} ${}", signal.as_raw(), self.name);
-        self.child
-            .as_ref()
-            .and_then(Child::id)
+        self.pid()
             .map_or(Ok(()), |pid| processes::signal(pid, signal))
     }
 
@@ -234,9 +236,6 @@ impl Unit {
 
     /// Whether it has exited although nobody stopped it.
     pub(super) fn has_crashed(&self) -> bool {
-        self.child
-            .as_ref()
-            .and_then(Child::id)
-            .is_some_and(|pid| !processes::is_alive(pid))
+        self.pid().is_some_and(|pid| !processes::is_alive(pid))
     }
 }

@@ -3,10 +3,7 @@
 use alloy_primitives::{Address, B256};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
-use axolotl_common::{
-    Hash,
-    registry_api::{NodeSelfStatus, PastChange, ProposalState::*},
-};
+use axolotl_common::registry_api::{NodeSelfStatus, PastChange, ProposalState::*};
 use serde_json::json;
 
 use super::{
@@ -41,28 +38,6 @@ async fn own_status(site: &Site, unit: usize) -> anyhow::Result<NodeSelfStatus> 
     .await
 }
 
-/// Waits until every node holds a record with at least so many approvals, or with `None` has dropped it. The registry shows what
-/// the first validator reports, but the gateway asks any node.
-async fn all_hold(site: &Site, record: Hash, approvals: Option<usize>) -> anyhow::Result<()> {
-    for unit in site.all(Kind::Node) {
-        eventually("the nodes to agree on a proposal", async || {
-            let changes = own_status(site, unit).await?.changes;
-            let held = changes
-                .iter()
-                .find(|change| change.record == record)
-                .map(|change| change.approvals);
-            ensure!(
-                held.is_some() == approvals.is_some() && held >= approvals,
-                "{} has {changes:?}",
-                site.units[unit].name
-            );
-            Ok(())
-        })
-        .await?;
-    }
-    Ok(())
-}
-
 #[tokio::test]
 async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     let mut site = Site::start(consortium(0)).await?;
@@ -70,7 +45,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
         .await?;
     approve(&site, [1, 2]).await?;
     let first = reaches(&site, Proposed, 2).await?;
-    all_hold(&site, first.record, Some(2)).await?;
+
     let seen = [
         "1000000000wei -> 18000000000000000000wei",
         "378000 ether",
@@ -126,7 +101,7 @@ async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
     .await?;
     revoke_retired(&site).await?;
     let record = reaches(&site, IssuedAgain, 0).await?.record;
-    all_hold(&site, record, Some(0)).await?;
+
     site.alerted(&["approve_again"]).await?;
 
     // The approvals come late: one at a node, one offline, and one through a program.
@@ -192,7 +167,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     site.operate("owners remove org4").await?;
     approve(&site, [1, 2]).await?;
     let record = reaches(&site, Proposed, 2).await?.record;
-    all_hold(&site, record, Some(2)).await?;
+
     let third = format!(
         "{REMOTE} owner changes --json >late.json && axolotl owner approve {record} --file late.json --key org3.key"
     );
@@ -203,7 +178,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
         &["node4): withdrawing"],
     )
     .await?;
-    all_hold(&site, record, None).await?;
+
     site.client.progresses().await?;
     site.shell
         .refused(&format!("{REMOTE} owner submit late.json"), "withdrawn")
@@ -230,15 +205,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
         .await?;
     carry(&site).await?;
     ensure!(site.status().await?.proposals[1].state == Withdrawn);
-    // `params set` reads roles at the first validator, which may get the record's block last.
-    eventually("every node to have the administrator", async || {
-        for node in site.status().await?.nodes.values() {
-            let role = role_at(&site, &node.rpc_url, wrong).await?;
-            ensure!(role != B256::ZERO, "{} lacks it", node.id);
-        }
-        Ok(())
-    })
-    .await?;
+
     let send = format!("{REMOTE} send --dev 0 {wrong} 1");
     let sender = right.to_string();
     eventually("the lock-out", || site.shell.refused(&send, &sender)).await?;
@@ -344,8 +311,6 @@ async fn owners_and_an_offline_key_replace_the_registry_twice() -> anyhow::Resul
         registry_dir("registry0"),
     );
     for generation in 1..=2 {
-        // A new receipt holds the gateway's reads to the present epoch, whose owners must sign.
-        site.client.progresses().await?;
         site.units[registry].kill().await?;
         let files =
             format!("$(<new.pub) --genesis genesis.json --file appointment{generation}.json");

@@ -1,0 +1,44 @@
+//! Nodes that send heartbeats, and do not vote.
+
+use std::{env, fs, path::Path, time::Duration};
+
+use anyhow::{Context, ensure};
+use tokio::process::{Child, Command};
+
+use crate::{binaries, cluster::START, wait};
+
+/// A delay that no test outlasts.
+pub const FOR_EVER: Duration = Duration::from_secs(900);
+
+/// Delays every sync of a process, until the returned tracer is dropped.
+pub async fn slow_disk(pid: u32, delay: Duration) -> anyhow::Result<Child> {
+    let arguments = format!(
+        "-qq -f -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter={}ms -p {pid}",
+        delay.as_millis()
+    );
+    let tracer = Command::new("strace")
+        .args(arguments.split(' '))
+        .kill_on_drop(true)
+        .spawn()
+        .context("starting strace")?;
+    wait::until("strace to attach", START, async || {
+        for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+            ensure!(!fs::read_to_string(thread?.path().join("status"))?.contains("TracerPid:\t0"));
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(tracer)
+}
+
+/// Returns the lines of a release that registers and reports like any other, and never votes.
+pub fn mute(program: &Path) -> anyhow::Result<String> {
+    let tracer = binaries::repository().join("tests/src/mute.py");
+    // The registry knows its nodes by their environment: the tracer has another one.
+    let (home, path) = (env::var("HOME")?, env::var("PATH")?);
+    Ok(format!(
+        "env -i HOME='{home}' PATH='{path}' python3 '{}' $$ &\nexec '{}' \"$@\"",
+        tracer.display(),
+        program.display()
+    ))
+}
