@@ -92,7 +92,7 @@ pub struct ServeArgs {
     /// Minimum number of nodes when scaling.
     #[arg(long, env = "MIN_NODES", default_value = "2", value_parser = value::at_least(1_usize))]
     pub min_nodes: usize,
-    /// Maximum number of nodes when scaling; spares come on top, and a replacement in progress may add one.
+    /// Maximum number of nodes when scaling; spares and unfit validators come on top, and a replacement in progress may add one.
     #[arg(long, env = "MAX_NODES", default_value = "10")]
     #[arg(value_parser = value::within("a whole number", 1..=MAX_MEMBERS))]
     pub max_nodes: usize,

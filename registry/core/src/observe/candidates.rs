@@ -122,10 +122,23 @@ fn was_removed(state: &State, record: &NodeRecord) -> bool {
 }
 
 /// Returns how many nodes that may be validators are alive or should be: those of the runtime that run or are
-/// started again, and others that report.
+/// started again, and others that report. Unfit validators do not count: they keep their seats until all successors run.
 pub(crate) fn living(state: &State, verdicts: &Verdicts) -> usize {
+    let is_unfit = |node: &Node| {
+        node.live
+            .beat
+            .as_ref()
+            .is_some_and(|(_, beat)| beat.unfit.is_some())
+            && state.membership.has_or_gets_seat(&node.record.public_key)
+    };
     let places = state.fleet.managed().values();
     let run = places
+        .filter(|managed| {
+            !state
+                .nodes
+                .node_run_by(&managed.record.label)
+                .is_some_and(is_unfit)
+        })
         .filter(|managed| !managed.record.observer)
         .filter(|managed| managed.is_running() || managed.is_wanted())
         .count();
