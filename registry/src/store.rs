@@ -79,6 +79,11 @@ pub fn directory(data_dir: &Path) -> PathBuf {
     data_dir.join("store")
 }
 
+/// Returns the file that counts the writes to the store in a directory.
+pub fn counter_file(store_dir: &Path) -> PathBuf {
+    store_dir.with_added_extension("writes")
+}
+
 /// The open store.
 #[derive(Debug)]
 pub struct Store {

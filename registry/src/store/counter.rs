@@ -17,14 +17,13 @@ pub(super) struct Counter(File);
 impl Counter {
     /// Opens or creates the counter of the store in `dir`.
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
-        let path = dir.with_added_extension("writes");
         let file = OpenOptions::new()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
             .mode(0o600)
-            .open(path)?;
+            .open(super::counter_file(dir))?;
         // A command run by root must not lock the service out. Others cannot give files away, and need not.
         let store = dir.metadata()?;
         let _ = fchown(&file, Some(store.uid()), Some(store.gid()));

@@ -117,7 +117,12 @@ pub async fn restore(args: &BackUpArgs) -> anyhow::Result<String> {
     let password = password.as_ref().map(|password| password.as_str());
     install(data_dir, &key_file, authority.as_ref(), password, &contents)?;
     let store_dir = store::directory(data_dir);
-    for made in [&store_dir, &key_file, &appointment_path(data_dir)] {
+    for made in [
+        &store_dir,
+        &store::counter_file(&store_dir),
+        &key_file,
+        &appointment_path(data_dir),
+    ] {
         give(made, &owner);
     }
     let age = Duration::from_secs(wall_ms().saturating_sub(contents.made_ms) / 1_000);
