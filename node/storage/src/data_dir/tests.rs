@@ -143,7 +143,7 @@ fn another_chain_is_refused() {
     );
     dir.set_genesis(&genesis(1)).unwrap();
     let error = dir.set_genesis(&genesis(2)).unwrap_err().to_string();
-    assert!(error.contains("wipe"), "{error}");
+    assert!(error.contains("use another data directory"), "{error}");
     assert!(matches!(
         dir.set_genesis(b"{}"),
         Err(DataDirError::Genesis { .. })

@@ -87,7 +87,14 @@ impl<R: Read> Read for Metered<R> {
 pub fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let position = format!(" at line {} column {}", error.line(), error.column());
-    text.strip_suffix(&position).unwrap_or(&text).to_owned()
+    match text.strip_suffix(&position).unwrap_or(&text) {
+        // serde_json refuses this key before our own check, and does not name it.
+        "unsupported nesting of RawValue" => {
+            "keys that begin with $serde_json::private:: are reserved"
+        }
+        text => text,
+    }
+    .to_owned()
 }
 
 /// Reads the next name in an object.
