@@ -79,9 +79,9 @@ pub(super) async fn wait(
                     .filter(|advice| advice.code == "restore")
             {
                 bail!(
-                    "the chain is halted: {}.\nTo continue, {advice}:\n  axolotl restore --home {}",
+                    "the chain is halted: {}.\nTo continue, {advice}:\n  axolotl down --home {home}\n  axolotl restore --home {home}",
                     recovery.summary,
-                    home.quoted()
+                    home = home.quoted()
                 );
             }
             problems = problems_of(status);

@@ -219,7 +219,7 @@ fn disk() {
         expect(&finding, verdict, "free in /data");
     }
     let finding = after("disk", |facts| node(facts).damaged_blocks = 2);
-    expect(&finding, Verdict::Warn, "2 stored blocks are damaged");
+    expect(&finding, Verdict::Fail, "2 stored blocks are damaged");
     let finding = after("disk", |facts| facts.disk.writable = false);
     expect(&finding, Verdict::Fail, "not writable");
     let finding = after("disk", |facts| {
@@ -273,7 +273,11 @@ fn vote() {
         node(facts).is_validator = false;
         node(facts).voting = false;
     });
-    expect(&finding, Verdict::Fail, "log is missing. Stop it, remove");
+    expect(
+        &finding,
+        Verdict::Fail,
+        "log is missing. Keep the data directory",
+    );
     let finding = after("vote", |facts| {
         facts.registry = None;
         node(facts).unfit = Some(Notice::new(

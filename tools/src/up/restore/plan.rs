@@ -121,7 +121,9 @@ pub(super) fn cross_check(
         };
         if votes.iter().any(exposes) {
             disk.flaw = Some(Flaw::OldCopy);
-        } else if log.reached > end.height || (log.is_short && !are_all_here) {
+        } else if log.reached > end.height.max(disk.position().height)
+            || (log.is_short && !are_all_here)
+        {
             disk.flaw = Some(Flaw::Damaged);
         }
     }
