@@ -1,15 +1,12 @@
 //! Whether this node gets new blocks. Others ask it while no registry is active.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use axolotl_chain::Chain;
 use axolotl_common::{Height, registry_api::Halt};
-use tokio::task::spawn_blocking;
+use tokio::{sync::watch, task::spawn_blocking};
 
-use crate::{node::Node, ticks};
+use crate::ticks;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a halt is reported after its end.
@@ -26,26 +23,23 @@ pub(crate) struct BlockProgress {
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    chain: Chain,
+    progress: watch::Sender<BlockProgress>,
+) -> anyhow::Result<()> {
     let mut tick = ticks::every(INTERVAL);
-    let (mut height, mut since) = (node.chain.head().height(), Instant::now());
+    let (mut height, mut since) = (chain.head().height(), Instant::now());
     let (mut unconfirmed, mut past): (Option<Box<Halt>>, _) = (None, None);
     loop {
         tick.tick().await;
-        let head = node.chain.head();
-        let idle_ms = node.chain.params_above(&head).empty_block_interval_ms;
-        let limit = node
-            .chain
-            .spec()
-            .genesis
-            .axolotl()
-            .timing
-            .halted_after(idle_ms);
-        if head.height() != height || node.chain.lacks_state() {
+        let head = chain.head();
+        let idle_ms = chain.params_above(&head).empty_block_interval_ms;
+        let limit = chain.spec().genesis.axolotl().timing.halted_after(idle_ms);
+        if head.height() != height || chain.lacks_state() {
             (height, since) = (head.height(), Instant::now());
         }
         if let Some(halt) = unconfirmed.take_if(|halt| halt.height.next() < height) {
-            let (chain, last) = (node.chain.clone(), halt.height);
+            let (chain, last) = (chain.clone(), halt.height);
             if spawn_blocking(move || pause_after(&chain, last)).await? >= Some(limit) {
                 past = Some((Instant::now(), halt));
             }
@@ -60,7 +54,7 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
             })
         });
         unconfirmed = halted.clone().or(unconfirmed);
-        node.progress.send_replace(BlockProgress {
+        progress.send_replace(BlockProgress {
             is_overdue: age > Duration::from_millis(idle_ms) + INTERVAL,
             halted,
             past_halt: past.clone().map(|(_, halt)| halt),

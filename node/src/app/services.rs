@@ -86,7 +86,7 @@ impl Services {
         ));
         tasks.spawn(vote_paths::run(node()));
         tasks.spawn(hang::run(node()));
-        tasks.spawn(progress::run(node()));
+        tasks.spawn(progress::run(chain.clone(), node().progress.clone()));
         tasks.spawn(backfill::run(node()));
         tasks.spawn(state::build_missing(
             node(),

@@ -3,6 +3,7 @@
 pub(crate) mod announce;
 pub(crate) mod disks;
 pub(crate) mod endorsing;
+pub(crate) mod halts;
 pub(crate) mod healing;
 pub(crate) mod heartbeats;
 pub(crate) mod instances;

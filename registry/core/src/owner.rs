@@ -20,7 +20,7 @@ use crate::{
     Now,
     handlers::{
         announce::{Announced, Announcer},
-        disks as disk_reports, endorsing, healing,
+        disks as disk_reports, endorsing, halts, healing,
         healing::{Healing, Progress},
         instances::Instances,
         inventory::{Inventory, Sightings},
@@ -202,7 +202,7 @@ impl Core {
             out: &mut out,
         }
         .announce();
-        self.state.progress = self.state.progress.reviewed(&self.state, &mut out);
+        halts::review(&mut self.state, &mut out);
         self.monitor.review(&self.state, &verdicts, &mut out);
         let (effects, next_number) = out.finish();
         self.next_number = next_number;
@@ -542,7 +542,7 @@ impl Core {
         steps: Vec<Event>,
     ) -> Outcome<StatusResponse> {
         self.turn(at, |core, out| {
-            core.state.progress = core.state.progress.reviewed(&core.state, out);
+            halts::review(&mut core.state, out);
             let mut warnings = core.obstacles(at.now);
             // No obstacle: nodes must reach the registry before it can take over.
             warnings.extend(

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    Epoch, Height, Member,
+    Epoch, Height,
     registry_api::{Event, Halt},
 };
 
@@ -11,12 +11,27 @@ use crate::{
     Now,
     incidents::field,
     mutant,
-    state::State,
     types::{effect::Output, occurrence::Occurrence},
 };
 
 /// The registry plans at least every ten seconds. During a longer gap it was paused, and could not hear of blocks.
 const MAX_GAP: Duration = Duration::from_secs(11);
+
+/// What heartbeats say about the head of the chain.
+#[derive(Debug)]
+pub(crate) struct HeadReports {
+    pub(crate) epoch: Epoch,
+    pub(crate) head: Height,
+    /// Whether any validator reports a block now. Otherwise the head is that of a stored certificate.
+    pub(crate) is_heard: bool,
+    pub(crate) has_quorum_started: bool,
+    /// How long ago a node at the head last saw votes decide a block.
+    pub(crate) decided: Option<Duration>,
+    /// Interval of heartbeats, and so the greatest age of a newly reported block.
+    pub(crate) interval: Duration,
+    /// Age of the head at which the chain is halted.
+    pub(crate) limit: Duration,
+}
 
 /// The highest block that was reported, and its age.
 #[derive(Clone, Copy, Debug, Default)]
@@ -104,66 +119,38 @@ impl ChainProgress {
         }
     }
 
-    /// Returns the progress as of this turn, and announces the start or end of a halt.
-    pub(crate) fn reviewed(mut self, state: &State, out: &mut Output) -> Self {
-        let now = out.at.now;
-        let gap = now.saturating_sub(std::mem::replace(&mut self.checked, now));
-        let Some(chain) = state.membership.chain() else {
-            return self;
-        };
-        let is_up = |member: &&Member| {
-            state
-                .nodes
-                .by_key(&member.public_key)
-                .is_some_and(|node| node.live.beat.is_some() || node.live.called_before)
-        };
-        self.has_started = self.has_started
-            || chain.validators.members().iter().filter(is_up).count() >= chain.validators.quorum();
+    /// Takes in the reports as of this turn, and announces the start or end of a halt.
+    pub(crate) fn review(&mut self, seen: &HeadReports, out: &mut Output) {
+        let gap = out
+            .at
+            .now
+            .saturating_sub(std::mem::replace(&mut self.checked, out.at.now));
         if self.has_started && gap <= MAX_GAP {
             self.age += gap;
         }
-        let reported = state.head(now);
-        let head = state
-            .certified()
-            .map_or(reported, |certificate| reported.max(certificate.height));
-        if reported > Height(0) {
-            self.first.get_or_insert(head);
+        self.has_started |= seen.has_quorum_started;
+        if seen.is_heard {
+            self.first.get_or_insert(seen.head);
             // A forced recovery or a restore continues from a lower block.
-            if std::mem::replace(&mut self.epoch, chain.validators.epoch()) != self.epoch {
-                self.height = self.height.min(head);
+            if std::mem::replace(&mut self.epoch, seen.epoch) != seen.epoch {
+                self.height = self.height.min(seen.head);
             }
         }
-        let timings = &state.rules.timings;
-        let limit = || {
-            let idle_ms = state
-                .params(chain)
-                .seen_from(head.next())
-                .in_force
-                .empty_block_interval_ms;
-            // Blocks are known from heartbeats only.
-            chain
-                .document
-                .axolotl()
-                .timing
-                .halted_after(idle_ms)
-                .max(Duration::from_millis(idle_ms) + timings.unhealthy_after)
-        };
-        if head > self.height {
-            (self.height, self.has_started) = (head, true);
-            let age = age_of(state, head, now);
+        if seen.head > self.height {
+            (self.height, self.has_started) = (seen.head, true);
             // A node that returns may report a block from before the halt.
-            if self.is_halted && age.is_some_and(|age| age < limit()) {
-                (self.is_halted, self.logged) = (false, Some(head));
+            if self.is_halted && seen.decided.is_some_and(|age| age < seen.limit) {
+                (self.is_halted, self.logged) = (false, Some(seen.head));
                 out.event(&Occurrence::BlocksResumed {
-                    height: head,
+                    height: seen.head,
                     seconds: self.age.as_secs(),
                 });
             }
             if !self.is_halted {
-                self.age = age.unwrap_or_default().min(timings.heartbeat_interval);
+                self.age = seen.decided.unwrap_or_default().min(seen.interval);
             }
         }
-        if !self.is_halted && self.age >= timings.unhealthy_after && self.age >= limit() {
+        if !self.is_halted && self.age >= seen.limit {
             self.is_halted = true;
             out.event(&Occurrence::BlocksStopped {
                 epoch: self.epoch,
@@ -171,21 +158,5 @@ impl ChainProgress {
                 seconds: self.age.as_secs(),
             });
         }
-        self
     }
-}
-
-/// Returns how long ago a node at the head last saw votes decide a block.
-fn age_of(state: &State, head: Height, now: Now) -> Option<Duration> {
-    let beats = state
-        .nodes
-        .all()
-        .values()
-        .filter_map(|node| node.live.beat.as_ref());
-    let ages = beats
-        .filter(|(_, beat)| beat.height >= head)
-        .filter_map(|(at, beat)| {
-            Some(now.saturating_sub(*at) + Duration::from_millis(beat.last_commit_age_ms?))
-        });
-    ages.min()
 }

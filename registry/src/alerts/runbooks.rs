@@ -2,7 +2,9 @@
 
 use super::book::{Alert, Severity};
 
-/// Sections of docs/runbooks.md, without their prefix, and the codes that each names.
+const PAGE: &str = "docs/runbooks.md";
+
+/// Its sections, without their prefix, and the codes that each names.
 const SECTIONS: &[(&str, &[&str])] = &[
     ("NoFailureTolerated", &["margin_used_up"]),
     ("QuorumLost", &["quorum_lost", "record_signed"]),
@@ -78,7 +80,7 @@ pub(super) fn link(alert: &Alert) -> String {
         // What is left are the errors of runtimes and of `AUTHORITY_COMMAND`.
         None => "RuntimeUnreachable",
     };
-    format!("docs/runbooks.md#axolotl{}", name.to_lowercase())
+    format!("{PAGE}#axolotl{}", name.to_lowercase())
 }
 
 #[cfg(test)]

@@ -23,6 +23,14 @@ const CALLS: [&str; 10] = [
 /// Files that need no entry in the list, each with the reason.
 const EXCEPT: &[(&str, &str)] = &[
     (
+        "node/engine/src/engine/disk.rs",
+        "the node's own record of a few numbers, behind a checksum",
+    ),
+    (
+        "registry/src/replica/lookout.rs",
+        "its own cache, and bounded statuses of approved nodes",
+    ),
+    (
         "tools/archive/src/archive.rs",
         "read only after age authenticated it",
     ),

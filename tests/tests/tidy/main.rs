@@ -89,7 +89,7 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 19] = [
+const NODE_MODULES: [(&str, &[&str]); 21] = [
     ("admin", &[]),
     ("backfill", &["node"]),
     ("catch_up", &[]),
@@ -104,10 +104,13 @@ const NODE_MODULES: [(&str, &[&str]); 19] = [
             "catch_up",
             "history",
             "metrics",
+            "progress",
             "release",
             "resources",
         ],
     ),
+    ("hang", &["node", "ticks"]),
+    ("progress", &["ticks"]),
     ("prune", &["config", "history", "node"]),
     ("release", &[]),
     ("resources", &["metrics"]),
@@ -433,6 +436,7 @@ fn layers_of_the_registry_core_import_downwards() {
         "waits",
         "samples",
         "incidents",
+        "progress",
         "state",
         "planner",
         "readiness",

@@ -51,8 +51,9 @@ impl<'a> Cluster<'a> {
         for &(i, wait) in waits {
             let seq = &mut self.seq[usize::from(i)];
             *seq += 1;
+            let height = self.life.at.wall_ms / 5_000;
             let beat = json!({
-                "node_id": NodeId::numbered(i.into()), "incarnation": 1, "seq": *seq, "height": 7, "epoch": 0, "tx_pool_size": 0,
+                "node_id": NodeId::numbered(i.into()), "incarnation": 1, "seq": *seq, "height": height, "epoch": 0, "tx_pool_size": 0,
                 "peers": 3, "voting": true, "commits": { "transactions": 0, "longest_wait_ms": wait },
             });
             let beat = serde_json::from_value(beat).unwrap();

@@ -118,8 +118,9 @@ impl<'a> Site<'a> {
             self.life.at.wall_ms += 5_000;
             for (node, incarnation) in self.running.clone() {
                 let signed = self.signed(node);
+                let height = self.life.at.wall_ms / 5_000;
                 let beat = json!({
-                    "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": 7, "epoch": self.epoch,
+                    "node_id": label(node), "incarnation": incarnation, "seq": signed.counter, "height": height, "epoch": self.epoch,
                     "tx_pool_size": 0, "peers": 3, "voting": true,
                 });
                 self.input(|core, at| {

@@ -131,8 +131,15 @@ fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
         assert_eq!(phase(&mut site), Some(MaintenancePhase::Preparing));
         let changes = settle(&mut site);
         assert!(
-            changes.is_empty() || changes == ["evacuated"],
+            changes.iter().all(|change| *change == "evacuated"),
             "{changes:?}"
+        );
+        let zones = site.status().zones.unwrap().zones;
+        assert!(
+            zones
+                .iter()
+                .all(|one| one.zone != format!("m{machine}").parse().ok()),
+            "a seat stays beside a spare: {zones:?}"
         );
         switch(&mut site, machine, false);
         assert!(settle(&mut site).is_empty());
@@ -177,7 +184,7 @@ fn a_refusal_names_its_reason_and_reserves_nothing() {
 #[test]
 fn heartbeats_from_before_a_request_prove_nothing() {
     let mut disk = disk();
-    let mut site = site(&mut disk, &USUAL);
+    let mut site = site(&mut disk, &USUAL[..4]);
     begin(&mut site, 3);
     assert_eq!(waiting(&mut site), "voters_missing");
     site.pass(5);
@@ -197,7 +204,7 @@ fn etcd_must_tolerate_the_loss_and_be_whole_again() {
         assert_eq!(request(&mut site, 3, HOUR_S, false), "store_needs_zone");
         probe(&mut site, prefix, &[]);
         begin(&mut site, 3);
-        site.pass(5);
+        settle(&mut site);
         assert_eq!(waiting(&mut site), "store_unprobed");
         switch(&mut site, 3, false);
         settle(&mut site);
@@ -222,11 +229,15 @@ fn a_reservation_survives_the_registry_and_expires_with_a_warning() {
     let mut site = site(&mut disk, &USUAL);
     begin(&mut site, 3);
     switch(&mut site, 3, false);
+    // The other spare would take the seat at once.
+    site.running.remove(&5);
     let mut site = site.restart_registry();
     assert_eq!(request(&mut site, 3, 40, false), "awaiting_heartbeats");
     assert!(settle(&mut site).is_empty());
     assert_eq!(request(&mut site, 3, 40, false), "maintenance_started");
     assert!(settle(&mut site).is_empty());
+    site.pass(10);
+    site.running.insert(5, 1);
     assert_eq!(settle(&mut site), ["replaced"]);
     assert_eq!(phase(&mut site), Some(MaintenancePhase::Expired));
     assert!(warns(&mut site, MAINTENANCE_EXPIRED));
