@@ -135,6 +135,7 @@ fn every_alert_has_a_runbook_and_tests() {
         "own_chain/spares",
         "quorum_loss",
         "system/registry_failures",
+        "system/restoring/bad_disks",
         "system/rolling_upgrade",
         "system/store_in_etcd",
     ];

@@ -59,7 +59,7 @@ async fn a_directory_of_another_chain_is_left_alone() -> anyhow::Result<()> {
     let words = [
         "holds chain 7777",
         "is configured for chain 7777",
-        "wipe this one",
+        "use another data directory",
     ];
     solo.start().refuses(1, &words).await?;
     assert_eq!(fs::read(solo.data.join("genesis.json"))?, before);
@@ -73,7 +73,10 @@ async fn a_directory_of_another_chain_is_left_alone() -> anyhow::Result<()> {
         foreign.data.join("state.redb"),
         solo.data.join("state.redb"),
     )?;
-    let words = ["holds the chain with genesis block", "wipe this one"];
+    let words = [
+        "holds the chain with genesis block",
+        "use another data directory",
+    ];
     solo.start().refuses(1, &words).await?;
     Ok(())
 }

@@ -218,13 +218,17 @@ fn copies_with_different_damaged_blocks_repair_each_other() {
     // The first copy serves a block above its own head.
     for (chain, peer) in [(&high, &low), (&low, &high)] {
         assert!(!chain.resume_replay().unwrap());
+        let served = peer
+            .raw_blocks(chain.head().height().next(), 1, 1 << 20)
+            .unwrap()
+            .remove(0);
+        let block =
+            axolotl_ledger::Block::decode(&served.block, chain.spec().chain.id, &|_| None).unwrap();
+        let executed = chain.execute(block, &axolotl_ledger::Unlimited).unwrap();
         chain
-            .replay(
-                &peer
-                    .raw_blocks(chain.head().height().next(), 1, 1 << 20)
-                    .unwrap(),
-            )
+            .append(executed, served.proof.certificate().unwrap().clone())
             .unwrap();
+        chain.publish().unwrap();
         assert!(chain.resume_replay().unwrap());
         assert_eq!(chain.head().height(), Height(12));
     }

@@ -73,12 +73,14 @@ fn finds(off: impl Into<Off>, invariant: &str, seeds: u64, setup: impl Fn(u64) -
             let (Ok(sim::world::Outcome { trace, .. }) | Err((_, trace))) = &ran;
             println!("{trace}");
         }
-        if let Err((violation, _)) = ran
-            && violation.invariant == invariant
-        {
-            let what = violation.what;
-            println!("{off:?}: {invariant} breaks at seed {seed}: {what}");
-            return;
+        if let Err((violation, _)) = ran {
+            println!(
+                "{off:?}: {} breaks at seed {seed}: {}",
+                violation.invariant, violation.what
+            );
+            if violation.invariant == invariant {
+                return;
+            }
         }
     }
     panic!("{off:?}: {invariant} holds in {} seeds", seeds.len());
@@ -186,7 +188,9 @@ fn damage_costs_no_seat_that_it_need_not() {
 #[test]
 fn an_old_copy_is_exposed_for_good() {
     for mutant in [Mutant::CertificateIgnored, Mutant::UnfitnessForgotten] {
-        finds(mutant, "agreement", 200, disk_faults::old_copies);
+        finds(mutant, "agreement", 200, |seed| {
+            but(&["double_sign"], disk_faults::old_copies(seed))
+        });
     }
 }
 
@@ -213,7 +217,9 @@ fn the_registry_believes_its_highest_certificate() {
         OfRegistry::RecoveredBelowCertificate,
         OfRegistry::CertificateNotStored,
     ] {
-        finds(mutant, "agreement", 200, disk_faults::old_copies);
+        finds(mutant, "agreement", 200, |seed| {
+            but(&["double_sign"], disk_faults::old_copies(seed))
+        });
     }
 }
 

@@ -104,19 +104,33 @@ pub(crate) fn old_copies(seed: u64) -> Setup {
     let at = rng.random_range(14 * SECOND..16 * SECOND);
     let mut nodes: Vec<usize> = (0..n).collect();
     nodes.shuffle(&mut rng);
-    let old = nodes.split_off(rng.random_range(0..n));
-    let lost =
-        nodes.split_off(usize::from(rng.random_bool(0.4)) * rng.random_range(0..=nodes.len()));
+    // Half of the validators suffice for a recovery, and not for a block.
+    let old = nodes.split_off(if rng.random_bool(0.5) {
+        n / 2
+    } else {
+        rng.random_range(0..n)
+    });
+    // Otherwise a spare or a validator has the later blocks, and the registry's evidence is not needed.
+    let has_no_witness = rng.random_bool(0.5);
+    let lost = nodes.split_off(if has_no_witness {
+        0
+    } else {
+        rng.random_range(0..=nodes.len())
+    });
     let mut events = vec![(at, Fault::Loss(LossFault::Lose(lost)))];
     // A quorum of such nodes would continue without asking anybody.
     let is_old_release = 3 * old.len() <= 2 * n && rng.random_bool(0.5);
-    for node in old.iter().copied() {
+    for node in old
+        .iter()
+        .copied()
+        .chain((n..2 * n).filter(|_| has_no_witness))
+    {
         events.extend(is_old_release.then_some((0, Fault::Disk(DiskFault::OldRelease(node)))));
         events.push((2 * SECOND, Fault::Snapshot(node)));
         events.push((at, Fault::Disk(DiskFault::Node(node, Damage::OldCopy))));
         events.push((at + SECOND, Fault::Restart(node)));
     }
-    match rng.random_range(0..4) {
+    match rng.random_range(0..5) {
         0 => events.push((
             at,
             Fault::Loss(LossFault::StartRegistry { slot: 0, store: 0 }),

@@ -145,6 +145,8 @@ async fn blocks_continue_after_all_clocks_were_ahead() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
+    let monitoring = Monitoring::of_registry(&hands.cluster.registry_url(), 4).await?;
+    monitoring.fired(&["AxolotlHeadInFuture"]).await?;
     checks::all_present(&nodes, &traffic.stop().await?).await?;
     hands.cluster.finish().await
 }

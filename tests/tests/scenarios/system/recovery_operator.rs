@@ -225,6 +225,9 @@ async fn on_an_older_store(meanwhile: Meanwhile) -> anyhow::Result<(Cluster, Loa
         cluster.home().join("copy"),
     );
     copy_tree(&store, &copy)?;
+    // As in a snapshot of the volume, so that only the nodes can notice.
+    let counter = store.with_extension("writes");
+    let count = fs::read(&counter)?;
     cluster.restart_registry().await?;
     cluster.wait_healthy(4, START).await?;
     all_accept_start(&cluster, 2).await?;
@@ -236,6 +239,7 @@ async fn on_an_older_store(meanwhile: Meanwhile) -> anyhow::Result<(Cluster, Loa
     cluster.kill_registry().await?;
     fs::remove_dir_all(&store)?;
     fs::rename(&copy, &store)?;
+    fs::write(counter, count)?;
     cluster.restart_registry().await?;
     Ok((cluster, traffic))
 }

@@ -13,6 +13,7 @@ use axolotl_tests::{
     damage::{flip_within, lose_tail, segment},
     files::copy_tree,
     load,
+    monitoring::Monitoring,
     processes::{self, Signal},
     wait,
 };
@@ -184,6 +185,8 @@ async fn a_block_that_all_have_lost_is_reported_and_later_ones_are_repaired() ->
         !site.shell.output("status --check").await?.0,
         "the check passes"
     );
+    let monitoring = Monitoring::of_registry(&site.shell.0.registry_url(), 4).await?;
+    monitoring.fired(&["AxolotlDiskDamaged"]).await?;
     let first = client(status.nodes.values().next().context("no nodes")?)?;
     wait::until("the later block", START, async || {
         Ok(first.block(site.receipts[6].block_number).await?)
@@ -317,6 +320,7 @@ async fn a_reverted_machine_does_not_sign_against_its_archive() -> anyhow::Resul
             "axolotl restore",
         )
         .await?;
+    site.shell.run("down").await?;
     site.shell.run(&format!("restore {CONSENTS}")).await?;
     site.finish().await
 }
@@ -324,8 +328,7 @@ async fn a_reverted_machine_does_not_sign_against_its_archive() -> anyhow::Resul
 #[tokio::test]
 async fn a_store_that_lost_a_write_waits_for_an_operator() -> anyhow::Result<()> {
     let mut site = Site::start(4, "").await?;
-    site.shell.run("scale 5").await?;
-    site.validators = 5;
+    site.shell.run("nodes drain node2").await?;
     site.transfer(1, 0).await?;
     site.shell.run("nodes revoke node2").await?;
     site.cut_power().await?;
@@ -338,10 +341,25 @@ async fn a_store_that_lost_a_write_waits_for_an_operator() -> anyhow::Result<()>
         status.warnings
     );
     site.shell.run("nodes revoke node2").await?;
-    site.shell.run("registry take-over --yes").await?;
+    site.shell
+        .run("registry take-over --data-dir chain/registry")
+        .await?;
     site.until("the warning to end", |status| {
         !warns(status, "store_lost_writes")
     })
     .await?;
+    site.finish().await
+}
+
+/// Their successors must run beside them, above `MAX_NODES`.
+#[tokio::test]
+async fn six_old_copies_of_seven_are_replaced() -> anyhow::Result<()> {
+    let site = Site::start(7, "").await?;
+    site.certified().await?;
+    site.cut_power().await?;
+    for node in 1..=6 {
+        site.revert(&format!("nodes/node{node}/data"))?;
+    }
+    site.shell.run(&format!("restore {CONSENTS}")).await?;
     site.finish().await
 }
