@@ -1,6 +1,9 @@
 //! One test for each cause of a halt, and for what only looks like one.
 
-use std::time::Duration;
+use std::{
+    fs,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::ensure;
 use axolotl_common::registry_api::{HALTED, IncidentStage, IncidentsResponse};
@@ -14,7 +17,7 @@ use tokio::process::Command;
 use super::{
     super::{
         checks,
-        deployment::Deployment,
+        deployment::{Deployment, host},
         outages,
         site::{Site, eventually, validators},
     },
@@ -112,6 +115,30 @@ async fn a_halt_shows_while_no_registry_is_active() -> anyhow::Result<()> {
     .await?;
     site.start_stopped()?;
     checks::finish(site).await
+}
+
+#[tokio::test]
+async fn a_certificate_alerts_before_it_locks_clients_out() -> anyhow::Result<()> {
+    let mut site = Site::start(Deployment {
+        secure: true,
+        machines: vec![1, 2, 3, 4],
+        ..Deployment::default()
+    })
+    .await?;
+    let path = |name| site.shell.path().join(name);
+    let key = rcgen::KeyPair::from_pem(&fs::read_to_string(path("key.pem"))?)?;
+    let mut expiring = rcgen::CertificateParams::new(Vec::from_iter((0..=4).map(host)))?;
+    expiring.not_after = (SystemTime::now() + Duration::from_secs(29 * 86_400)).into();
+    fs::write(path("cert.pem"), expiring.self_signed(&key)?.pem())?;
+
+    site.alerted(&["certificate_expiring"]).await?;
+    let check = site.check_command();
+    site.shell.run(&check).await?;
+    site.shell
+        .refused(&format!("{check} --strict"), "is valid only until")
+        .await?;
+    site.shell.has_passed = true;
+    Ok(())
 }
 
 #[tokio::test]
