@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -226,31 +227,38 @@ def recovery(chain: Chain) -> Figures:
 
 
 def hang(chain: Chain) -> Figures:
-    """the disks of two of four validators hang; needs strace"""
+    """the disks of two of four validators hang, and then of three; needs strace"""
 
-    def alerted_at() -> float:
+    def hang_disks(count: int) -> float:
+        time.sleep(HOLD_DOWN_S)
+        for pid in voters()[:count]:
+            command = f"strace -qq -f -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=900s -p {pid}"
+            tracers.callback(tracers.enter_context(subprocess.Popen(command.split(), stderr=subprocess.DEVNULL)).kill)
+        return time.monotonic()
+
+    def await_alert(after: int) -> None:
         while True:
             with webhook.accept()[0] as connection:
                 request = b""
                 while not request.endswith(b"}") and (more := connection.recv(10_000)):
                     request += more
                 connection.sendall(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
-                if b'"code":"halted"' in request:
-                    return time.monotonic()
+                if (halt := re.search(rb"halted at block (\d+)", request)) and int(halt[1]) >= after:
+                    return
 
-    with socket.create_server(("127.0.0.1", 0)) as webhook, ThreadPoolExecutor() as pool, ExitStack() as tracers:
+    with socket.create_server(("127.0.0.1", 0)) as webhook, ExitStack() as tracers:
         webhook.settimeout(60)
         chain.start(settings={"ALERT_WEBHOOK_URL": f"http://127.0.0.1:{webhook.getsockname()[1]}"})
         [raw] = chain.sign([TRANSFER])
-        time.sleep(HOLD_DOWN_S)
-        began, alert = time.monotonic(), pool.submit(alerted_at)
-        for pid in voters()[:2]:
-            command = f"strace -qq -f -o /dev/null -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_enter=900s -p {pid}"
-            tracers.callback(tracers.enter_context(subprocess.Popen(command.split())).kill)
+        began = hang_disks(2)
+        # The tracers take a moment to attach.
         time.sleep(1)
-        transact(raw)
+        resumed = int(transact(raw)["blockNumber"], 16)
         yield "Two of four disks hung, until the next receipt, s", time.monotonic() - began
-        yield "Two of four disks hung, until the alert, s", alert.result() - began
+        # That halt may have ended before its alert was due.
+        began = hang_disks(3)
+        await_alert(resumed)
+        yield "Three of four disks hung, until the alert, s", time.monotonic() - began
 
 
 def replace_leader(chain: Chain) -> float:
