@@ -5,7 +5,8 @@ use axolotl_common::{
     ids::{MAX_HEIGHT, MAX_ROUND},
 };
 use axolotl_consensus::{
-    DecodeError, LogEntry, LogRecord, Message, PeerHeartbeat, SignedHeartbeat,
+    Amnesia, DecodeError, LogEntry, LogRecord, LossSign, LostVotes, Message, PeerHeartbeat,
+    SignedHeartbeat,
     log_record::{BlockVerdict, StepTimer},
     message::{
         MAX_MESSAGE_OVERHEAD, Payload, PolkaCertificate, Proposal, RoundCertificate,
@@ -336,5 +337,25 @@ fn a_heartbeat_has_these_bytes_and_earlier_releases_ignore_it() {
         signed.heartbeat.exited = vec![PublicKey([0xbb; 32]); exited];
         let decoded = SignedHeartbeat::decode(&signed.encode());
         assert_eq!(decoded, fits.then(|| signed.clone()), "{exited} keys");
+    }
+}
+
+#[test]
+fn a_stored_loss_keeps_its_bytes() {
+    for (tag, sign) in (0..).zip([LossSign::ShortLog, LossSign::Hole, LossSign::Vote]) {
+        let stored = [
+            &b"\x01\x03\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0"[..],
+            &[tag],
+            b"\x01\x02\0\0\0\0\0\0\0",
+        ]
+        .concat();
+        let amnesia = Amnesia {
+            votes: Some(LostVotes {
+                up_to: (Epoch(3), Height(9)),
+                sign,
+            }),
+            seal: Some(Epoch(2)),
+        };
+        assert_eq!(borsh::from_slice::<Amnesia>(&stored).unwrap(), amnesia);
     }
 }
