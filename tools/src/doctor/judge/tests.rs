@@ -285,11 +285,11 @@ fn vote() {
             "the consensus log is damaged",
         ));
     });
-    expect(&finding, Verdict::Fail, "Where a registry names validators");
+    expect(&finding, Verdict::Fail, "Keep the data directory");
     let finding = after("vote", |facts| {
         set_status(facts, "/nodes/node3/state", json!("unfit"));
     });
-    expect(&finding, Verdict::Warn, "never voting again: node3");
+    expect(&finding, Verdict::Warn, "unfit to vote: node3");
     let finding = after("vote", |facts| {
         let symptom = json!({"code": "not_voting", "text": "no vote of it reached node1 for 9 s",
             "height": 7, "age_ms": 9_000, "reporters": ["node1"]});
