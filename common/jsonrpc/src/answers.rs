@@ -251,6 +251,20 @@ impl AnswerBuffer {
         Ok(())
     }
 
+    /// Keeps the first `len` bytes, and the part that held the next one: writing one byte in its place cannot fail.
+    pub fn truncate(&mut self, len: usize) {
+        while let Some(last) = self.parts.last_mut() {
+            let start = self.len - last.bytes.len();
+            if start <= len {
+                last.bytes.truncate(len - start);
+                self.len = self.len.min(len);
+                return;
+            }
+            self.parts.pop();
+            self.len = start;
+        }
+    }
+
     /// The answer in its parts, each of which gives its bytes back to the budget when it is dropped.
     pub fn into_parts(self) -> Vec<Bytes> {
         self.parts.into_iter().map(Bytes::from_owner).collect()
@@ -401,6 +415,22 @@ mod tests {
             drop(bytes);
         }
         assert_eq!((sent, budget.left()), (length, 1 << 20));
+    }
+
+    #[test]
+    fn truncating_releases_parts_and_leaves_room_for_one_byte() {
+        let text = "0123456789".repeat(20_000);
+        for len in [0, 1, MAX_PART_BYTES - 1, MAX_PART_BYTES, text.len() - 1] {
+            let budget = budget(1 << 20);
+            let mut answer = result(&budget);
+            answer.push(text.as_bytes()).unwrap();
+            answer.truncate(len);
+            assert!((1 << 20) - budget.left() <= len + MAX_PART_BYTES);
+            let _rest = budget.hold(budget.left()).unwrap();
+            answer.push(b"]").unwrap();
+            assert_eq!(answer.text(), format!("{}]", &text[..len]));
+            assert_eq!(answer.len(), len + 1);
+        }
     }
 
     #[test]

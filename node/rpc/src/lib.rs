@@ -129,7 +129,7 @@ pub struct RpcLimits {
     pub call_gas_cap: u64,
     /// Blocks in one log search that names neither address nor topic, and of a filter between two polls.
     pub max_log_blocks: u64,
-    /// Logs in one answer.
+    /// Logs in one answer that spans several blocks.
     pub max_logs: usize,
     /// WebSocket connections; further ones are refused.
     pub max_websockets: usize,
@@ -166,9 +166,9 @@ impl Default for RpcLimits {
             // 4 MiB of JSON; code that gathers the results of other calls returns some hundred kilobytes.
             max_call_output_bytes: 2 << 20,
             call_gas_cap: 50_000_000,
-            // Time bounds a search.
+            // Time and the size of the response bound a search.
             max_log_blocks: u64::MAX,
-            max_logs: 10_000,
+            max_logs: usize::MAX,
             // The rest is left to HTTP.
             max_websockets: max_connections / 4 * 3,
             max_subscription_lag: MAX_LAG,

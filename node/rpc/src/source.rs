@@ -52,14 +52,8 @@ impl BlockSource for RpcCall {
     ) -> Result<(AnswerBuffer, u64), RpcError> {
         let (from, to) = blocks.into_inner();
         let to = to.min(from.saturating_add(self.limits().max_log_blocks - 1));
-        self.heavy(move |rpc| {
-            let found = logs::search(rpc, &query, from, to)?;
-            match found.stopped {
-                Some(why) if found.next == from => Err(why),
-                _ => Ok((rpc.json(&found.logs)?, found.next)),
-            }
-        })
-        .await
+        self.heavy(move |rpc| logs::page(rpc, &query, from, to))
+            .await
     }
 
     async fn open_pool(&self, _full: bool) -> Result<Receiver<Tx>, RpcError> {

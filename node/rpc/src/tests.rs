@@ -6,6 +6,7 @@ mod forms;
 mod history;
 mod hostile;
 mod http;
+mod logs;
 mod merged;
 mod methods;
 mod otterscan;

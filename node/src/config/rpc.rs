@@ -32,10 +32,9 @@ pub(super) struct RpcArgs {
     #[arg(long, env = "RPC_MAX_ANSWER_MIB", default_value = "32")]
     #[arg(value_parser = value::within("a whole number", 1..=u16::MAX))]
     rpc_max_answer_mib: u16,
-    /// Maximum number of logs per response.
-    #[arg(long, env = "RPC_MAX_LOGS", default_value = "10000")]
-    #[arg(value_parser = value::at_least(1_usize))]
-    rpc_max_logs: usize,
+    /// Maximum number of logs per response; if unset, limited only by RPC_MAX_ANSWER_MIB.
+    #[arg(long, env = "RPC_MAX_LOGS", value_parser = value::at_least(1_usize))]
+    rpc_max_logs: Option<usize>,
     /// Maximum block range of a log query; if unset, limited only by RPC_TIMEOUT.
     #[arg(long, env = "RPC_MAX_LOG_BLOCKS", value_parser = value::at_least(1_u64))]
     rpc_max_log_blocks: Option<u64>,
@@ -94,7 +93,7 @@ impl RpcArgs {
             request_timeout: defaults.request_timeout.max(self.rpc_timeout),
             max_response_bytes,
             max_answers_bytes: max_response_bytes + OTHER_ANSWERS_BYTES,
-            max_logs: self.rpc_max_logs,
+            max_logs: self.rpc_max_logs.unwrap_or(defaults.max_logs),
             max_log_blocks: self.rpc_max_log_blocks.unwrap_or(defaults.max_log_blocks),
             ..defaults
         }

@@ -1,34 +1,34 @@
-//! Searches for logs, bounded in blocks, results and time.
+//! Searches for logs, bounded by time and the size of the response, and optionally in blocks and results.
+//!
+//! Each log is encoded into the response as it is found, so a search holds one block beyond the budget for answers.
 
-use std::{
-    ops::ControlFlow,
-    time::{Duration, Instant},
-};
+use std::{ops::ControlFlow, time::Duration};
 
-use alloy_rpc_types_eth::Log;
 use axolotl_chain::LogTerm;
 use axolotl_common::Height;
 use axolotl_jsonrpc::log_query::{Blocks, LogQuery};
 
 use crate::{
     Answer,
+    answers::AnswerBuffer,
     call::RpcCall,
     convert,
-    error::RpcError,
+    error::{ErrorKind, RpcError},
     eth::blocks::{need_receipts, receipts_lost},
     params::BlockParam,
     state::unreadable,
 };
 
-/// Part of a call's time that is reserved for writing the logs that were found, so that a filter's
-/// client receives them.
+/// Part of a call's time that is reserved for writing the last block's logs, so that a filter's
+/// client receives what was found.
 const WRITE_TIME: Duration = Duration::from_secs(1);
 /// Blocks that are looked up in the index of logs at once: half a megabyte of heights at most.
 const INDEX_STEP: u64 = 1 << 16;
-/// No log is shorter in an answer, bytes.
-const MIN_LOG_BYTES: usize = 300;
-/// Data of the logs in one answer, bytes.
-const MAX_DATA_BYTES: usize = 8 << 20;
+/// A poll starts no further block once it fills one of this many shares of a response: clients poll several filters in
+/// one batch.
+const PAGES_PER_RESPONSE: usize = 4;
+/// graph-node and Ponder retry with fewer blocks when an error has this phrase.
+const NARROW: &str = "block range too large";
 
 /// `eth_getLogs`, `eth_getFilterLogs`.
 pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
@@ -58,86 +58,179 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
     };
     let most = rpc.limits().max_log_blocks;
     if to - from >= most && terms(query).is_empty() {
-        // Clients such as graph-node ask for half as many blocks when they read one of these.
         return Err(RpcError::limit(format!(
-            "exceed maximum block range: {most}; block range too large; with an address or a topic there is \
+            "exceed maximum block range: {most}; {NARROW} (RPC_MAX_LOG_BLOCKS); with an address or a topic there is \
                  no limit"
         )));
     }
     need_blocks(rpc, from, to)?;
-    let found = search(rpc, query, from, to)?;
-    match found.stopped {
-        None => rpc.json(&found.logs),
-        Some(why) => Err(why),
+    let mut search = Search::new(rpc, query, from)?;
+    match search.run(to, usize::MAX)? {
+        None => search.finish(),
+        Some(limit) => Err(search.refusal(limit)),
     }
 }
 
-/// Searches blocks `from` to `to`, both inclusive, until a bound is reached; returns an error when
-/// the client is gone.
-pub(crate) fn search(
+/// `eth_getFilterChanges`: returns the logs of one or more whole blocks, and the first block after those.
+pub(crate) fn page(
     rpc: &RpcCall,
     query: &LogQuery,
     from: u64,
     to: u64,
-) -> Result<Found, RpcError> {
-    let most = rpc.limits().max_logs;
-    let mut found = Found {
-        logs: Vec::new(),
-        next: from,
-        stopped: None,
-    };
-    let (terms, mut bytes) = (terms(query), 0);
-    while found.next <= to {
-        let end = to.min(found.next.saturating_add(INDEX_STEP - 1));
-        let heights = rpc.chain().blocks_with_logs(&terms, found.next..=end);
-        for Height(height) in heights.map_err(RpcError::internal)? {
-            rpc.call_deadline.check()?;
-            found.next = height;
-            if Instant::now() + WRITE_TIME >= rpc.call_deadline.instant() {
-                found.stopped = Some(RpcError::timeout(
-                    "query timeout exceeded: block range too large; ask for fewer blocks".into(),
-                ));
-                return Ok(found);
+) -> Result<(AnswerBuffer, u64), RpcError> {
+    let mut search = Search::new(rpc, query, from)?;
+    let limit = search.run(to, rpc.limits().max_response_bytes / PAGES_PER_RESPONSE)?;
+    let next = search.next;
+    match limit {
+        Some(limit) if next == from => Err(search.refusal(limit)),
+        _ => Ok((search.finish()?, next)),
+    }
+}
+
+/// The limit that ended a search.
+#[derive(Clone, Copy)]
+enum SearchLimit {
+    /// The time of a call.
+    Time,
+    /// The number of logs.
+    Results,
+    /// The size of a response.
+    Response,
+    /// The memory that all responses share.
+    Budget,
+}
+
+/// A search in progress.
+struct Search<'a> {
+    rpc: &'a RpcCall,
+    query: &'a LogQuery,
+    from: u64,
+    /// First block that was not searched to its end.
+    next: u64,
+    /// `[` and the logs before `next`. A comma follows each; the last one reserves the place of `]`.
+    json: AnswerBuffer,
+    /// Logs in `json`.
+    count: usize,
+}
+
+impl<'a> Search<'a> {
+    fn new(rpc: &'a RpcCall, query: &'a LogQuery, from: u64) -> Result<Self, RpcError> {
+        let mut json = rpc.answer();
+        json.push(b"[")?;
+        Ok(Self {
+            rpc,
+            query,
+            from,
+            next: from,
+            json,
+            count: 0,
+        })
+    }
+
+    /// Searches up to and including block `to`, until it has more than `enough_bytes` or reaches a limit.
+    fn run(&mut self, to: u64, enough_bytes: usize) -> Result<Option<SearchLimit>, RpcError> {
+        let (rpc, terms) = (self.rpc, terms(self.query));
+        while self.next <= to {
+            if rpc.call_deadline.is_over() {
+                return Ok(Some(SearchLimit::Time));
             }
-            let Some(block) = rpc.reader_at(height)? else {
-                continue;
-            };
-            if block.receipts_lost() {
-                return Err(receipts_lost(height));
-            }
-            let before = found.logs.len();
-            let exceeded = block.visit_logs(
-                |log| query.matches(log),
-                |place, log| {
-                    bytes += log.data.data.len();
-                    // The first block is exempt, since no smaller range exists.
-                    if height > from && (found.logs.len() >= most || bytes > MAX_DATA_BYTES) {
-                        return ControlFlow::Break(SearchLimit::Results);
-                    }
-                    if found.logs.len() > rpc.limits().max_response_bytes / MIN_LOG_BYTES {
-                        return ControlFlow::Break(SearchLimit::Response);
-                    }
-                    found.logs.push(convert::log(&block, place, log));
-                    ControlFlow::Continue(())
-                },
-            );
-            match exceeded.map_err(unreadable)? {
-                None => {}
-                Some(SearchLimit::Response) => return Err(RpcError::response_too_large()),
-                Some(SearchLimit::Results) => {
-                    found.logs.truncate(before);
-                    // Ponder narrows its range on the first phrase, graph-node on the second.
-                    found.stopped = Some(RpcError::limit(format!(
-                        "query returned more than {most} results; block range too large"
-                    )));
-                    return Ok(found);
+            let end = to.min(self.next.saturating_add(INDEX_STEP - 1));
+            let heights = rpc.chain().blocks_with_logs(&terms, self.next..=end);
+            for Height(height) in heights.map_err(RpcError::internal)? {
+                self.next = height;
+                if self.json.len() > enough_bytes {
+                    return Ok(None);
+                }
+                if rpc.call_deadline.left() <= WRITE_TIME {
+                    return Ok(Some(SearchLimit::Time));
+                }
+                if let Some(limit) = self.append_block(height)? {
+                    return Ok(Some(limit));
                 }
             }
+            self.next = end + 1;
         }
-        found.next = end + 1;
-        rpc.call_deadline.check()?;
+        Ok(None)
     }
-    Ok(found)
+
+    /// Appends all matching logs of a block, or none if they exceed a limit.
+    fn append_block(&mut self, height: u64) -> Result<Option<SearchLimit>, RpcError> {
+        let Some(block) = self.rpc.reader_at(height)? else {
+            return Ok(None);
+        };
+        if block.receipts_lost() {
+            return Err(receipts_lost(height));
+        }
+        let (bytes, count) = (self.json.len(), self.count);
+        let exceeded = block.visit_logs(
+            |log| self.query.matches(log),
+            |place, log| {
+                // The first block is exempt, since no smaller range exists.
+                if height > self.from && self.count >= self.rpc.limits().max_logs {
+                    return ControlFlow::Break(Ok(SearchLimit::Results));
+                }
+                self.count += 1;
+                let written = self.json.push_json(&convert::log(&block, place, log));
+                let Err(error) = written.and_then(|()| self.json.push(b",")) else {
+                    return ControlFlow::Continue(());
+                };
+                ControlFlow::Break(match error.kind {
+                    ErrorKind::Timeout => Ok(SearchLimit::Time),
+                    ErrorKind::ResponseTooLarge => Ok(SearchLimit::Response),
+                    ErrorKind::Limit => Ok(SearchLimit::Budget),
+                    _ => Err(error),
+                })
+            },
+        );
+        let exceeded = exceeded.map_err(unreadable)?.transpose()?;
+        if exceeded.is_some() {
+            self.json.truncate(bytes);
+            self.count = count;
+        }
+        Ok(exceeded)
+    }
+
+    /// Returns the list of logs.
+    fn finish(mut self) -> Answer {
+        if self.count > 0 {
+            self.json.truncate(self.json.len() - 1);
+        }
+        self.json.push(b"]")?;
+        Ok(self.json)
+    }
+
+    /// Returns the error that names a limit. Earlier releases of graph-node narrow their range on code -32005 alone.
+    fn refusal(&self, limit: SearchLimit) -> RpcError {
+        let limits = self.rpc.limits();
+        let mib = limits.max_response_bytes >> 20;
+        let busy = "limit exceeded: the node is sending too many large answers";
+        match limit {
+            SearchLimit::Time => RpcError::timeout(format!(
+                "query timeout exceeded: {NARROW} (RPC_TIMEOUT); ask for fewer blocks"
+            )),
+            SearchLimit::Results => RpcError::limit(format!(
+                "query returned more than {} results; {NARROW} (RPC_MAX_LOGS)",
+                limits.max_logs
+            )),
+            SearchLimit::Response if self.next == self.from => RpcError::new(
+                ErrorKind::ResponseTooLarge,
+                format!(
+                    "response too large: the logs of block {} do not fit the {mib} MiB limit (RPC_MAX_ANSWER_MIB); \
+                     ask for fewer addresses or topics",
+                    self.next
+                ),
+            ),
+            // FireFly's listeners halve their page on `Response size is larger than.*limit`.
+            SearchLimit::Response => RpcError::limit(format!(
+                "Response size is larger than the {mib} MiB limit; {NARROW} (RPC_MAX_ANSWER_MIB)"
+            )),
+            SearchLimit::Budget if self.next == self.from => {
+                RpcError::limit(format!("{busy}; try again"))
+            }
+            // Concurrent searches of wide ranges exhaust the budget before any of them fills a response.
+            SearchLimit::Budget => RpcError::limit(format!("{busy}; {NARROW} for now; try again")),
+        }
+    }
 }
 
 /// What the index of logs is asked for: the addresses, and the topics at each position.
@@ -170,22 +263,4 @@ fn need_blocks(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> {
         Some(stored) => need_receipts(&stored),
         None => Ok(()),
     }
-}
-
-/// The limit that a search reached within a block.
-enum SearchLimit {
-    /// The number of logs or their data: a smaller range fits.
-    Results,
-    /// The size of a response.
-    Response,
-}
-
-/// The result of a search.
-pub(crate) struct Found {
-    /// Logs of whole blocks, in order.
-    pub(crate) logs: Vec<Log>,
-    /// First block that was not searched to its end.
-    pub(crate) next: u64,
-    /// Why the search ended early.
-    pub(crate) stopped: Option<RpcError>,
 }

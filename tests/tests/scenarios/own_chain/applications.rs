@@ -55,7 +55,10 @@ async fn multicall3_alone_leaves_the_address_of_the_deployer_free() -> anyhow::R
 
 #[tokio::test]
 async fn indexers_understand_the_refusal_of_too_many_logs() -> anyhow::Result<()> {
-    let machine = Machine::prepare()?;
+    let mut machine = Machine::prepare()?;
+    machine
+        .variables
+        .push(("RPC_MAX_LOGS".into(), "10000".into()));
     let app = Application::funded(&machine.up(&["--nodes", "1"]).await?.1).await?;
     // Logs 4,000 times.
     let busy = app.deploy(&hex!("610fa05b5f5fa06001900380600357")).await?;
@@ -72,7 +75,7 @@ async fn indexers_understand_the_refusal_of_too_many_logs() -> anyhow::Result<()
     let refusal = logs.err().context("12,000 logs were returned")?;
     assert_eq!(
         refusal.to_string(),
-        "query returned more than 10000 results; block range too large (code -32005)"
+        "query returned more than 10000 results; block range too large (RPC_MAX_LOGS) (code -32005)"
     );
     machine.type_in("down --wipe").await?;
     machine.cluster.finish().await

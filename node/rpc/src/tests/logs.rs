@@ -1,0 +1,133 @@
+//! The limits of log queries and filters.
+
+use std::time::Duration;
+
+use alloy_consensus::TxEip1559;
+use alloy_primitives::TxKind;
+use axolotl_common::genesis::DEV_CHAIN_ID;
+use serde_json::{Value, json};
+
+use super::{Fixture, MAX_FEE, err, ok, send};
+use crate::RpcLimits;
+
+/// Returns a chain with responses of 1 MiB.
+fn chain() -> Fixture {
+    Fixture::new(RpcLimits {
+        max_response_bytes: 1 << 20,
+        call_timeout: Duration::from_secs(120),
+        ..RpcLimits::default()
+    })
+}
+
+/// Mines a block for each count, with so many logs. Each has about 100 KB of JSON.
+async fn emit(fixture: &Fixture, counts: &[usize]) {
+    for count in counts {
+        let raw = fixture.sign_any(TxEip1559 {
+            chain_id: DEV_CHAIN_ID,
+            nonce: fixture.next_nonce(),
+            gas_limit: 5_000_000,
+            max_fee_per_gas: MAX_FEE,
+            to: TxKind::Create,
+            // PUSH2 50000, PUSH0, LOG0
+            input: [0x61, 0xc3, 0x50, 0x5f, 0xa0].repeat(*count).into(),
+            ..TxEip1559::default()
+        });
+        send(&fixture.rpc(), &raw).await;
+        fixture.mine();
+    }
+}
+
+fn since(block: u64) -> Value {
+    json!([{ "fromBlock": format!("{block:#x}") }])
+}
+
+#[tokio::test]
+async fn logs_fill_a_response_to_its_last_byte() {
+    let mut fixture = chain();
+    emit(&fixture, &[5, 5]).await;
+    let all = ok(&fixture.rpc(), "eth_getLogs", since(1)).await;
+    assert_eq!(all.as_array().unwrap().len(), 10);
+    fixture.context.limits.max_response_bytes = all.to_string().len();
+    assert_eq!(ok(&fixture.rpc(), "eth_getLogs", since(1)).await, all);
+    fixture.context.limits.max_response_bytes -= 1;
+    assert_eq!(err(&fixture.rpc(), "eth_getLogs", since(1)).await.0, -32005);
+}
+
+/// Indexers match on these texts.
+#[tokio::test]
+async fn a_refusal_names_its_limit_and_releases_its_memory() {
+    type Change = fn(&mut RpcLimits);
+    let cases: [(Change, u64, i64, &str); 6] = [
+        (
+            |_| {},
+            1,
+            -32005,
+            "Response size is larger than the 1 MiB limit; block range too large (RPC_MAX_ANSWER_MIB)",
+        ),
+        (
+            |_| {},
+            2,
+            -32003,
+            "response too large: the logs of block 2 do not fit the 1 MiB limit (RPC_MAX_ANSWER_MIB); \
+             ask for fewer addresses or topics",
+        ),
+        (
+            |limits| limits.max_logs = 3,
+            1,
+            -32005,
+            "query returned more than 3 results; block range too large (RPC_MAX_LOGS)",
+        ),
+        (
+            |limits| limits.call_timeout = Duration::from_secs(1),
+            1,
+            -32002,
+            "query timeout exceeded: block range too large (RPC_TIMEOUT); ask for fewer blocks",
+        ),
+        (
+            |limits| limits.max_answers_bytes = 500_000,
+            1,
+            -32005,
+            "limit exceeded: the node is sending too many large answers; block range too large for now; try again",
+        ),
+        (
+            |limits| limits.max_answers_bytes = 500_000,
+            2,
+            -32005,
+            "limit exceeded: the node is sending too many large answers; try again",
+        ),
+    ];
+    for (change, from, code, message) in cases {
+        let mut fixture = chain();
+        emit(&fixture, &[1, 11]).await;
+        change(&mut fixture.context.limits);
+        let rpc = fixture.rpc();
+        let filter = ok(&rpc, "eth_newFilter", since(from)).await;
+        for (method, params) in [
+            ("eth_getLogs", since(from)),
+            ("eth_getFilterLogs", json!([filter])),
+        ] {
+            assert_eq!(err(&rpc, method, params).await, (code, message.to_owned()));
+            assert_eq!(rpc.answers.left(), rpc.limits().max_answers_bytes);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_filter_pages_by_whole_blocks_and_skips_none() {
+    let fixture = chain();
+    let rpc = fixture.rpc();
+    let filter = json!([ok(&rpc, "eth_newFilter", json!([{}])).await]);
+    emit(&fixture, &[1, 1, 9, 1, 0, 11]).await;
+    for expected in [&["0x1", "0x2"][..], &["0x3"; 9], &["0x4"]] {
+        let page = ok(&rpc, "eth_getFilterChanges", filter.clone()).await;
+        let logs = page.as_array().unwrap().iter();
+        let blocks: Vec<_> = logs.map(|log| log["blockNumber"].clone()).collect();
+        assert_eq!(blocks, expected);
+    }
+    for _ in 0..2 {
+        assert_eq!(
+            err(&rpc, "eth_getFilterChanges", filter.clone()).await.0,
+            -32003
+        );
+    }
+}
