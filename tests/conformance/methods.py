@@ -28,6 +28,9 @@ SIMULATED_CALL = record(
 SIMULATED = record(block(HASH)["properties"] | {"calls": many(SIMULATED_CALL)})
 POOL = lambda schema: record(named("pending queued", schema))
 TRACE = one_of(STEPS, ref("call"), record(named("pre post", ACCOUNTS)), ACCOUNTS, FLAT, FLAT_CALL)
+DELTA = lambda value: one_of({"const": "="}, record({"+": value}), record({"-": value}), record({"*": record(named("from to", value))}))
+STATE_DIFF = by_name(ADDRESS, record({**named("balance nonce", DELTA(QUANTITY)), "code": DELTA(DATA), "storage": by_name(HASH, DELTA(HASH))}))
+REPLAYED = {"output": DATA, "trace": flat({}), "stateDiff": STATE_DIFF, "vmTrace": NULL}
 OTS_BLOCK = {name: schema for name, schema in block(HASH)["properties"].items() if name != "transactions"}
 OTS_BLOCK |= {"logsBloom": NULL, "transactionCount": COUNT}
 
@@ -85,6 +88,8 @@ SCHEMAS = {
     **named("debug_traceTransaction debug_traceCall", TRACE),
     **named("debug_traceBlockByNumber debug_traceBlockByHash", many(record({"txHash": HASH, "result": TRACE}))),
     **named("trace_transaction trace_block trace_filter", FLAT),
+    **named("trace_call", record(REPLAYED)),
+    **named("trace_replayBlockTransactions", many(record(REPLAYED | {"transactionHash": HASH}))),
     **named("debug_getRawReceipts", many(DATA)),
     **named("debug_storageRangeAt", record({
         "storage": by_name(HASH, record({"key": one_of(HASH, NULL), "value": HASH})), "nextKey": one_of(HASH, NULL),
@@ -186,6 +191,8 @@ def calls(chain):
         "debug_traceBlockByHash": [[block, options] for block in hashes[:2] for options in tracers],
         "trace_transaction": [*mined, Null([UNKNOWN])],
         "trace_block": [[block] for block in heights],
+        "trace_call": [[one, ["trace", "stateDiff"], "latest"] for one in (*asked, reverts)],
+        "trace_replayBlockTransactions": [[block, ["trace", "stateDiff"]] for block in heights],
         "trace_filter": [[since], [since | {"toAddress": [chain.emitter], "count": 2}]],
         "debug_getRawTransaction": mined,
         "debug_storageRangeAt": [[block, 0, chain.emitter, "0x", 9] for block in hashes],

@@ -72,7 +72,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "eth_simulateV1"
         | "debug_traceCall"
         | "ots_hasCode" => Routing::State { block: 1 },
-        "eth_getStorageAt" | "eth_getProof" => Routing::State { block: 2 },
+        "eth_getStorageAt" | "eth_getProof" | "trace_call" => Routing::State { block: 2 },
         "debug_storageRangeAt"
         | "debug_traceTransaction"
         | "debug_traceBlockByNumber"
@@ -82,6 +82,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "ots_traceTransaction"
         | "trace_transaction"
         | "trace_block"
+        | "trace_replayBlockTransactions"
         | "trace_filter" => Routing::Replay,
         "axolotl_getTransactionsByAddress"
         | "ots_getContractCreator"

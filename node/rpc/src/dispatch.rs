@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::{
     Answer, by_address,
     call::RpcCall,
-    debug::{flat, raw, state, traces},
+    debug::{flat, raw, replay, state, traces},
     envelope,
     error::RpcError,
     eth::{accounts, blocks, calls, config, fees, logs, pool, send, simulate},
@@ -317,6 +317,16 @@ async fn traced(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
         "trace_block" => {
             let block = one_block(params)?;
             rpc.trace(move |rpc| flat::block(rpc, block)).await
+        }
+        "trace_call" => {
+            let call = replay::AdHocCall::read(rpc, params)?;
+            rpc.trace(move |rpc| call.answer(rpc)).await
+        }
+        "trace_replayBlockTransactions" => {
+            params.at_most(2)?;
+            let (block, types) = (params.required(0)?, replay::TraceTypes::read(params)?);
+            rpc.trace(move |rpc| replay::block(rpc, block, &types))
+                .await
         }
         "trace_filter" => {
             let filter = flat::Filter::read(params)?;

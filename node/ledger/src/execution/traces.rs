@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use alloy_consensus::Header;
 use alloy_primitives::{Address, B256, Log, U256};
-use alloy_rpc_types_trace::geth::{
-    DefaultFrame, GethDebugBuiltInTracerType, GethDebugTracingOptions, GethTrace,
+use alloy_rpc_types_trace::{
+    geth::{DefaultFrame, GethDebugBuiltInTracerType, GethDebugTracingOptions, GethTrace},
+    parity,
 };
 use revm::{
     ExecuteCommitEvm, ExecuteEvm, InspectEvm, Inspector, JournalEntry,
@@ -26,7 +27,9 @@ use revm::{
     },
     state::EvmState,
 };
-use revm_inspectors::tracing::{DebugInspector, DebugInspectorError, TransactionContext};
+use revm_inspectors::tracing::{
+    DebugInspector, DebugInspectorError, TransactionContext, parity::populate_state_diff,
+};
 
 use super::{
     CallError, CallRequest, ExecutionError, StateOverrides,
@@ -277,6 +280,7 @@ fn traced(
     tx: TxEnv,
     place: TransactionContext,
     base_fee: u64,
+    diff: Option<&mut parity::StateDiff>,
 ) -> Result<(GethTrace, EvmState), TraceError> {
     begin_transaction(evm);
     evm.inspector.0.exceeded = false;
@@ -291,6 +295,10 @@ fn traced(
         return Err(TraceError::TooLarge);
     }
     let executed = executed.map_err(|error| refusal(error, &evm.ctx, base_fee))?;
+    if let Some(diff) = diff {
+        // The guard does not count this: each change costs thousands of gas.
+        populate_state_diff(diff, &evm.ctx.journaled_state.database, &executed.state)?;
+    }
     if evm.inspector.0.logger.is_some() {
         let frame = DefaultFrame {
             failed: !executed.result.is_success(),
@@ -381,12 +389,24 @@ impl<'a> Replay<'a> {
     /// # Errors
     /// As [`Self::skip`], or when the trace is too large.
     pub fn trace(&mut self, tx: &Transaction) -> Result<GethTrace, TraceError> {
+        self.trace_with_diff(tx, None)
+    }
+
+    /// As [`Self::trace`], and records in `diff` what the transaction changes.
+    ///
+    /// # Errors
+    /// As [`Self::trace`].
+    pub fn trace_with_diff(
+        &mut self,
+        tx: &Transaction,
+        diff: Option<&mut parity::StateDiff>,
+    ) -> Result<GethTrace, TraceError> {
         self.permit(tx)?;
         let place = TransactionContext::default()
             .with_block_hash(self.block_hash)
             .with_tx_index(self.next)
             .with_tx_hash(tx.hash());
-        let (trace, state) = traced(&mut self.evm, tx_env(tx), place, self.base_fee)?;
+        let (trace, state) = traced(&mut self.evm, tx_env(tx), place, self.base_fee, diff)?;
         self.evm.commit(state);
         self.next += 1;
         Ok(trace)
@@ -398,7 +418,7 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Traces a call as [`call`](super::call) executes it.
+/// Traces a call as [`call`](super::call) executes it, and records in `diff` what it would change.
 ///
 /// # Errors
 /// When the call cannot be tried, there is no such tracer, or a limit is reached.
@@ -412,6 +432,7 @@ pub fn trace_call(
     gas_cap: u64,
     options: GethDebugTracingOptions,
     limits: TraceLimits<'_>,
+    diff: Option<&mut parity::StateDiff>,
 ) -> Result<GethTrace, TraceError> {
     let watched = watch(options, limits.memory)?;
     let session = Session::new(spec, header, state, request, overrides, limits.time)?;
@@ -420,5 +441,5 @@ pub fn trace_call(
     let tx = TxEnv { gas_limit, ..tx };
     let mut evm = session.evm.with_inspector(watched);
     let place = TransactionContext::default();
-    traced(&mut evm, tx, place, base_fee).map(|(trace, _)| trace)
+    traced(&mut evm, tx, place, base_fee, diff).map(|(trace, _)| trace)
 }

@@ -6,7 +6,7 @@ use alloy_rpc_types_trace::{
     geth::{FlatCallConfig, GethDebugTracingOptions, GethTrace},
     parity::LocalizedTransactionTrace,
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
@@ -24,25 +24,25 @@ use crate::{
 /// Most senders, and most receivers, of a filter (geth's bound for logs).
 const MAX_ADDRESSES: usize = 1_000;
 
-fn options() -> Options {
+pub(super) fn options() -> Options {
     let config = FlatCallConfig::default();
     Options::of(GethDebugTracingOptions::flat_call_tracer(config))
 }
 
 /// Writes flat traces as one list.
-struct FlatList {
+pub(super) struct FlatList {
     answer: AnswerBuffer,
     count: u64,
 }
 
 impl FlatList {
-    fn begin(rpc: &RpcCall) -> Result<Self, RpcError> {
+    pub(super) fn begin(rpc: &RpcCall) -> Result<Self, RpcError> {
         let mut answer = rpc.answer();
         answer.push(b"[")?;
         Ok(Self { answer, count: 0 })
     }
 
-    fn push(&mut self, trace: &LocalizedTransactionTrace) -> Result<(), RpcError> {
+    pub(super) fn push(&mut self, trace: &impl Serialize) -> Result<(), RpcError> {
         if self.count > 0 {
             self.answer.push(b",")?;
         }
@@ -50,13 +50,13 @@ impl FlatList {
         self.answer.push_json(trace)
     }
 
-    fn end(mut self) -> Answer {
+    pub(super) fn end(mut self) -> Answer {
         self.answer.push(b"]")?;
         Ok(self.answer)
     }
 }
 
-fn flat_traces(trace: GethTrace) -> Vec<LocalizedTransactionTrace> {
+pub(super) fn flat_traces(trace: GethTrace) -> Vec<LocalizedTransactionTrace> {
     match trace {
         GethTrace::FlatCallTracer(traces) => traces,
         _ => Vec::new(),

@@ -2,5 +2,6 @@
 
 pub(super) mod flat;
 pub(super) mod raw;
+pub(super) mod replay;
 pub(super) mod state;
 pub(super) mod traces;

@@ -8,7 +8,10 @@ use std::{sync::Arc, time::Duration};
 
 use alloy_consensus::Header;
 use alloy_primitives::B256;
-use alloy_rpc_types_trace::geth::{GethDebugBuiltInTracerType, GethDebugTracingOptions, GethTrace};
+use alloy_rpc_types_trace::{
+    geth::{GethDebugBuiltInTracerType, GethDebugTracingOptions, GethTrace},
+    parity,
+};
 use axolotl_chain::StoredBlock;
 use axolotl_ledger::{
     CallRequest, FlatState, Overlay, Replay, StateDiff, StateOverrides, TraceError, TraceLimits,
@@ -64,6 +67,8 @@ pub(crate) struct Options {
     tracer: GethDebugTracingOptions,
     timeout: Option<Duration>,
     more: MoreOptions,
+    /// Whether each trace comes with what its transaction changed.
+    pub(super) has_diff: bool,
 }
 
 impl Options {
@@ -83,6 +88,7 @@ impl Options {
             tracer,
             timeout,
             more: params.optional_object(index)?.unwrap_or_default(),
+            has_diff: false,
         })
     }
 
@@ -97,13 +103,23 @@ impl Options {
 /// A tracer's result, and the struct logs that were streamed beside it.
 pub(crate) struct Trace {
     pub(crate) result: GethTrace,
+    pub(super) diff: Option<parity::StateDiff>,
     steps: AnswerBuffer,
 }
 
 impl Trace {
-    fn new(rpc: &RpcCall, result: GethTrace, memory: &GrowingMemory) -> Self {
+    fn new(
+        rpc: &RpcCall,
+        result: GethTrace,
+        diff: Option<parity::StateDiff>,
+        memory: &GrowingMemory,
+    ) -> Self {
         let steps = memory.swap_steps(rpc.answer());
-        Self { result, steps }
+        Self {
+            result,
+            diff,
+            steps,
+        }
     }
 
     fn write(self, answer: &mut AnswerBuffer) -> Result<(), RpcError> {
@@ -179,8 +195,9 @@ impl Before {
                 replay.skip(tx).map_err(failed)?;
                 continue;
             }
-            let trace = replay.trace(tx).map_err(failed)?;
-            if !each(index, Trace::new(rpc, trace, &memory))? {
+            let mut diff = options.has_diff.then(parity::StateDiff::default);
+            let trace = replay.trace_with_diff(tx, diff.as_mut()).map_err(failed)?;
+            if !each(index, Trace::new(rpc, trace, diff, &memory))? {
                 break;
             }
             memory.clear();
@@ -272,6 +289,16 @@ pub(crate) struct TracedCall {
 }
 
 impl TracedCall {
+    /// A call without overrides.
+    pub(super) fn new(request: CallRequest, block: BlockParam, options: Options) -> Self {
+        Self {
+            request,
+            block,
+            overrides: StateOverrides::default(),
+            options,
+        }
+    }
+
     /// Reads the parameters.
     pub(crate) fn read(rpc: &Rpc, params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
@@ -286,12 +313,19 @@ impl TracedCall {
         })
     }
 
-    /// Traces the call on the state after the block, or after some of its transactions.
+    /// Returns the trace in geth's form.
     pub(crate) fn answer(self, rpc: &RpcCall) -> Answer {
         if self.block == BlockParam::Pending {
             let text = "tracing on top of pending is not supported";
             return Err(RpcError::server(text.into()));
         }
+        let mut answer = rpc.answer();
+        self.run(rpc)?.write(&mut answer)?;
+        Ok(answer)
+    }
+
+    /// Traces the call on the state after the block, or after some of its transactions.
+    pub(super) fn run(&self, rpc: &RpcCall) -> Result<Trace, RpcError> {
         let more = &self.options.more;
         let mut view = rpc.view(self.block)?;
         crate::eth::fees::honour_quote(rpc, &mut view, &self.request)?;
@@ -310,12 +344,19 @@ impl TracedCall {
         self.trace(rpc, &before.view, &header, &state)
     }
 
-    fn trace(&self, rpc: &RpcCall, view: &View, header: &Header, state: &dyn FlatState) -> Answer {
+    fn trace(
+        &self,
+        rpc: &RpcCall,
+        view: &View,
+        header: &Header,
+        state: &dyn FlatState,
+    ) -> Result<Trace, RpcError> {
         let (deadline, memory) = (self.options.deadline(rpc), rpc.memory());
         let limits = TraceLimits {
             time: &deadline,
             memory: &memory,
         };
+        let mut diff = self.options.has_diff.then(parity::StateDiff::default);
         let trace = trace_call(
             rpc.chain().spec(),
             header,
@@ -325,10 +366,9 @@ impl TracedCall {
             rpc.limits().call_gas_cap,
             self.options.tracer.clone(),
             limits,
+            diff.as_mut(),
         );
         let trace = trace.map_err(|error| failed(rpc, view, &memory, error))?;
-        let mut answer = rpc.answer();
-        Trace::new(rpc, trace, &memory).write(&mut answer)?;
-        Ok(answer)
+        Ok(Trace::new(rpc, trace, diff, &memory))
     }
 }

@@ -62,6 +62,7 @@ async fn an_unknown_block_may_be_a_missing_one() {
             json!([hash, "0x0"]),
         ),
         ("trace_block", json!([hash])),
+        ("trace_replayBlockTransactions", json!([hash, ["trace"]])),
         ("debug_getRawBlock", json!([hash])),
         ("debug_traceBlockByHash", json!([hash])),
         ("eth_getLogs", json!([{ "blockHash": hash }])),

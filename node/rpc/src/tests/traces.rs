@@ -1,6 +1,6 @@
 //! Tracers, and states in the middle of a block.
 
-use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
+use alloy_primitives::{Address, B256, Bytes, TxKind, U256, bytes, keccak256};
 use serde_json::{Value, json};
 
 use super::{Fixture, deploy, err, logger, ok, send, text};
@@ -239,4 +239,87 @@ async fn struct_logs_have_the_fields_that_geth_writes() {
     );
     assert_eq!(stop["returnData"], "0x00");
     assert_eq!(stop["memory"], json!([word(0xdead_beef)]));
+}
+
+#[tokio::test]
+async fn replays_have_calls_and_state_diffs() {
+    let fixture = Fixture::new(unhurried());
+    let rpc = fixture.rpc();
+    let from = fixture.account.address();
+    let (inner, outer) = (from.create(0), from.create(1));
+    // Stores the first word of its input in slot 0, and returns what was there.
+    let code = bytes!("5f545f525f355f5560205ff3");
+    let (seven, beef) = (
+        B256::with_last_byte(7),
+        B256::right_padding_from(&bytes!("deadbeef")),
+    );
+    let mut hashes = Vec::new();
+    for (to, value, input) in [
+        (TxKind::Create, 5, deploy(&code)),
+        (TxKind::Create, 0, deploy(&calling(inner))),
+        (inner.into(), 0, seven.into()),
+        (outer.into(), 0, Bytes::new()),
+        // Reverts with one byte.
+        (TxKind::Create, 0, bytes!("60015ffd")),
+    ] {
+        hashes.push(send(&rpc, &fixture.sign(to, value, input)).await);
+    }
+    fixture.mine();
+    let diff =
+        |replay: &Value, account: Address| replay["stateDiff"][format!("{account:#x}")].clone();
+    let stored = |from: B256, to: B256| {
+        let storage = json!({ B256::ZERO.to_string(): { "*": { "from": from, "to": to } } });
+        json!({ "balance": "=", "code": "=", "nonce": "=", "storage": storage })
+    };
+
+    let block = ok(
+        &rpc,
+        "trace_replayBlockTransactions",
+        json!(["0x1", ["trace", "stateDiff"]]),
+    )
+    .await;
+    for (index, hash) in hashes.iter().enumerate() {
+        let mut flat = ok(&rpc, "trace_transaction", json!([hash])).await;
+        for call in flat.as_array_mut().unwrap() {
+            let call = call.as_object_mut().unwrap();
+            call.retain(|name, _| !name.starts_with("block") && !name.starts_with("transaction"));
+        }
+        assert_eq!(block[index]["transactionHash"], *hash);
+        assert_eq!(block[index]["trace"], flat);
+        assert_eq!(
+            diff(&block[index], from)["nonce"]["*"]["from"],
+            format!("{index:#x}")
+        );
+    }
+    let created = json!({ "balance": { "+": "0x5" }, "code": { "+": code }, "nonce": { "+": "0x1" }, "storage": {} });
+    assert_eq!(diff(&block[0], inner), created);
+    assert_eq!(block[0]["output"], json!(code));
+    assert_eq!(diff(&block[2], inner), stored(B256::ZERO, seven));
+    assert_eq!(diff(&block[3], inner), stored(seven, beef));
+    assert_eq!(diff(&block[3], outer), Value::Null);
+    assert_eq!(block[4]["output"], "0x00");
+    assert_eq!(block[4]["trace"][0]["error"], "Reverted");
+    assert_eq!(diff(&block[4], from.create(4)), Value::Null);
+    let balance = ok(&rpc, "eth_getBalance", json!([from])).await;
+    assert_eq!(diff(&block[4], from)["balance"]["*"]["to"], balance);
+
+    let call = |to: Address, part: &str, block: &str| {
+        ok(
+            &rpc,
+            "trace_call",
+            json!([{ "from": from, "to": to }, [part], block]),
+        )
+    };
+    let cleared = call(inner, "stateDiff", "latest").await;
+    assert_eq!(diff(&cleared, inner), stored(beef, B256::ZERO));
+    assert_eq!(diff(&cleared, from)["balance"], "=");
+    assert_eq!(cleared["output"], json!(beef));
+    assert_eq!(cleared["trace"], json!([]));
+    let nested = call(outer, "trace", "latest").await;
+    assert_eq!(nested["trace"][1]["result"]["output"], json!(beef));
+    assert_eq!(nested["stateDiff"], Value::Null);
+    assert_eq!(call(inner, "trace", "0x0").await["output"], "0x");
+    // SHA-256. Only calls of precompiles within a transaction are left out.
+    let hashed = call(Address::with_last_byte(2), "trace", "latest").await;
+    assert!(hashed["output"].as_str().unwrap().starts_with("0xe3b0c442"));
 }

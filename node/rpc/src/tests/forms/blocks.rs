@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{
     TARGET, TOPIC, Varied,
     rows::{Row, row},
-    shapes::{block, flat, header, pending, receipt, steps, transaction},
+    shapes::{block, flat, header, pending, receipt, replayed, steps, transaction, with},
 };
 
 /// What every method that takes a block says to an unknown one, or to none.
@@ -191,6 +191,21 @@ pub(super) fn about_blocks(varied: &Varied) -> Vec<Row> {
         row("trace_block", flat(), numbers(), named_wrongly()),
         row("trace_block", "null", unknown(), []),
         row(
+            "trace_replayBlockTransactions",
+            json!([with(replayed(), json!({ "transactionHash": "hash" }))]),
+            numbers().map(|block| json!([block[0], ["trace", "stateDiff"]])),
+            [
+                (json!(["0x1"]), -32602),
+                (json!(["0x1", ["vmTrace"]]), -32602),
+            ],
+        ),
+        row(
+            "trace_replayBlockTransactions",
+            "null",
+            [json!(["0x99", ["trace"]])],
+            [],
+        ),
+        row(
             "trace_filter",
             flat(),
             [
@@ -237,6 +252,21 @@ pub(super) fn about_transactions(varied: &Varied) -> Vec<Row> {
         row("eth_getTransactionReceipt", "null", waiting(), []),
         mined("trace_transaction", flat()),
         row("trace_transaction", "null", unknown(), []),
+        row(
+            "trace_call",
+            replayed(),
+            [
+                json!([call, ["trace"]]),
+                json!([call, ["stateDiff"], "0x1"]),
+                json!([call, [], "pending"]),
+            ],
+            [
+                (json!([call, "latest"]), -32602),
+                (json!([call, ["calls"]]), -32602),
+                (json!([call, ["trace", "vmTrace"]]), -32602),
+                (json!([call, ["trace"], "0x99"]), -32000),
+            ],
+        ),
         mined("debug_traceTransaction", steps()),
         row(
             "debug_traceTransaction",

@@ -150,6 +150,16 @@ pub(super) fn flat() -> Value {
     }])
 }
 
+pub(super) fn replayed() -> Value {
+    json!({
+        "output": "data", "stateDiff": "object|null", "vmTrace": "null",
+        "trace": [{
+            "action": "object", "result?": "object|null", "error?": "text", "subtraces": "number",
+            "traceAddress": ["number"], "type": "text",
+        }],
+    })
+}
+
 pub(super) fn account_range() -> Value {
     json!({
         "root": "text", "next?": "hash",
