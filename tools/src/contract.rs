@@ -7,7 +7,7 @@ use std::{
 
 use alloy_dyn_abi::{DynSolType, DynSolValue, JsonAbiExt, Specifier};
 use alloy_json_abi::{Function, JsonAbi, Param};
-use alloy_primitives::{Address, Bytes, TxKind, U256, hex};
+use alloy_primitives::{Address, Bytes, TxKind, hex};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
     json_rpc::JsonRpc,
@@ -21,7 +21,10 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::transact::{Act, Sender, TransactArgs, transact};
-use crate::locate;
+use crate::{
+    abi::{explain, shown, to_json},
+    locate,
+};
 
 /// Largest file with an ABI or code: compilers write some hundred kilobytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -118,21 +121,24 @@ struct SendArgs {
 pub async fn run(args: ContractArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         ContractCommand::Deploy(args) => {
-            let data = creation(&args)?;
+            let (abi, code) = read(&args.abi)?;
+            let data = creation(&args, &abi, code)?;
             args.pay
                 .pay(
                     locate::rpc(&args.pay.how.rpc, sources)?,
                     TxKind::Create,
                     data,
+                    &abi,
                 )
                 .await
         }
         ContractCommand::Call(args) => call(&args, sources).await,
         ContractCommand::Send(args) => {
-            let (contract, _, data) = args.function.read()?;
+            let (abi, _) = read(&args.function.abi)?;
+            let (contract, _, data) = args.function.read(&abi)?;
             let node = locate::rpc(&args.pay.how.rpc, sources)?;
             need_code(&node, contract).await?;
-            args.pay.pay(node, TxKind::Call(contract), data).await
+            args.pay.pay(node, TxKind::Call(contract), data, &abi).await
         }
     }
 }
@@ -170,14 +176,31 @@ fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), Usage> {
 }
 
 impl PayArgs {
-    async fn pay(&self, node: JsonRpc, to: TxKind, data: Bytes) -> anyhow::Result<ExitCode> {
+    async fn pay(
+        &self,
+        node: JsonRpc,
+        to: TxKind,
+        data: Bytes,
+        abi: &JsonAbi,
+    ) -> anyhow::Result<ExitCode> {
         let sender = match (&self.from, self.how.dev) {
             (None, Some(index)) => Sender::Dev(index),
             (Some(name), None) => Sender::of_wallet(&self.how, name)?,
             _ => bail!(Usage("specify one signer: --from or --dev".to_owned())),
         };
         let amount = self.value.0;
-        transact(node, &self.how, &sender, Act { to, amount, data }).await
+        transact(
+            node,
+            &self.how,
+            &sender,
+            Act {
+                to,
+                amount,
+                data,
+                abi: Some(abi),
+            },
+        )
+        .await
     }
 }
 
@@ -260,8 +283,7 @@ fn values(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec<DynSolVa
     inputs.iter().zip(arguments).map(read).collect()
 }
 
-fn creation(args: &DeployArgs) -> anyhow::Result<Bytes> {
-    let (abi, code) = read(&args.abi)?;
+fn creation(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Result<Bytes> {
     let code = match &args.code {
         None => code,
         Some(path) => {
@@ -294,8 +316,7 @@ fn creation(args: &DeployArgs) -> anyhow::Result<Bytes> {
 
 impl FunctionArgs {
     /// Returns the contract, the function, and the data of a call.
-    fn read(&self) -> anyhow::Result<(Address, Function, Bytes)> {
-        let (abi, _) = read(&self.abi)?;
+    fn read(&self, abi: &JsonAbi) -> anyhow::Result<(Address, Function, Bytes)> {
         let contract = read_address(&self.contract)?;
         let is_meant = |function: &&Function| {
             function.name == self.function || function.signature() == self.function.replace(' ', "")
@@ -330,10 +351,12 @@ impl FunctionArgs {
 }
 
 async fn call(args: &CallArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let (contract, function, data) = args.function.read()?;
+    let (abi, _) = read(&args.function.abi)?;
+    let (contract, function, data) = args.function.read(&abi)?;
     let node = locate::rpc(&args.rpc, sources)?;
     let params = json!([{ "to": contract, "data": data }, "latest"]);
-    let answer = node.call("eth_call", params).await.map_err(advise)?;
+    let answer = node.call("eth_call", params).await;
+    let answer = answer.map_err(|error| advise(explain(error, Some(&abi))))?;
     let answer: Bytes = serde_json::from_value(answer).context("the answer of eth_call")?;
     if answer.is_empty() {
         need_code(&node, contract).await?;
@@ -351,44 +374,6 @@ async fn call(args: &CallArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         output::print(&lines)?;
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns a value as JSON: numbers as decimal text, since JSON's are too small.
-fn to_json(value: &DynSolValue) -> Value {
-    match value {
-        DynSolValue::Bool(value) => json!(value),
-        DynSolValue::Array(values)
-        | DynSolValue::FixedArray(values)
-        | DynSolValue::Tuple(values) => values.iter().map(to_json).collect(),
-        value => json!(shown(value)),
-    }
-}
-
-fn shown(value: &DynSolValue) -> String {
-    match value {
-        DynSolValue::Bool(value) => value.to_string(),
-        DynSolValue::Int(value, _) => value.to_string(),
-        DynSolValue::Uint(value, _) => U256::to_string(value),
-        DynSolValue::FixedBytes(word, size) => hex::encode_prefixed(&word[..*size]),
-        DynSolValue::Address(value) => value.to_string(),
-        DynSolValue::Function(value) => hex::encode_prefixed(value),
-        DynSolValue::Bytes(value) => hex::encode_prefixed(value),
-        DynSolValue::String(value) => axolotl_common::text::printable(value).into_owned(),
-        DynSolValue::Array(values) | DynSolValue::FixedArray(values) => {
-            let values: Vec<String> = values.iter().map(shown).collect();
-            format!("[{}]", values.join(","))
-        }
-        DynSolValue::Tuple(values) => {
-            let values: Vec<String> = values.iter().map(shown).collect();
-            format!("({})", values.join(","))
-        }
-        // Structs with names are read as tuples.
-        #[allow(
-            unreachable_patterns,
-            reason = "a variant that exists with a feature of the library"
-        )]
-        other => format!("{other:?}"),
-    }
 }
 
 #[cfg(test)]
@@ -410,7 +395,8 @@ mod tests {
             function: name.to_owned(),
             arguments: arguments.iter().map(|word| (*word).to_owned()).collect(),
         };
-        args.read().map(|(_, _, data)| data.to_string())
+        args.read(&read(path)?.0)
+            .map(|(_, _, data)| data.to_string())
     }
 
     #[test]

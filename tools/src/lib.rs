@@ -15,6 +15,7 @@
 //! Results go to standard output, everything else to standard error. No secret is read from an argument or a
 //! variable, and only `wallet export --private-key` prints one.
 
+mod abi;
 pub mod approvals;
 pub mod authority;
 pub mod backup;

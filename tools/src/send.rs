@@ -68,6 +68,7 @@ pub async fn run(args: SendArgs, sources: &Sources) -> anyhow::Result<ExitCode> 
         to: TxKind::Call(to),
         amount,
         data: args.data.clone().unwrap_or_default(),
+        abi: None,
     };
     transact(locate::rpc(&how.rpc, sources)?, how, &sender, act).await
 }

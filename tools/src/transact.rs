@@ -12,6 +12,7 @@ use std::{
 };
 
 use alloy_consensus::TxEip1559;
+use alloy_json_abi::JsonAbi;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_eth::TransactionRequest;
 use anyhow::{Context, bail};
@@ -30,7 +31,7 @@ use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::tx;
+use super::{abi::explain, tx};
 
 /// Interval at which the receipt is requested.
 const POLL: Duration = Duration::from_millis(50);
@@ -91,10 +92,12 @@ impl Sender {
 }
 
 /// What a transaction does.
-pub(super) struct Act {
+pub(super) struct Act<'a> {
     pub(super) to: TxKind,
     pub(super) amount: U256,
     pub(super) data: Bytes,
+    /// Defines the custom errors with which it may revert.
+    pub(super) abi: Option<&'a JsonAbi>,
 }
 
 impl TransactArgs {
@@ -111,10 +114,10 @@ pub(super) async fn transact(
     node: JsonRpc,
     args: &TransactArgs,
     sender: &Sender,
-    act: Act,
+    act: Act<'_>,
 ) -> anyhow::Result<ExitCode> {
     let chain_id = node.chain_id().await.map_err(advise)?;
-    let (to, amount) = (act.to, act.amount);
+    let (to, amount, abi) = (act.to, act.amount, act.abi);
     let transaction = prepare(args, &node, chain_id, sender, act).await?;
     let account = match sender {
         Sender::Dev(index) => Account::dev((*index).into()),
@@ -167,7 +170,7 @@ pub(super) async fn transact(
     document["status"] = json!(if success { "final" } else { "failed" });
     let lines = tx::receipt_facts(&receipt);
     facts.extend(lines.with_context(|| format!("{} gave no receipt: {receipt}", node.url()))?);
-    if let Some(failure) = tx::failure(&node, &receipt).await {
+    if let Some(failure) = tx::failure(&node, &receipt, abi).await {
         document["failure"] = json!(failure);
         facts.push(("Reason", failure));
     }
@@ -193,9 +196,15 @@ async fn prepare(
     node: &JsonRpc,
     chain_id: u64,
     sender: &Sender,
-    act: Act,
+    act: Act<'_>,
 ) -> anyhow::Result<TxEip1559> {
-    let (from, Act { to, amount, data }) = (sender.address(), act);
+    let from = sender.address();
+    let Act {
+        to,
+        amount,
+        data,
+        abi,
+    } = act;
     let balance = node.balance(from).await.map_err(advise)?;
     let next = node.pending_nonce(from).await.map_err(advise)?;
     if let Sender::Dev(index) = sender
@@ -240,7 +249,8 @@ async fn prepare(
             call.to = to.to().map(|to| TxKind::Call(*to));
             node.estimate_gas(call).await.map_err(|error| match error {
                 RpcError::Refused { .. } => anyhow::anyhow!(
-                    "the transaction would fail: {error}. To send it anyway, pass --gas."
+                    "the transaction would fail: {}. To send it anyway, pass --gas.",
+                    explain(error, abi)
                 ),
                 other => advise(other),
             })?

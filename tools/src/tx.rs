@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use alloy_json_abi::JsonAbi;
 use alloy_primitives::{B256, Bytes, U256};
 use anyhow::{Context, bail};
 use axolotl_client::{
@@ -11,13 +12,15 @@ use axolotl_client::{
     table,
 };
 use axolotl_common::text::printable;
-use axolotl_jsonrpc::error::revert_reason;
-use axolotl_ledger::amount::{ether, gwei};
+use axolotl_ledger::{
+    amount::{ether, gwei},
+    failures::MAX_REVERT_BYTES,
+};
 use axolotl_settings::Sources;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::locate;
+use crate::{abi::reverted, locate};
 
 /// Arguments of `axolotl tx`.
 #[derive(Args, Clone, Debug)]
@@ -58,7 +61,7 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
             node.url()
         );
     };
-    let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null)).await;
+    let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null), None).await;
     if args.output.json {
         let mut document = json!({ "transaction": transaction, "receipt": receipt });
         if let Some(failure) = failure {
@@ -81,38 +84,34 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns why the transaction of a receipt failed, if it did. Where the receipt has no revert data, the node traces it.
-pub(super) async fn failure(node: &JsonRpc, receipt: &Value) -> Option<String> {
+/// Returns why the transaction of a receipt failed, if it did. Where the receipt has no revert data, or only its beginning,
+/// the node traces it.
+pub(super) async fn failure(
+    node: &JsonRpc,
+    receipt: &Value,
+    abi: Option<&JsonAbi>,
+) -> Option<String> {
     if quantity(&receipt["status"]) != Some(0) {
         return None;
     }
-    if let Some(data) = receipt["revertReason"]
-        .as_str()
-        .and_then(|hex| hex.parse::<Bytes>().ok())
-    {
-        return Some(match revert_reason(&data) {
-            Some(reason) => format!("execution reverted: {}", printable(&reason)),
-            None if data.is_empty() => "execution reverted".to_owned(),
-            None => format!("execution reverted: {data}"),
-        });
+    let bytes = |hex: &Value| hex.as_str()?.parse::<Bytes>().ok();
+    let stored = bytes(&receipt["revertReason"]);
+    if let Some(data) = stored.as_ref().filter(|data| data.len() < MAX_REVERT_BYTES) {
+        return Some(reverted(data, abi));
     }
     let options = json!({ "tracer": "callTracer", "tracerConfig": { "onlyTopCall": true } });
-    let reason = match node
-        .call(
-            "debug_traceTransaction",
-            json!([receipt["transactionHash"], options]),
-        )
-        .await
-    {
+    let params = json!([receipt["transactionHash"], options]);
+    let trace = node.call("debug_traceTransaction", params).await;
+    let traced = trace
+        .as_ref()
+        .ok()
+        .and_then(|trace| bytes(&trace["output"]));
+    if let Some(data) = traced.filter(|data| !data.is_empty()).or(stored) {
+        return Some(reverted(&data, abi));
+    }
+    let reason = match trace {
+        Ok(trace) => trace["error"].as_str().unwrap_or("unknown").to_owned(),
         Err(error) => format!("unknown, because it cannot be traced: {error}"),
-        Ok(trace) => {
-            let error = trace["error"].as_str().unwrap_or("unknown");
-            let output = trace["output"].as_str().filter(|output| *output != "0x");
-            match trace["revertReason"].as_str().or(output) {
-                Some(detail) => format!("{error}: {detail}"),
-                None => error.to_owned(),
-            }
-        }
     };
     Some(printable(&reason).into_owned())
 }

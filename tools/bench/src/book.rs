@@ -258,6 +258,7 @@ mod tests {
             code: -32000,
             message: "no".to_owned(),
             reason: Some(code.to_owned()),
+            revert: None,
         }
     }
 

@@ -70,6 +70,8 @@ pub enum RpcError {
         message: String,
         /// Stable code of the reason for refusing a transaction.
         reason: Option<String>,
+        /// Revert data, if the EVM reverted.
+        revert: Option<Bytes>,
     },
     /// The answer does not have the form that the method requires.
     #[error("{method} returned an unexpected response: {answer}")]
@@ -115,6 +117,8 @@ pub struct ReceiptSummary {
     pub block_hash: B256,
 }
 
+/// Code of the error whose `data` is revert data.
+const REVERTED: i64 = 3;
 /// Longest part of an unexpected answer that is shown.
 const SHOWN_ANSWER_CHARS: usize = 200;
 
@@ -436,11 +440,13 @@ pub fn refused(code: i64, message: &str, data: Option<&RawValue>) -> RpcError {
     struct Data {
         reason: String,
     }
+    let revert = data.filter(|_| code == REVERTED);
     let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
     RpcError::Refused {
         code,
         message: printable(message).into_owned(),
         reason: data.map(|data| data.reason),
+        revert: revert.and_then(|data| serde_json::from_str(data.get()).ok()),
     }
 }
 

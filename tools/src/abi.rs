@@ -1,0 +1,77 @@
+//! Formats what contracts return: ABI values and revert data.
+
+use alloy_dyn_abi::{DynSolValue, ErrorExt};
+use alloy_json_abi::JsonAbi;
+use alloy_primitives::{Bytes, U256, hex};
+use axolotl_client::json_rpc::RpcError;
+use axolotl_common::text::printable;
+use axolotl_jsonrpc::error::revert_reason;
+use serde_json::{Value, json};
+
+/// Describes a revert by its reason string, its panic or a custom error of the ABI; otherwise by its data.
+pub(crate) fn reverted(data: &Bytes, abi: Option<&JsonAbi>) -> String {
+    if data.is_empty() {
+        return "execution reverted".to_owned();
+    }
+    let custom = || {
+        abi?.errors().find_map(|error| {
+            let arguments = DynSolValue::Tuple(error.decode_error(data).ok()?.body);
+            Some(format!("{}{}", error.name, shown(&arguments)))
+        })
+    };
+    let reason = revert_reason(data).or_else(custom);
+    let reason = reason.unwrap_or_else(|| data.to_string());
+    format!("execution reverted: {}", printable(&reason))
+}
+
+/// Adds the meaning of its revert data to the error of a call or an estimate.
+pub(crate) fn explain(mut error: RpcError, abi: Option<&JsonAbi>) -> RpcError {
+    if let RpcError::Refused {
+        message,
+        revert: Some(data),
+        ..
+    } = &mut error
+    {
+        *message = reverted(data, abi);
+    }
+    error
+}
+
+/// Returns a value as JSON: numbers as decimal text, since JSON's are too small.
+pub(crate) fn to_json(value: &DynSolValue) -> Value {
+    match value {
+        DynSolValue::Bool(value) => json!(value),
+        DynSolValue::Array(values)
+        | DynSolValue::FixedArray(values)
+        | DynSolValue::Tuple(values) => values.iter().map(to_json).collect(),
+        value => json!(shown(value)),
+    }
+}
+
+/// Returns a value in the syntax of arguments.
+pub(crate) fn shown(value: &DynSolValue) -> String {
+    match value {
+        DynSolValue::Bool(value) => value.to_string(),
+        DynSolValue::Int(value, _) => value.to_string(),
+        DynSolValue::Uint(value, _) => U256::to_string(value),
+        DynSolValue::FixedBytes(word, size) => hex::encode_prefixed(&word[..*size]),
+        DynSolValue::Address(value) => value.to_string(),
+        DynSolValue::Function(value) => hex::encode_prefixed(value),
+        DynSolValue::Bytes(value) => hex::encode_prefixed(value),
+        DynSolValue::String(value) => printable(value).into_owned(),
+        DynSolValue::Array(values) | DynSolValue::FixedArray(values) => {
+            let values: Vec<String> = values.iter().map(shown).collect();
+            format!("[{}]", values.join(","))
+        }
+        DynSolValue::Tuple(values) => {
+            let values: Vec<String> = values.iter().map(shown).collect();
+            format!("({})", values.join(","))
+        }
+        // Structs with names are read as tuples.
+        #[allow(
+            unreachable_patterns,
+            reason = "a variant that exists with a feature of the library"
+        )]
+        other => format!("{other:?}"),
+    }
+}
