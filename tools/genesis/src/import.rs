@@ -84,7 +84,8 @@ pub struct ImportArgs {
     /// Unix timestamp at which Osaka activates; 0 from the start. By default as in the old genesis, or never.
     #[arg(long, value_name = "SECONDS", value_parser = user_file::value::number)]
     osaka_time: Option<u64>,
-    /// Accept transactions without a chain ID (pre-EIP-155). Anyone can replay such a transaction from another chain.
+    /// Accept transactions without a chain ID (pre-EIP-155), as Besu does. Anyone can replay such a transaction from
+    /// another chain.
     #[arg(long)]
     unprotected_transactions: bool,
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless the old chain has code there.

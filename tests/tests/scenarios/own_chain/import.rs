@@ -2,14 +2,16 @@
 
 use std::fs;
 
+use alloy_consensus::TxLegacy;
 use alloy_primitives::{Address, B256, U256, keccak256};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
 use axolotl_common::genesis::MAX_TEMPLATE_BYTES;
 use axolotl_ledger::standard_contracts::{CREATE2_DEPLOYER, MULTICALL3};
+use axolotl_tests::binaries;
 use serde_json::{Value, json};
 
-use super::Machine;
+use super::{Machine, receipt};
 
 const RECIPIENT: Address = Address::repeat_byte(0xb2);
 /// Returns its slot 1.
@@ -280,5 +282,60 @@ async fn a_permissioned_besu_chain_opens_only_on_request() -> anyhow::Result<()>
     let (codes, open) = import(&machine, "besu.json --ignore-permissioning").await?;
     ensure!(codes.contains(&json!("permissioning_ignored")), "{codes:?}");
     ensure!(open["axolotl"]["permissions"].is_null(), "{open}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_without_a_chain_id_are_reported_or_kept() -> anyhow::Result<()> {
+    let machine = Machine::prepare()?;
+    let config = json!({ "chainId": 1337, "londonBlock": 0, "zeroBaseFee": true, "qbft": {} });
+    save(
+        &machine,
+        "besu.json",
+        &json!({ "config": config, "gasLimit": "0x1000000", "alloc": {} }),
+    )?;
+    // As web3j signs by default.
+    let signed = Account::random().sign(TxLegacy {
+        chain_id: None,
+        gas_limit: 21_000,
+        to: RECIPIENT.into(),
+        ..TxLegacy::default()
+    });
+    for (flag, is_kept) in [("", false), ("--unprotected-transactions", true)] {
+        let (differs, template) = import(&machine, &format!("besu.json {flag}")).await?;
+        assert_eq!(
+            differs.contains(&json!("unprotected_transactions")),
+            !is_kept
+        );
+        save(&machine, "chain.json", &template)?;
+        let (_, chain) = machine
+            .up(&["--nodes", "1", "--genesis", "chain.json"])
+            .await?;
+        let sent = chain.send_raw(&signed.raw).await;
+        if is_kept {
+            sent?;
+            receipt(&chain, signed.hash).await?;
+        } else {
+            let refusal = sent.err().context("it was accepted")?.to_string();
+            ensure!(refusal.contains("only replay-protected"), "{refusal}");
+        }
+        machine.type_in("down --wipe").await?;
+    }
+    machine.cluster.finish().await
+}
+
+#[test]
+fn the_manual_says_whose_port_besus_websocket_port_is() -> anyhow::Result<()> {
+    let page = |name| fs::read_to_string(binaries::repository().join("docs").join(name));
+    // This page is compared with the program.
+    ensure!(page("configuration.md")?.contains("`--rpc-port-base` | `8546`"));
+    for name in ["ethereum-tools.md", "migration.md"] {
+        let is_warning = |text: &str| {
+            ["WebSocket", "8545", "8546", "node1"]
+                .iter()
+                .all(|term| text.contains(term))
+        };
+        ensure!(page(name)?.split("\n\n").any(is_warning), "{name}");
+    }
     Ok(())
 }

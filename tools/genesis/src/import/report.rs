@@ -137,6 +137,11 @@ pub(super) enum Reason {
     VoteCheckpoints,
     #[error("the address has fewer than 40 digits, and gets leading zeros as in Besu")]
     ShortAddress,
+    #[error(
+        "refused, although Besu accepts them and web3j sends them by default; --unprotected-transactions keeps them. \
+         This cannot be changed later"
+    )]
+    UnprotectedTransactions,
     #[error("Axolotl has no such setting")]
     Unknown,
 }

@@ -200,6 +200,14 @@ impl Translation {
                 AllowLists::default()
             }
         };
+        // Other clients decide this by a flag of the node, so no genesis shows whether applications rely on it.
+        translator.report.translated(
+            "transactions without a chain ID",
+            None,
+            "axolotl.unprotectedTransactions",
+            false.into(),
+            Some(Reason::UnprotectedTransactions),
+        );
         let translation = Self {
             settings: translator.settings,
             allow_lists,
