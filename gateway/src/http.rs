@@ -13,7 +13,7 @@ use axolotl_service::{
         Body, BodyError, Connection,
         websocket::{is_requested, upgrade},
     },
-    rpc_access::Grant,
+    rpc_access::{Grant, challenge},
 };
 use axum::{
     Extension, Json, Router,
@@ -51,6 +51,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         let origin = origin.to_str();
         origin.is_ok_and(|origin| allowed.origins.allow(origin))
     };
+    // No `allow_credentials`: pages could then use a password that the browser has cached.
     let cors = CorsLayer::new()
         .allow_origin(AllowOrigin::predicate(allow))
         .allow_methods([Method::POST, Method::GET, Method::OPTIONS])
@@ -109,7 +110,9 @@ fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> 
 /// Returns the rights of a request, or refuses one that may not use the gateway.
 fn admit(gateway: &Gateway, headers: &HeaderMap) -> Result<Grant, (StatusCode, RpcError)> {
     check_origin(gateway, headers).map_err(|refusal| (StatusCode::FORBIDDEN, refusal))?;
-    let admitted = gateway.access.admit(headers, SystemTime::now());
+    let admitted = gateway
+        .access
+        .admit_from(&gateway.origins, headers, SystemTime::now());
     admitted.map_err(|why| {
         let error = RpcError::invalid_request(why.to_string()).because(why.code());
         (StatusCode::UNAUTHORIZED, error)
@@ -255,10 +258,7 @@ fn refuse(status: StatusCode, error: RpcError) -> Response {
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(header::CONNECTION, close);
     if status == StatusCode::UNAUTHORIZED {
-        let scheme = HeaderValue::from_static("Bearer");
-        response
-            .headers_mut()
-            .insert(header::WWW_AUTHENTICATE, scheme);
+        challenge(response.headers_mut());
     }
     response
 }
@@ -300,7 +300,11 @@ async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
         Ok(given) => Json(given).into_response(),
         Err((status, why)) => {
             let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
-            (status, Json(json!({ "error": why }))).into_response()
+            let mut response = (status, Json(json!({ "error": why }))).into_response();
+            if status == StatusCode::UNAUTHORIZED {
+                challenge(response.headers_mut());
+            }
+            response
         }
     }
 }

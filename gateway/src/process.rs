@@ -4,6 +4,7 @@ use std::{io::ErrorKind, net::SocketAddr, process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use axolotl_common::error_chain;
+use axolotl_jsonrpc::methods::routing;
 use axolotl_service::{
     http_server::{self, HttpServer},
     log_files, signals, telemetry,
@@ -68,12 +69,13 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     if let Some(tls) = &tls {
         gateway.relay.metrics.add_expiry(tls.expiry());
     }
+    let exists = |method: &str| routing(method).is_some();
     if let Some(tokens) = &config.access.token {
         gateway.relay.metrics.add_tokens(tokens.metrics());
-        tokio::spawn(tokens.clone().keep_current());
+        tokio::spawn(tokens.clone().keep_current(exists));
     }
     if let Some(tokens) = &config.node_token {
-        tokio::spawn(tokens.clone().keep_current());
+        tokio::spawn(tokens.clone().keep_current(exists));
     }
     let stop = gateway.closing.clone();
     tokio::spawn(log_files::rotate_own());

@@ -1,5 +1,6 @@
 //! `axolotl config`: the settings that a chain would run with, and what is wrong with them.
 
+pub(crate) mod methods;
 mod stage;
 
 use std::{collections::BTreeMap, path::Path, process::ExitCode};
@@ -51,6 +52,7 @@ impl Settings {
                 .chain(&of_nodes)
                 .filter_map(|(name, value)| value.finding(name)),
         );
+        findings.extend(methods::unknown(&[values, &of_nodes]));
         if !sources.is_in_compose {
             findings.extend(sources.misspelt());
             findings.extend(sources.strays(|name| {

@@ -2,6 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | [`basic_auth`] | passwords in requests and URLs |
 //! | [`bearer`] | tokens that callers of HTTP show |
 //! | [`control_socket`] | calls by the user that runs a process, without a token |
 //! | [`dns`] | name lookups that pass over a slow name server |
@@ -27,6 +28,7 @@
 //! Nothing here knows what the process does: routes, limits and names are arguments.
 
 pub mod backup_url;
+pub mod basic_auth;
 pub mod bearer;
 pub mod control_socket;
 pub mod dns;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, str::FromStr};
 
-use axum::http::Uri;
+use axum::http::{HeaderMap, Uri, header};
 
 /// Origins that are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +67,27 @@ impl Origins {
             None => is_program(origin),
             Some(_) => true,
         }
+    }
+
+    /// Whether a request may use Basic authentication. A browser caches such credentials and adds them to the WebSockets and
+    /// form posts of any page, so for those `*`, `local` and `null` do not suffice.
+    pub(crate) fn allow_basic(&self, headers: &HeaderMap) -> bool {
+        let text = |name: header::HeaderName| Some(headers.get(name)?.to_str().unwrap_or_default());
+        let Some(origin) = text(header::ORIGIN) else {
+            return true;
+        };
+        // JSON needs a preflight, and ours never allow cached credentials: the page has set the header itself.
+        let media_type = text(header::CONTENT_TYPE).and_then(|value| value.split(';').next());
+        if media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json")) {
+            return true;
+        }
+        let Some((scheme, authority)) = origin.split_once("://") else {
+            return is_program(origin);
+        };
+        // Some WebSocket libraries send the server's own address. Without a port, `http` could be another server.
+        let is_own = text(header::HOST) == Some(authority)
+            && (scheme == "https" || parts(origin).is_some_and(|(_, uri)| uri.port().is_some()));
+        is_own || scheme.ends_with("-extension") || self.listed.contains(origin)
     }
 }
 

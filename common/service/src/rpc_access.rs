@@ -1,25 +1,25 @@
 //! Who may call JSON-RPC, and which methods: what a node and the gateway have in common. Without settings everybody may
 //! call everything.
 //!
-//! A caller shows a secret in the header `Authorization: Bearer …`, with each request over HTTP and with the one that opens
+//! A caller sends a secret as a bearer token or a Basic password, with each request over HTTP and with the one that opens
 //! a WebSocket. Two kinds are accepted, beside each other where both are set: a token of a file, and a JSON Web Token (RFC
 //! 7519) signed with HMAC-SHA256 within the last minute, as clients of geth's and Besu's Engine API make them.
 //!
 //! A call must be allowed by the server's list of methods, and by that of its token.
 
 mod grant;
+mod methods;
 mod metrics;
 mod token_file;
 mod token_list;
 
 use std::{
-    collections::BTreeSet,
     fmt,
     str::FromStr,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderValue, header};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -28,11 +28,12 @@ use zeroize::Zeroizing;
 
 pub use self::{
     grant::Grant,
+    methods::{AllowedMethods, NoMethods, UnknownMethod},
     metrics::TokenMetrics,
-    token_file::{TokenFile, read_client_token},
+    token_file::{TokenFile, read_client_token, unknown_methods},
     token_list::{TokenFileFault, TokenLineFault},
 };
-use crate::bearer;
+use crate::{basic_auth, bearer, origins::Origins};
 
 /// Length of the secret that signs JSON Web Tokens, bytes, as the Engine API has it.
 const JWT_SECRET_BYTES: usize = 32;
@@ -43,8 +44,15 @@ const MAX_JWT_AGE_S: f64 = 60.0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unauthorized {
     /// The request shows no secret.
-    #[error("unauthorized: no token; send the header `Authorization: Bearer TOKEN`")]
+    #[error(
+        "unauthorized: no token; send the header `Authorization: Bearer TOKEN`, or put it into the URL: https://NAME:TOKEN@HOST"
+    )]
     Missing,
+    /// The password may be one that the browser cached for another page.
+    #[error(
+        "unauthorized: Basic authentication from this web page needs its origin in RPC_CORS; `*` and `local` do not count"
+    )]
+    OriginNotListed,
     /// The secret is neither a current token nor a JSON Web Token with a right signature.
     #[error("unauthorized: wrong token, or signed with another secret or not by HS256")]
     Wrong,
@@ -64,10 +72,18 @@ impl Unauthorized {
     pub fn code(self) -> &'static str {
         match self {
             Self::Missing => "token_missing",
+            Self::OriginNotListed => "origin_not_listed",
             Self::Wrong => "token_wrong",
             Self::NoTime => "jwt_without_time",
             Self::Stale => "jwt_stale",
         }
+    }
+}
+
+/// Adds the challenges of a 401 response. Browsers and wget send the password of a URL only after a Basic challenge.
+pub fn challenge(response: &mut HeaderMap) {
+    for scheme in ["Bearer", r#"Basic realm="JSON-RPC""#] {
+        response.append(header::WWW_AUTHENTICATE, HeaderValue::from_static(scheme));
     }
 }
 
@@ -83,20 +99,54 @@ pub struct RpcAccess {
 }
 
 impl RpcAccess {
-    /// Checks what a request shows, and returns its rights.
+    fn is_open(&self) -> bool {
+        self.token.is_none() && self.jwt.is_none()
+    }
+
+    /// Checks the secret of a request, and returns its rights. A server that browsers reach calls [`Self::admit_from`].
     ///
     /// # Errors
     /// When the request must not be answered.
     pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Unauthorized> {
-        if self.token.is_none() && self.jwt.is_none() {
+        if self.is_open() {
             return Ok(Grant::default());
         }
-        let shown = bearer::shown(headers).ok_or(Unauthorized::Missing)?;
-        if let Some(grant) = self.token.as_ref().and_then(|file| file.grant(shown)) {
+        if let Some(token) = bearer::shown(headers) {
+            return self.grant(token, now);
+        }
+        let password = basic_auth::password(headers).ok_or(Unauthorized::Missing)?;
+        // MetaMask sends the password of a URL without decoding it.
+        self.grant(&password, now).or_else(|_| {
+            let decoded = basic_auth::percent_decoded(&password);
+            self.grant(&String::from_utf8_lossy(&decoded), now)
+        })
+    }
+
+    /// As [`Self::admit`], but refuses a password that a browser may have added by itself for a page that is not listed.
+    ///
+    /// # Errors
+    /// When the request must not be answered.
+    pub fn admit_from(
+        &self,
+        origins: &Origins,
+        headers: &HeaderMap,
+        now: SystemTime,
+    ) -> Result<Grant, Unauthorized> {
+        if !self.is_open()
+            && !origins.allow_basic(headers)
+            && basic_auth::password(headers).is_some()
+        {
+            return Err(Unauthorized::OriginNotListed);
+        }
+        self.admit(headers, now)
+    }
+
+    fn grant(&self, secret: &str, now: SystemTime) -> Result<Grant, Unauthorized> {
+        if let Some(grant) = self.token.as_ref().and_then(|file| file.grant(secret)) {
             return Ok(grant);
         }
         let jwt = self.jwt.as_ref().ok_or(Unauthorized::Wrong)?;
-        jwt.check(shown, now).map(|()| Grant::default())
+        jwt.check(secret, now).map(|()| Grant::default())
     }
 
     /// Returns whether an admitted caller may call a method now.
@@ -179,69 +229,6 @@ impl JwtSecret {
 /// Reads a part of a JSON Web Token.
 fn part<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
-}
-
-/// The prefixes of all methods.
-const GROUPS: [&str; 11] = [
-    "axolotl_",
-    "debug_",
-    "erigon_",
-    "eth_",
-    "net_",
-    "ots_",
-    "personal_",
-    "rpc_",
-    "trace_",
-    "txpool_",
-    "web3_",
-];
-
-/// Methods that may be called: all, or those that are named or begin with a prefix.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AllowedMethods(Option<BTreeSet<String>>);
-
-/// Why a text names no methods.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected `*`, or methods and prefixes, such as eth_,net_version; methods start with {}", GROUPS.join(", "))]
-pub struct NoMethods;
-
-impl FromStr for AllowedMethods {
-    type Err = NoMethods;
-
-    fn from_str(text: &str) -> Result<Self, NoMethods> {
-        if text.trim() == "*" {
-            return Ok(Self(None));
-        }
-        let names: BTreeSet<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
-        let is_name = |name: &String| {
-            let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-            name.find('_').is_some_and(|at| at > 0) && name.bytes().all(is_part)
-        };
-        // Other clients' groups, such as `admin_`, do no harm beside ours; `ETH_` is a mistake.
-        let is_ours = |name: &str| GROUPS.iter().any(|group| name.starts_with(group));
-        let is_miscased = |name: &String| !is_ours(name) && is_ours(&name.to_lowercase());
-        let allows_some = names.iter().any(|name| is_ours(name));
-        match names.iter().all(is_name) && allows_some && !names.iter().any(is_miscased) {
-            true => Ok(Self(Some(names))),
-            false => Err(NoMethods),
-        }
-    }
-}
-
-impl AllowedMethods {
-    /// Returns whether every method may be called.
-    pub fn is_all(&self) -> bool {
-        self.0.is_none()
-    }
-
-    /// Returns whether a method may be called.
-    pub fn allow(&self, method: &str) -> bool {
-        self.0.as_ref().is_none_or(|names| {
-            // A prefix ends where the name of its group does.
-            let group = method.find('_').map(|end| &method[..=end]);
-            names.contains(method) || group.is_some_and(|group| names.contains(group))
-        })
-    }
 }
 
 #[cfg(test)]

@@ -27,6 +27,11 @@ pub enum Problem {
         /// What stays open, and how to close it.
         why: &'static str,
     },
+    /// An entry of its list, or of its file, has no effect.
+    Entry {
+        /// Which one, and why.
+        why: String,
+    },
     /// Its path is not expanded.
     Path(PathProblem),
     /// It protects something, and is empty in a TOML file.
@@ -93,6 +98,7 @@ impl fmt::Display for Finding {
                 f,
                 "in line {line}: an empty value would leave the default in force; give one, or remove the line"
             ),
+            Problem::Entry { why } => f.write_str(why),
             Problem::Partial { why } => f.write_str(why),
             Problem::Running { role } => write!(
                 f,

@@ -10,7 +10,7 @@ use std::{
 
 use alloy_primitives::Bytes;
 use axolotl_common::registry_api::{BLOCKS_PATH, SNAPSHOT_PATH};
-use axolotl_jsonrpc::merged::MERGED_HEADER;
+use axolotl_jsonrpc::{merged::MERGED_HEADER, methods::routing};
 use axolotl_service::{
     http_server::{
         Body, BodyError, Connection, HttpServer,
@@ -18,7 +18,7 @@ use axolotl_service::{
     },
     prefer::prefers_minimal,
     request_id::RequestId,
-    rpc_access::Grant,
+    rpc_access::{Grant, challenge},
     tls::ServerTls,
 };
 use axum::{
@@ -68,6 +68,7 @@ fn routes(rpc: Arc<Rpc>) -> Router {
             .to_str()
             .is_ok_and(|o| allowed.context.origins.allow(o))
     };
+    // No `allow_credentials`: pages could then use a password that the browser has cached.
     let cors = CorsLayer::new()
         .allow_origin(AllowOrigin::predicate(allow))
         .allow_methods([Method::POST, Method::GET, Method::OPTIONS])
@@ -117,7 +118,7 @@ pub fn serve(
     Ok(Box::pin(async move {
         tokio::select! {
             () = serving => {}
-            () = tokens.keep_current() => {}
+            () = tokens.keep_current(|method| routing(method).is_some()) => {}
         }
     }))
 }
@@ -139,16 +140,17 @@ fn admit(rpc: &Rpc, headers: &HeaderMap) -> Result<Grant, Box<Response>> {
     if let Some(refusal) = strange_page(rpc, headers) {
         return Err(Box::new(refusal));
     }
-    let why = match rpc.context.access.admit(headers, SystemTime::now()) {
+    let why = match rpc
+        .context
+        .access
+        .admit_from(&rpc.context.origins, headers, SystemTime::now())
+    {
         Ok(grant) => return Ok(grant),
         Err(why) => why,
     };
     let error = RpcError::invalid_request(why.to_string()).because(why.code());
     let mut refusal = refuse(StatusCode::UNAUTHORIZED, error);
-    let scheme = HeaderValue::from_static("Bearer");
-    refusal
-        .headers_mut()
-        .insert(header::WWW_AUTHENTICATE, scheme);
+    challenge(refusal.headers_mut());
     Err(Box::new(refusal))
 }
 

@@ -12,12 +12,12 @@ use std::{
 
 use anyhow::Context;
 use axolotl_client::output;
-use axolotl_settings::{Launcher, Plan, SettingsFile, Sources};
+use axolotl_settings::{Launcher, Plan, Role, SettingsFile, Sources};
 use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
 use super::{docker::project::network, home::Home};
-use crate::config::Settings;
+use crate::config::{Settings, methods};
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
 pub(super) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
@@ -187,6 +187,8 @@ impl SiteArgs {
             found.map_or(path.to_owned(), |file| file.to_string_lossy().into_owned())
         });
         plan.anchor_directories(&here);
+        let unknown = methods::unknown(&[plan.of(Role::Node), plan.of(Role::Gateway)]);
+        plan.findings.extend(unknown);
         Ok(plan)
     }
 }

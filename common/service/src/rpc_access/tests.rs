@@ -131,3 +131,79 @@ fn methods_are_named_or_have_a_prefix() {
         assert!(wrong.parse::<AllowedMethods>().is_err(), "{wrong:?}");
     }
 }
+
+fn basic(credentials: &str) -> HeaderMap {
+    let encoded = base64::engine::general_purpose::STANDARD.encode(credentials);
+    with(&format!("basic {encoded}"))
+}
+
+#[test]
+fn a_secret_is_a_password_under_any_name() {
+    let access = RpcAccess {
+        token: Some("shop a:secret/of+100%25= eth_".parse().unwrap()),
+        ..RpcAccess::default()
+    };
+    for credentials in [
+        "shop:a:secret/of+100%25=",
+        ":a:secret/of+100%25=",
+        "wallet:a%3Asecret%2Fof%2B100%2525%3D",
+    ] {
+        let grant = access.admit(&basic(credentials), now()).unwrap();
+        assert!(grant.allows("eth_call") && !grant.allows("net_version"));
+    }
+    for (headers, why) in [
+        (basic("shop:a-secret-of-another"), Unauthorized::Wrong),
+        (basic("shop:"), Unauthorized::Wrong),
+        (basic("shop"), Unauthorized::Missing),
+        (with("Basic !"), Unauthorized::Missing),
+    ] {
+        assert_eq!(access.admit(&headers, now()).map(drop), Err(why));
+    }
+}
+
+#[test]
+fn a_password_that_a_browser_may_have_cached_needs_a_listed_origin() {
+    let access = RpcAccess {
+        token: Some("a-token-of-clients".parse().unwrap()),
+        ..RpcAccess::default()
+    };
+    let origins: Origins = "*,local,null,https://app.example".parse().unwrap();
+    for (origin, media_type, is_admitted) in [
+        ("https://app.example", None, true),
+        ("https://rpc.example", None, true),
+        ("chrome-extension://wallet", None, true),
+        ("Titanoboa", None, true),
+        (
+            "https://other.example",
+            Some("application/json; charset=utf-8"),
+            true,
+        ),
+        (
+            "https://other.example",
+            Some("text/plain; application/json"),
+            false,
+        ),
+        ("https://other.example", None, false),
+        ("http://rpc.example", None, false),
+        ("http://localhost:3000", None, false),
+        ("ipfs://page", None, false),
+        ("null", None, false),
+    ] {
+        let admit = |access: &RpcAccess, mut headers: HeaderMap| {
+            headers.insert(header::HOST, HeaderValue::from_static("rpc.example"));
+            headers.insert(header::ORIGIN, HeaderValue::from_static(origin));
+            headers.extend(
+                media_type.map(|name| (header::CONTENT_TYPE, HeaderValue::from_static(name))),
+            );
+            access.admit_from(&origins, &headers, now()).err()
+        };
+        let refusal = (!is_admitted).then_some(Unauthorized::OriginNotListed);
+        assert_eq!(
+            admit(&access, basic(":a-token-of-clients")),
+            refusal,
+            "{origin} {media_type:?}"
+        );
+        assert_eq!(admit(&access, with("Bearer a-token-of-clients")), None);
+        assert_eq!(admit(&RpcAccess::default(), basic("for:a-proxy")), None);
+    }
+}

@@ -14,7 +14,7 @@ use std::{
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
-    Grant, TokenMetrics,
+    Grant, TokenMetrics, UnknownMethod,
     token_list::{TokenFileFault, TokenList},
 };
 use crate::{bearer::BearerToken, user_file};
@@ -34,6 +34,11 @@ pub fn read_client_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
     let list = TokenList::parse_at_start(&user_file::read_up_to(path, MAX_FILE_BYTES)?);
     let secret = list.outgoing().map(|token| token.secret.clone());
     secret.ok_or(list.fault.unwrap_or(TokenFileFault::Empty))
+}
+
+/// Returns the entries of a file that match no method. Leaves a pipe unread, and faults to [`TokenFile::open`].
+pub fn unknown_methods(path: &Path, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
+    TokenList::parse(&read_regular(path).unwrap_or_default()).unknown_methods(exists)
 }
 
 struct Entry {
@@ -128,9 +133,17 @@ impl TokenFile {
         &self.0.metrics
     }
 
-    /// Applies each change of the file; never ends.
-    pub async fn keep_current(self) {
+    /// Applies each change of the file, and warns of entries for which no method `exists`; never ends.
+    pub async fn keep_current(self, exists: fn(&str) -> bool) {
+        let warn = |content: &str| {
+            let file = self.0.path.as_deref().and_then(Path::to_str);
+            for unknown in TokenList::parse(content).unknown_methods(exists) {
+                tracing::warn!(file, "the token file {unknown}");
+            }
+        };
         let Some(path) = &self.0.path else {
+            // A regular file was checked with the settings.
+            warn(&self.0.first);
             return std::future::pending().await;
         };
         let mut applied = Some(self.0.first.clone());
@@ -142,6 +155,7 @@ impl TokenFile {
             sleep(SETTLE_INTERVAL).await;
             let content = read_again(path.clone()).await;
             applied = content.as_ref().ok().cloned();
+            warn(applied.as_deref().unwrap_or_default());
             let file = path.display();
             match self.apply(content) {
                 Ok(()) => tracing::info!(%file, "reloaded the JSON-RPC tokens"),
@@ -203,15 +217,18 @@ impl TokenFile {
     }
 }
 
+fn read_regular(path: &Path) -> io::Result<String> {
+    // Opening a pipe would block for ever, with the previous tokens in force.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("not a regular file"));
+    }
+    user_file::read_up_to(path, MAX_FILE_BYTES)
+}
+
 async fn read_again(path: PathBuf) -> io::Result<String> {
-    let read = move || -> io::Result<String> {
-        // Opening a pipe would block for ever, with the previous tokens in force.
-        if !fs::metadata(&path)?.is_file() {
-            return Err(io::Error::other("not a regular file"));
-        }
-        user_file::read_up_to(&path, MAX_FILE_BYTES)
-    };
-    spawn_blocking(read).await.map_err(io::Error::other)?
+    spawn_blocking(move || read_regular(&path))
+        .await
+        .map_err(io::Error::other)?
 }
 
 #[cfg(test)]

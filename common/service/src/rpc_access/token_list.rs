@@ -5,7 +5,7 @@
 
 use std::io;
 
-use super::{AllowedMethods, NoMethods};
+use super::{AllowedMethods, NoMethods, UnknownMethod};
 use crate::bearer::{BearerToken, MIN_TOKEN_LEN, NoToken};
 
 /// Most tokens of a file: each request is compared with all of them, and each name has two time series.
@@ -60,6 +60,7 @@ pub enum TokenLineFault {
 /// One line.
 #[derive(Debug)]
 pub(super) struct NamedToken {
+    pub(super) line: usize,
     pub(super) name: String,
     pub(super) secret: BearerToken,
     pub(super) methods: AllowedMethods,
@@ -79,6 +80,7 @@ impl TokenList {
             return Self::parse(content);
         };
         let token = NamedToken {
+            line: 1,
             name: DEFAULT_NAME.to_owned(),
             secret,
             methods: AllowedMethods::default(),
@@ -95,7 +97,7 @@ impl TokenList {
             // Concatenated files keep their byte order marks.
             let words = text.trim_start_matches('\u{feff}').split_whitespace();
             let words: Vec<&str> = words.take_while(|word| !word.starts_with('#')).collect();
-            if let Err(fault) = list.add(&words) {
+            if let Err(fault) = list.add(line, &words) {
                 list.fault
                     .get_or_insert(TokenFileFault::Line { line, fault });
             }
@@ -106,7 +108,7 @@ impl TokenList {
         list
     }
 
-    fn add(&mut self, words: &[&str]) -> Result<(), TokenLineFault> {
+    fn add(&mut self, line: usize, words: &[&str]) -> Result<(), TokenLineFault> {
         let is_first = self.tokens.is_empty() && self.fault.is_none();
         let (name, secret, methods) = match words {
             [] => return Ok(()),
@@ -134,6 +136,7 @@ impl TokenList {
             return Err(TokenLineFault::Repeated);
         }
         self.tokens.push(NamedToken {
+            line,
             name: name.to_owned(),
             secret: secret
                 .parse::<BearerToken>()
@@ -143,6 +146,17 @@ impl TokenList {
                 .map_err(TokenLineFault::Methods)?,
         });
         Ok(())
+    }
+
+    /// Returns the entries of all tokens that match no method.
+    pub(super) fn unknown_methods(&self, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
+        let of_token = |token: &NamedToken| {
+            let (unknown, line) = (token.methods.unknown(exists), Some(token.line));
+            unknown
+                .into_iter()
+                .map(move |entry| UnknownMethod { line, ..entry })
+        };
+        self.tokens.iter().flat_map(of_token).collect()
     }
 
     /// Returns the token that a client with this file sends: the first that may call everything, or else the first.
