@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use axolotl_service::{registry_urls::RegistryUrls, tls::Expiry};
+use axolotl_service::{basic_auth::redacted, registry_urls::RegistryUrls, tls::Expiry};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -59,7 +59,7 @@ impl Watch {
         certificate: Expiry,
     ) -> Self {
         let named = config.nodes.iter().map(|url| Place {
-            name: url.to_owned(),
+            name: redacted(url),
             urls: vec![url.to_owned()],
             peer_id: None,
             is_observer: false,

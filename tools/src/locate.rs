@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_client::{
-    http::client_of,
+    http::rpc_client,
     json_rpc::JsonRpc,
     options::{
         CALL_TIMEOUT, EndpointArgs, RegistryArgs, RpcArgs, WHICH_CHAIN, check_url, read_token,
@@ -231,9 +231,11 @@ pub(crate) fn rpc_at(
         Some(file) if !is_given => read_client_token(&file).ok(),
         _ => args.token.read()?,
     };
-    JsonRpc::over(
-        client_of(rpc_trust(target, sources), token.as_ref(), CALL_TIMEOUT)?,
+    rpc_client(
         &url,
+        rpc_trust(target, sources),
+        token.as_ref(),
+        CALL_TIMEOUT,
     )
 }
 

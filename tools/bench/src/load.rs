@@ -8,6 +8,7 @@ use std::{
 };
 
 use axolotl_client::json_rpc::{Endpoint, RpcError, refused, unexpected};
+use axolotl_service::basic_auth::redacted;
 use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -77,7 +78,7 @@ impl Target {
                 .await
         };
         answer.await.map_err(|error| RpcError::Unreachable {
-            url: url.clone(),
+            url: redacted(url),
             why: axolotl_client::http::cause(&error),
             is_silent: error.is_connect() || error.is_timeout(),
         })

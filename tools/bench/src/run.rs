@@ -7,12 +7,14 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
+    http::rpc_client,
     json_rpc::{Endpoint, JsonRpc},
     options::{advise, check_url},
     output::{self, Usage},
     registry::{self, url_of},
 };
 use axolotl_common::registry_api::{NodeState, StatusResponse};
+use axolotl_service::{basic_auth::redacted, http_client::Trust};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
@@ -130,7 +132,9 @@ impl System {
             token: token.clone(),
         };
         let endpoints: Vec<Endpoint> = urls.into_iter().map(endpoint).collect();
-        let client = |endpoint: &Endpoint| JsonRpc::at(endpoint, CALL_TIMEOUT);
+        let client = |endpoint: &Endpoint| {
+            rpc_client(&endpoint.url, Trust::System, token.as_ref(), CALL_TIMEOUT)
+        };
         let nodes: Vec<JsonRpc> = endpoints.iter().map(client).collect::<Result<_, _>>()?;
         let chain_id = common_chain_id(&nodes).await?;
 
@@ -287,7 +291,11 @@ impl System {
         Ok(Report {
             version: env!("CARGO_PKG_VERSION"),
             chain_id: self.chain_id,
-            rpc_urls: self.endpoints.iter().map(|node| node.url.clone()).collect(),
+            rpc_urls: self
+                .endpoints
+                .iter()
+                .map(|node| redacted(&node.url))
+                .collect(),
             workload: args.workload,
             pace,
             duration_s: seconds,

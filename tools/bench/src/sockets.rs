@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_client::json_rpc::{Endpoint, RpcError};
+use axolotl_service::{basic_auth, bearer::BearerToken};
 use futures::{SinkExt, StreamExt};
 use reqwest::header::AUTHORIZATION;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -28,10 +29,12 @@ pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 /// # Errors
 /// When the node cannot be reached or refuses the connection.
 pub(super) async fn connect(node: &Endpoint) -> anyhow::Result<Socket> {
-    let mut request = node.url.replacen("http", "ws", 1).into_client_request()?;
-    let token = node.token.as_ref();
-    let shown = token.map(|token| (AUTHORIZATION, token.header()));
-    request.headers_mut().extend(shown);
+    let (url, credentials) = basic_auth::split(&node.url);
+    let mut request = url.replacen("http", "ws", 1).into_client_request()?;
+    let authorization = credentials.or(node.token.as_ref().map(BearerToken::header));
+    request
+        .headers_mut()
+        .extend(authorization.map(|value| (AUTHORIZATION, value)));
     let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
     let (socket, _) = connect_async_with_config(request, Some(config), true).await?;
     Ok(socket)
@@ -95,7 +98,7 @@ impl Sockets {
                 Err(_) => "request timed out".to_owned(),
             };
             return Err(RpcError::Unreachable {
-                url: self.node.url.clone(),
+                url: basic_auth::redacted(&self.node.url),
                 why,
                 is_silent: true,
             });

@@ -20,6 +20,7 @@ use axolotl_client::{
     options::CALL_TIMEOUT,
     output::Usage,
 };
+use axolotl_service::basic_auth::redacted;
 use futures::{SinkExt, StreamExt};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -293,8 +294,8 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
     };
     let opened = timeout(CALL_TIMEOUT, opened).await;
     let opened = opened.context("request timed out").flatten();
-    let socket = opened.with_context(|| format!("subscribing at {}", node.url))?;
-    Ok((socket, node.url))
+    let socket = opened.with_context(|| format!("subscribing at {}", redacted(&node.url)))?;
+    Ok((socket, redacted(&node.url)))
 }
 
 /// Receives notifications until the head at which it ends. Returns why the connection ended if it did before that.

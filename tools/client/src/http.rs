@@ -4,13 +4,16 @@ use std::{net::SocketAddr, time::Duration};
 
 use axolotl_common::error_chain;
 use axolotl_service::{
+    basic_auth,
     bearer::BearerToken,
     http_client::{Trust, trusting},
 };
 use reqwest::{
     Client, Response, StatusCode,
-    header::{AUTHORIZATION, HeaderMap},
+    header::{AUTHORIZATION, HeaderMap, HeaderValue},
 };
+
+use crate::{json_rpc::JsonRpc, options::not_an_address};
 
 /// Returns an HTTP client for addresses of this system, which ignores the proxy of the environment.
 pub fn http_client(timeout: Duration) -> reqwest::Result<Client> {
@@ -23,8 +26,32 @@ pub fn client_of(
     token: Option<&BearerToken>,
     timeout: Duration,
 ) -> reqwest::Result<Client> {
-    let mut headers = HeaderMap::new();
-    headers.extend(token.map(|token| (AUTHORIZATION, token.header())));
+    authorized(trust, token.map(BearerToken::header), timeout)
+}
+
+/// Returns a JSON-RPC client for a user's URL. Credentials in it outrank `token`, and move into a header, so that no message
+/// quotes them.
+///
+/// # Errors
+/// When the URL is invalid, or the HTTP client cannot be set up.
+pub fn rpc_client(
+    url: &str,
+    trust: Trust,
+    token: Option<&BearerToken>,
+    timeout: Duration,
+) -> anyhow::Result<JsonRpc> {
+    let (url, credentials) = basic_auth::split(url);
+    let authorization = credentials.or(token.map(BearerToken::header));
+    JsonRpc::over(authorized(trust, authorization, timeout)?, &url)
+        .map_err(|_| not_an_address("--rpc", &url).into())
+}
+
+fn authorized(
+    trust: Trust,
+    authorization: Option<HeaderValue>,
+    timeout: Duration,
+) -> reqwest::Result<Client> {
+    let headers = HeaderMap::from_iter(authorization.map(|value| (AUTHORIZATION, value)));
     let client = trusting(trust).no_proxy().default_headers(headers);
     client.timeout(timeout).build()
 }

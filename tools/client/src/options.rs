@@ -11,6 +11,7 @@ use alloy_primitives::Address;
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
+    basic_auth::redacted,
     bearer::BearerToken,
     http_client::{Trust, is_loopback},
     registry_urls::{InvalidUrl, RegistryUrls},
@@ -253,19 +254,24 @@ impl WalletArgs {
 pub fn check_url(option: &str, url: &str) -> Result<(), Usage> {
     let schemes = ["http://", "https://"];
     let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
-    if rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with(['/', ':'])) {
+    if rest.is_some_and(|rest| !rest.starts_with('/')) && reqwest::Url::parse(url).is_ok() {
         return Ok(());
     }
     Err(not_an_address(option, url))
 }
 
-fn not_an_address(option: &str, url: &str) -> Usage {
+pub(crate) fn not_an_address(option: &str, url: &str) -> Usage {
     let example = match option {
         "--registry" => DEFAULT_REGISTRY_URL,
         _ => DEFAULT_RPC_URL,
     };
+    let hint = match url.contains('@') {
+        true => "; percent-encode special characters in the password, which is not shown here",
+        false => "",
+    };
+    let url = redacted(url);
     Usage(format!(
-        "{option} {url:?}: expected an address such as {example}"
+        "{option} {url:?}: expected an address such as {example}{hint}"
     ))
 }
 

@@ -11,7 +11,7 @@ use axolotl_client::{
     registry::{Refusal, RegistryClient},
 };
 use axolotl_common::registry_api::Notice;
-use axolotl_service::http_client::Trust;
+use axolotl_service::{basic_auth::redacted, http_client::Trust};
 use reqwest::{Client, Response, Url};
 use serde::{Deserialize, Serialize};
 
@@ -127,7 +127,7 @@ impl GatewayStatus {
             _ => warnings(http, url).await.unwrap_or_default(),
         };
         Self {
-            url: url.to_owned(),
+            url: redacted(url),
             state,
             detail,
             warnings,

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_service::http_client;
+use axolotl_service::{basic_auth, http_client};
 use axolotl_tests::{
     cluster::{CALL, START},
     settings::http_status,
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::{net::TcpStream, time::timeout};
 use tokio_tungstenite::{
     MaybeTlsStream, WebSocketStream, connect_async,
-    tungstenite::{Message, client::IntoClientRequest},
+    tungstenite::{Error, Message, client::IntoClientRequest},
 };
 
 use super::Machine;
@@ -155,5 +155,160 @@ async fn named_tokens_are_limited_counted_and_revoked_without_a_restart() -> any
     // The gateway must send the new secret too.
     fs::write(&file, NEXT)?;
     until_status(&http, &urls, NEXT, 200).await?;
+    machine.type_in("down --wipe").await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_works_as_the_password_of_a_url_and_is_never_printed() -> anyhow::Result<()> {
+    let mut machine = Machine::prepare()?;
+    fs::write(
+        machine.cluster.home().join("tokens"),
+        format!("admin {ADMIN} *\nshop {SHOP} eth_\n"),
+    )?;
+    machine.variables = [("RPC_TOKEN_FILE", "tokens"), ("RUST_LOG", "debug")]
+        .map(|(name, value)| (name.into(), value.into()))
+        .into();
+    machine.type_in("up --detach --nodes 1").await?;
+    machine.variables.clear();
+    let http = http_client::builder().no_proxy().timeout(CALL).build()?;
+    let ports = machine.cluster.ports();
+    let at = |secret: &str, port: u16| format!("http://shop:{secret}@127.0.0.1:{port}");
+    let authorization = basic_auth::split(&at(SHOP, ports.rpc))
+        .1
+        .context("no credentials")?;
+    for port in [ports.registry + 1, ports.rpc] {
+        let batch = ["eth_chainId", "net_version"].map(|method| call(method, &[]));
+        let post = |secret| http.post(at(secret, port)).json(&batch).send();
+        let answers: Value = post(SHOP).await?.json().await?;
+        ensure!(answers[0]["result"] == "0x1e61", "{answers}");
+        ensure!(
+            answers[1]["error"]["data"]["reason"] == "method_not_allowed",
+            "{answers}"
+        );
+        let refused = post(AUDIT).await?;
+        let challenges = Vec::from_iter(refused.headers().get_all("www-authenticate"));
+        ensure!(
+            refused.status() == 401 && challenges == ["Bearer", r#"Basic realm="JSON-RPC""#],
+            "{refused:?}"
+        );
+
+        let mut request = format!("ws://127.0.0.1:{port}").into_client_request()?;
+        request
+            .headers_mut()
+            .insert("authorization", authorization.clone());
+        let mut socket = Box::pin(connect_async(request.clone())).await?.0;
+        ensure!(succeeds(&mut socket, "eth_chainId", &[]).await?);
+        ensure!(!succeeds(&mut socket, "net_version", &[]).await?);
+        request
+            .headers_mut()
+            .insert("origin", "http://localhost:3000".parse()?);
+        let of_page = Box::pin(connect_async(request)).await.map(drop);
+        ensure!(
+            matches!(&of_page, Err(Error::Http(response)) if response.status() == 401),
+            "{of_page:?}"
+        );
+    }
+
+    let url = at(ADMIN, ports.registry + 1);
+    let plain = format!("http://127.0.0.1:{}", ports.registry + 1);
+    let mut texts = Vec::new();
+    for command in [
+        "status --json --gateway",
+        "bench --json --rate 5 --duration 1s --websocket --rpc",
+    ] {
+        texts.push(machine.type_in(&format!("{command} {url}")).await?);
+    }
+    for (line, reason) in [
+        (format!("block 99999 --rpc {url}"), "there is no block"),
+        (
+            format!("block --rpc {}", url.replace('@', "/@")),
+            "percent-encode",
+        ),
+    ] {
+        texts.push(machine.refuses(&line, reason).await?);
+    }
+    machine.type_in("down").await?;
+    texts.push(
+        machine
+            .refuses(&format!("block --rpc {url}"), "unreachable")
+            .await?,
+    );
+    ensure!(texts.iter().all(|text| text.contains(&plain)), "{texts:#?}");
+    texts.extend(logs(&machine)?);
+    for secret in [ADMIN, SHOP, AUDIT, authorization.to_str()?] {
+        ensure!(
+            !texts.iter().any(|text| text.contains(secret)),
+            "{secret} was printed"
+        );
+    }
+    machine.type_in("down --wipe").await.map(drop)
+}
+
+/// Returns the logs of the gateway and the node.
+fn logs(machine: &Machine) -> anyhow::Result<[String; 2]> {
+    let read = |path| fs::read_to_string(machine.home.join(path)).context(path);
+    Ok([read("gateway.log")?, read("nodes/node1/log/node.log")?])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_method_that_matches_nothing_gets_a_warning() -> anyhow::Result<()> {
+    let mut machine = Machine::prepare()?;
+    let file = machine.cluster.home().join("tokens");
+    let write = |method| {
+        fs::write(
+            &file,
+            format!("gateway {ADMIN} *\nindexer {SHOP} eth_blockNumber,net_,{method}\n"),
+        )
+    };
+    write("eth_getlogs")?;
+    let typo = "lists eth_getlogs in line 2, which matches no method";
+    for (scope, name, value, warning) in [
+        ("--role gateway", "GATEWAY_TOKEN_FILE", "tokens", typo),
+        (
+            "--role gateway",
+            "GATEWAY_METHODS",
+            "net_,eth_get",
+            "lists eth_get, ",
+        ),
+        (
+            "--role gateway",
+            "GATEWAY_METHODS",
+            "personal_sign,eht_",
+            "lists eht_, ",
+        ),
+        ("", "RPC_TOKEN_FILE", "tokens", typo),
+    ] {
+        machine.variables = vec![(name.to_owned(), value.to_owned())];
+        let checked: Value = serde_json::from_str(
+            &machine
+                .type_in(&format!("config check --json {scope}"))
+                .await?,
+        )?;
+        let warnings = checked["warnings"].to_string();
+        ensure!(
+            warnings.contains(&format!("{name} {warning}")),
+            "{warnings}"
+        );
+        ensure!(
+            warnings.matches("matches no method").count() == 1,
+            "{warnings}"
+        );
+    }
+    machine.type_in("up --detach --nodes 1").await?;
+    write("eth_cal")?;
+    wait::until(
+        "a warning from the start and one from the reload",
+        START,
+        async || {
+            for log in logs(&machine)? {
+                ensure!(
+                    log.contains(typo) && log.contains("lists eth_cal in line 2"),
+                    "{log}"
+                );
+            }
+            Ok(())
+        },
+    )
+    .await?;
     machine.type_in("down --wipe").await.map(drop)
 }
