@@ -48,6 +48,7 @@ fn main() {
     }
     let mut rows = hostile::rows(gas);
     rows.extend(hostile::long_code_rows(gas, LONG_CONTRACTS));
+    rows.extend(hostile::single_calls());
     rows.extend(sweep(gas));
     rows.retain(|row| row.name.contains(&wanted));
     let mut document = genesis(&[]);

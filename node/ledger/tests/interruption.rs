@@ -6,10 +6,10 @@ use std::{
 };
 
 use crate::support::*;
-use alloy_primitives::{Address, Bytes, TxKind};
+use alloy_primitives::{Address, Bytes, TxKind, U256};
 use axolotl_ledger::{
     CallError, CallRequest, Cores, ExecutedBlock, ExecutionError, StateOverrides, TimeLimit, Tx,
-    build_block, call, execute_block,
+    build_block, call, estimate_gas, execute_block,
 };
 use serde_json::json;
 
@@ -119,24 +119,60 @@ fn a_check_that_is_interrupted_says_nothing_of_the_block() {
     assert_same(&built, &check(&Always(Duration::MAX)).unwrap());
 }
 
-/// A precompiled contract cannot be stopped, so it is not started: 32 bytes to the power of as
-/// many.
+/// A precompile cannot be stopped, so its price decides whether it is started.
 #[test]
-fn a_precompiled_contract_that_cannot_end_in_time_is_not_started() {
-    let mut chain = chain();
-    let modexp = Address::with_last_byte(5);
-    let mut input = vec![0; 96];
-    for (place, length) in [(30, 4u8), (62, 4), (94, 4)] {
-        input[place] = length; // 1,024 bytes each
-    }
-    input.extend([0xff; 3 * 1_024]);
-    let [first, heavy, last] = three(&mut chain, modexp, input.clone().into());
-    for (left, interrupted) in [(Duration::from_micros(10), true), (Duration::MAX, false)] {
-        let mut source = Queue::new(vec![first.clone(), heavy.clone(), last.clone()]);
+fn a_precompile_is_started_if_it_can_end_in_time_or_cannot_be_paid() {
+    let ms = Duration::from_millis;
+    // With operands of 512 bytes, each 32 bytes of the exponent cost at least 2 million gas.
+    for (exponent, left, success) in [
+        (32, ms(80), None),
+        (32, ms(90), Some(true)),
+        (1_024, ms(1), Some(false)),
+    ] {
+        let mut chain = chain();
+        let lengths = [512, exponent, 512].map(|length| U256::from(length).to_be_bytes::<32>());
+        let input = [lengths.concat(), vec![0xff; 1_024 + exponent]].concat();
+        let [_, modexp, _] = three(&mut chain, Address::with_last_byte(5), input.into());
+        let mut source = Queue::new(vec![modexp]);
         let built = build(&chain, &mut source, &Always(left));
-        assert_eq!(!source.interrupted.is_empty(), interrupted, "{left:?}");
-        assert_eq!(built.receipts.len(), if interrupted { 2 } else { 3 });
+        assert_eq!(
+            built.receipts.first().map(|receipt| receipt.success),
+            success,
+            "{left:?}"
+        );
+        assert_eq!(source.interrupted.is_empty(), success.is_some());
     }
+}
+
+#[test]
+fn an_estimate_that_runs_out_of_time_gives_the_least_limit_that_succeeded() {
+    // Jumps while more than 4,096 gas is left, so it uses any limit up.
+    let code = "0x5b6110005a115f57";
+    let chain = TestChain::new(&[(LOOP, json!({ "balance": "0", "code": code }))]);
+    let estimate = |limit: &AtLook| {
+        let request = CallRequest {
+            to: Some(LOOP),
+            ..CallRequest::default()
+        };
+        estimate_gas(
+            &chain.spec,
+            &chain.head,
+            &chain.state,
+            &request,
+            &StateOverrides::new(),
+            100_000,
+            limit,
+        )
+    };
+    let counter = AtLook(Cell::new(u32::MAX));
+    let exact = estimate(&counter).unwrap().unwrap();
+    let last_look = u32::MAX - counter.0.get();
+    let rough = estimate(&AtLook(Cell::new(last_look))).unwrap().unwrap();
+    assert!(exact < rough && rough <= 100_000, "{exact}, {rough}");
+    assert!(matches!(
+        estimate(&AtLook(Cell::new(5))),
+        Err(CallError::Interrupted)
+    ));
 }
 
 #[test]

@@ -59,9 +59,10 @@ pub fn call(
 
 /// The least gas limit with which the call succeeds, or up to 1.5 % more, found by bisection as
 /// geth does; or how it ends with all the gas that it may have. Unlike [`call`], it needs the caller's permission to send.
+/// If time runs out during the search, the result is the least gas limit that has succeeded.
 ///
 /// # Errors
-/// When the call cannot be tried, or the time that `limit` gives is over.
+/// When the call cannot be tried, or `limit` stops its first execution.
 #[allow(clippy::too_many_arguments, reason = "the inputs of a call")]
 pub fn estimate_gas(
     spec: &ChainSpec,
@@ -117,24 +118,25 @@ pub fn estimate_gas(
     // What the call needs while it runs: refunds come at its end, and each call inside it leaves
     // a 64th behind (EIP-150).
     let likely = (spent.at_most.saturating_add(CALL_STIPEND)).saturating_mul(64) / 63;
-    if likely < high {
-        match session.try_with(likely)? {
-            Some(_) => high = likely,
-            None => low = low.max(likely),
-        }
-    }
-    while low + 1 < high {
-        if (high - low).saturating_mul(1_000) < high.saturating_mul(ESTIMATE_ERROR_THOUSANDTHS) {
-            break;
-        }
-        // Most calls need little more than they use, so the middle is not sought far above that.
-        let middle = (low + (high - low) / 2).min(low.saturating_mul(2).max(1));
-        match session.try_with(middle)? {
-            Some(_) => high = middle,
-            None => low = middle,
+    let mut guess = Some(likely).filter(|likely| *likely < high);
+    while let Some(gas) = guess.take().or_else(|| bisect(low, high)) {
+        match session.try_with(gas) {
+            Ok(Some(())) => high = gas,
+            Ok(None) => low = low.max(gas),
+            Err(CallError::Interrupted) => break,
+            Err(error) => return Err(error),
         }
     }
     Ok(Ok(high))
+}
+
+/// Returns the next gas limit to try between one that fails and one that succeeds; `None` when they are close enough.
+fn bisect(low: u64, high: u64) -> Option<u64> {
+    let gap = high.saturating_sub(low);
+    let is_wide =
+        gap > 1 && gap.saturating_mul(1_000) >= high.saturating_mul(ESTIMATE_ERROR_THOUSANDTHS);
+    // Most calls need little more than they use, so the middle is not sought far above that.
+    is_wide.then(|| (low + gap / 2).min(low.saturating_mul(2).max(1)))
 }
 
 /// The accounts and slots that a call touches beside its own, and its outcome when it names them. As geth does, the call is

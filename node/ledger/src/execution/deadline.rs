@@ -3,7 +3,7 @@
 //! One transaction may cost more than a round of consensus lasts, so an execution can be stopped
 //! between any two expensive steps of the EVM. revm has no such limit: the instructions that loops
 //! and expensive work consist of are wrapped, and precompiled contracts, which cannot be stopped
-//! once they run, are given no more gas than they can burn in the time that is left.
+//! once they run, are started only if their price implies no more time than is left.
 //!
 //! The same instructions stop a transaction that has loaded more than [`MAX_LOADED_CODE_BYTES`] of code.
 //!
@@ -28,11 +28,10 @@ use revm::{
         interpreter::EthInterpreter,
         interpreter_types::{Jumps, LegacyBytecode},
     },
-    precompile::u64_to_address,
     primitives::{Address, AddressSet, hardfork::SpecId},
 };
 
-use super::database::BlockState;
+use super::{database::BlockState, precompile_costs};
 
 /// Most time that is reserved for one key in the roots of a block: about what a key costs when its bucket has to be read from
 /// the store.
@@ -42,6 +41,10 @@ pub const MAX_ROOT_TIME_PER_KEY: Duration = Duration::from_micros(80);
 /// costs 2,600 gas whatever the size, and the EVM holds the code until the transaction ends, so gas alone would allow 400 MiB.
 /// The limit applies only once a contract above 24 KiB is among them.
 pub const MAX_LOADED_CODE_BYTES: usize = 64 << 20;
+
+/// CPU time beyond which a transaction may be dropped: twice what the gas cap buys of the slowest operation on the reference
+/// machine (docs/decisions/0010-limits-follow-from-each-other.md).
+pub const MAX_TRANSACTION_TIME: Duration = Duration::from_secs(3);
 
 /// The time that is left for an execution.
 pub trait TimeLimit {
@@ -72,11 +75,6 @@ impl TimeLimit for Unlimited {
 const LOOK_INTERVAL: u32 = 64;
 /// Weight of a state access, a hash or a copy, in jumps: each can take microseconds.
 const HEAVY_WEIGHT: u32 = 8;
-/// Gas that the slowest precompiled contract burns in a microsecond: modular exponentiation at its worst
-/// input under Prague's prices (11.8 Mgas/s measured).
-const MODEXP_GAS_PER_MICROSECOND: u64 = 10;
-/// The same for all others (30 Mgas/s measured at the worst input, BLS12-381).
-const PRECOMPILE_GAS_PER_MICROSECOND: u64 = 25;
 
 /// The limit of one execution, with the work since the last check.
 pub(super) struct Meter<'a> {
@@ -133,22 +131,7 @@ impl<'a> Meter<'a> {
             }
         }
     }
-
-    /// Gas that a precompiled contract can burn in the time that is left.
-    fn precompile_gas(&self, address: &Address) -> u64 {
-        let per_microsecond = if *address == MODEXP {
-            MODEXP_GAS_PER_MICROSECOND
-        } else {
-            PRECOMPILE_GAS_PER_MICROSECOND
-        };
-        self.limit.left().map_or(u64::MAX, |left| {
-            let microseconds = u64::try_from(left.as_micros()).unwrap_or(u64::MAX);
-            microseconds.saturating_mul(per_microsecond)
-        })
-    }
 }
-
-const MODEXP: Address = u64_to_address(5);
 
 pub(super) type EvmContext<'a> =
     Context<BlockEnv, TxEnv, CfgEnv, BlockState<'a>, Journal<BlockState<'a>>, Meter<'a>>;
@@ -297,8 +280,7 @@ impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
         PrecompileProvider::<EvmContext<'a>>::set_spec(&mut self.ethereum, spec)
     }
 
-    /// Runs a precompile with at most the gas that the remaining time allows. When the call needs
-    /// more than that, the execution is interrupted.
+    /// Interrupts the execution instead if the price of the call implies more time than is left.
     fn run(
         &mut self,
         context: &mut EvmContext<'a>,
@@ -309,20 +291,28 @@ impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
         let Some((address, precompile)) = precompile else {
             return Ok(None);
         };
-        let allowed = context.chain.precompile_gas(&address);
-        let gas_limit = inputs.gas_limit.min(allowed);
-        let output = precompile
-            .execute(&inputs.input.as_bytes(context), gas_limit, inputs.reservoir)
-            .map_err(|error| error.to_string())?;
-        if let Some(reason) = output.halt_reason() {
-            if reason.is_oog() && gas_limit < inputs.gas_limit {
+        if let Some(left) = context.chain.limit.left() {
+            let spec = context.cfg.spec;
+            let price = precompile_costs::price(&address, spec, &inputs.input.as_bytes(context));
+            // A call that cannot pay fails before any work.
+            if price <= inputs.gas_limit && precompile_costs::time(&address, spec, price) > left {
                 context.chain.interrupted = true;
                 return Err(String::new());
             }
-            if !reason.is_oog() && context.journal().depth() == 1 {
-                let reason = reason.to_string();
-                context.local_mut().set_precompile_error_context(reason);
-            }
+        }
+        let output = precompile
+            .execute(
+                &inputs.input.as_bytes(context),
+                inputs.gas_limit,
+                inputs.reservoir,
+            )
+            .map_err(|error| error.to_string())?;
+        if let Some(reason) = output.halt_reason()
+            && !reason.is_oog()
+            && context.journal().depth() == 1
+        {
+            let reason = reason.to_string();
+            context.local_mut().set_precompile_error_context(reason);
         }
         Ok(Some(precompile_output_to_interpreter_result(
             output,

@@ -10,6 +10,7 @@ mod calls;
 mod database;
 mod deadline;
 mod evm;
+mod precompile_costs;
 mod records;
 mod schedules;
 mod simulate;
@@ -33,7 +34,9 @@ use crate::{
 
 pub use blocks::{build_block, complete_block, execute_block, reexecute::reexecute_block};
 pub use calls::{call, create_access_list, estimate_gas};
-pub use deadline::{MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, TimeLimit, Unlimited};
+pub use deadline::{
+    MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, TimeLimit, Unlimited,
+};
 pub use evm::precompiles;
 pub use records::{DueRecord, Governance, RequestFault, check_request};
 pub use simulate::{

@@ -6,7 +6,7 @@
 
 use alloy_eips::eip7702::{Authorization, SignedAuthorization};
 use alloy_primitives::{Address, Signature, U256, hex, keccak256};
-use axolotl_common::limits::MAX_MAX_CODE_BYTES;
+use axolotl_common::limits::{MAX_MAX_CODE_BYTES, TRANSACTION_GAS_CAP};
 use serde_json::{Map, Value, json};
 
 /// Contracts with large storage.
@@ -152,6 +152,7 @@ mod op {
     pub(super) const CALL: u8 = 0xf1;
     pub(super) const CREATE2: u8 = 0xf5;
     pub(super) const STATICCALL: u8 = 0xfa;
+    pub(super) const INVALID: u8 = 0xfe;
 }
 
 /// EVM code under construction.
@@ -275,7 +276,7 @@ fn of_zeros(name: &'static str, address: u64, size: u64, rest: u64) -> Row {
 }
 
 /// Input of MODEXP: base and modulus of `size` bytes that are all ones but for the last bit.
-fn modexp_input(size: usize, exponent: &[u8], odd: bool) -> Vec<u8> {
+pub fn modexp_input(size: usize, exponent: &[u8], odd: bool) -> Vec<u8> {
     let mut input = Vec::new();
     for length in [size, exponent.len(), size] {
         input.extend(U256::from(length).to_be_bytes::<32>());
@@ -440,6 +441,75 @@ fn precompiles() -> Vec<Row> {
         precompile("BLS12-381 map to G1", 0x10, &g1[..64], 1, 0, 20_000),
         precompile("BLS12-381 map to G2", 0x11, &g2[..128], 1, 0, 50_000),
         precompile("P-256 verification", 0x100, &P256, 1, 0, 20_000),
+    ]
+}
+
+/// The precompiles whose price grows with their input, each in one call that takes most of the gas cap and cannot be stopped.
+/// The transaction fails if the call does.
+pub fn single_calls() -> Vec<Row> {
+    let once = |name, address, input: &[u8], times: u64| {
+        let (mut code, length) = (Code::default(), input.len() as u64);
+        for n in (0..times).filter(|_| length > 1) {
+            code = code
+                .op(op::CALLDATASIZE)
+                .push(0)
+                .push(n * length)
+                .op(op::CALLDATACOPY);
+        }
+        code = code
+            .push(0)
+            .push(0)
+            .push(times * length)
+            .push(0)
+            .push(address)
+            .ops(&[op::GAS, op::STATICCALL]);
+        let success = (code.0.len() as u16 + 5).to_be_bytes();
+        code = code
+            .push_bytes(&success)
+            .ops(&[op::JUMPI, op::INVALID, op::JUMPDEST]);
+        Row {
+            gas: TRANSACTION_GAS_CAP,
+            ..Row::new(name, code, input)
+        }
+    };
+    let (g1, g2) = (padded(&BLS_G1), padded(&BLS_G2));
+    let blake2f = [&16_000_000u32.to_be_bytes()[..], &[0x5a; 208], &[1]].concat();
+    vec![
+        once("one sha256", 0x02, &[0], 2_700_000),
+        once("one ripemd160", 0x03, &[0], 2_000_000),
+        once("one identity", 0x04, &[0], 2_800_000),
+        once(
+            "one modexp, longest operands",
+            0x05,
+            &modexp_input(1_024, &[0xff; 47], true),
+            1,
+        ),
+        once(
+            "one modexp, longest exponent",
+            0x05,
+            &modexp_input(176, &[0xff; 1_024], false),
+            1,
+        ),
+        once(
+            "one alt_bn128 pairing",
+            0x08,
+            &[&word(1)[..], &word(2), &BN_G2].concat(),
+            475,
+        ),
+        once("one blake2f", 0x09, &blake2f, 1),
+        once(
+            "one BLS12-381 G1 msm",
+            0x0c,
+            &[&g1[..], &[0xff; 32]].concat(),
+            2_500,
+        ),
+        once(
+            "one BLS12-381 G2 msm",
+            0x0e,
+            &[&g2[..], &[0xff; 32]].concat(),
+            1_340,
+        ),
+        once("one BLS12-381 pairing", 0x0f, &[g1, g2].concat(), 495),
     ]
 }
 

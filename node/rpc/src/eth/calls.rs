@@ -1,6 +1,6 @@
 //! Calls of the EVM that change nothing.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use alloy_consensus::Header;
 use alloy_eips::{
@@ -9,9 +9,11 @@ use alloy_eips::{
     eip2935::{HISTORY_SERVE_WINDOW, HISTORY_STORAGE_ADDRESS},
 };
 use alloy_primitives::{Bytes, U64, U256, hex};
+use axolotl_chain::CpuBudget;
 use axolotl_ledger::{
-    CallError, CallOutcome, CallRequest, StateOverride, StateOverrides, call, create_access_list,
-    estimate_gas, next_base_fee, unsigned,
+    CallError, CallOutcome, CallRequest, MAX_TRANSACTION_TIME, StateOverride, StateOverrides,
+    TimeLimit, call, create_access_list, estimate_gas, execution::MAX_LOADED_CODE_BYTES,
+    next_base_fee, unsigned,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -112,8 +114,16 @@ impl Call {
             gas: Some(gas),
             ..self.request.clone()
         };
-        match call(spec, &view.header, state, &request, &overrides, gas, rpc) {
-            Ok(CallOutcome::Success { .. }) => Ok(gas),
+        match call(
+            spec,
+            &view.header,
+            state,
+            &request,
+            &overrides,
+            gas,
+            &EstimateLimit::new(rpc),
+        ) {
+            Ok(CallOutcome::Success { .. }) | Err(CallError::Interrupted) => Ok(gas),
             _ => Ok(gas.max(self.gas_in(rpc, &view, &overrides)?)),
         }
     }
@@ -124,6 +134,7 @@ impl Call {
         view: &View,
         overrides: &StateOverrides,
     ) -> Result<u64, RpcError> {
+        let limit = EstimateLimit::new(rpc);
         let estimate = estimate_gas(
             rpc.chain().spec(),
             &view.header,
@@ -131,9 +142,16 @@ impl Call {
             &self.request,
             overrides,
             rpc.limits().call_gas_cap,
-            rpc,
+            &limit,
         );
-        let estimate = estimate.map_err(|error| refused(rpc, view, error))?;
+        let estimate = estimate.map_err(|error| match error {
+            CallError::Interrupted if limit.cpu.left() < limit.until_deadline() => RpcError::server(format!(
+                "execution aborted: a transaction may take at most {} s of CPU time and load {} MiB of code; split the work",
+                MAX_TRANSACTION_TIME.as_secs(),
+                MAX_LOADED_CODE_BYTES >> 20
+            )),
+            error => refused(rpc, view, error),
+        })?;
         estimate.map_err(|outcome| ended_badly(rpc, outcome))
     }
 
@@ -221,6 +239,35 @@ impl Call {
         }
         let tx = unsigned(rpc.chain().spec().chain_id(), &self.request);
         rpc.json(&json!({ "raw": hex::encode_prefixed(tx.encoded_2718()), "tx": tx }))
+    }
+}
+
+/// Gives an estimate no more than validators give a transaction, so that it fails for one that they would drop.
+struct EstimateLimit<'a> {
+    rpc: &'a RpcCall,
+    cpu: CpuBudget,
+}
+
+impl<'a> EstimateLimit<'a> {
+    fn new(rpc: &'a RpcCall) -> Self {
+        let cpu = CpuBudget::new(MAX_TRANSACTION_TIME);
+        Self { rpc, cpu }
+    }
+
+    /// Leaves a tenth of the call's time for sending the best result so far.
+    fn until_deadline(&self) -> Duration {
+        let reserve = self.rpc.limits().call_timeout / 10;
+        self.rpc.call_deadline.left().saturating_sub(reserve)
+    }
+}
+
+impl TimeLimit for EstimateLimit<'_> {
+    fn left(&self) -> Option<Duration> {
+        Some(self.cpu.left().min(self.until_deadline()))
+    }
+
+    fn is_optional(&self) -> bool {
+        true
     }
 }
 
