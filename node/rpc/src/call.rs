@@ -39,6 +39,8 @@ pub(super) struct RpcCall {
     /// Deadline of the handler: searches check it between blocks, answers while they are written,
     /// calls of the EVM between expensive instructions.
     pub(super) call_deadline: CallDeadline,
+    /// Bytes of the response that earlier calls of its batch have taken. A filter must not advance beyond what is sent.
+    pub(super) batch_bytes: usize,
     /// Whether the call is on a blocking thread already, and so runs its work at once.
     has_place: bool,
 }
@@ -68,6 +70,7 @@ impl RpcCall {
             rpc: Arc::clone(rpc),
             caller,
             call_deadline,
+            batch_bytes: 0,
             has_place: false,
         }
     }
@@ -96,7 +99,10 @@ impl RpcCall {
 
     /// An empty result, to be written piece by piece.
     pub(super) fn answer(&self) -> AnswerBuffer {
-        let max_bytes = self.limits().max_response_bytes;
+        let max_bytes = self
+            .limits()
+            .max_response_bytes
+            .saturating_sub(self.batch_bytes);
         AnswerBuffer::result(&self.answers, max_bytes, self.call_deadline.clone())
     }
 

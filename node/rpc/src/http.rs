@@ -316,7 +316,7 @@ async fn answer(
     let calls = match envelope::parse(body, limits.max_batch)? {
         Calls::Single(call) => {
             let call = Call::read(call);
-            let result = perform(rpc, caller, call.content, deadline).await;
+            let result = perform(rpc, caller, call.content, deadline, 0).await;
             let Some(id) = call.id else {
                 return Ok(None);
             };
@@ -348,7 +348,7 @@ async fn answer(
             }
             perform_sends(rpc, caller, raws, deadline).await
         } else {
-            vec![perform(rpc, caller, call.content, deadline).await]
+            vec![perform(rpc, caller, call.content, deadline, reply.len()).await]
         };
         for (id, mut result) in ids.into_iter().zip(results) {
             let Some(id) = id else {
@@ -385,12 +385,13 @@ fn result_bytes(result: &Answer) -> usize {
 /// Time that a call which stops at its deadline may need to answer, on a busy machine.
 const ABORT_SLACK: Duration = Duration::from_millis(500);
 
-/// Executes one call.
+/// Executes one call, whose result follows `batch_bytes` of the response.
 async fn perform(
     rpc: &Arc<Rpc>,
     caller: &Caller,
     content: Result<(Cow<'_, str>, Option<&RawValue>), RpcError>,
     deadline: Instant,
+    batch_bytes: usize,
 ) -> Answer {
     let metrics = &rpc.context.metrics;
     let content = content.and_then(|(method, params)| Ok((method, Params::parse(params)?)));
@@ -403,7 +404,8 @@ async fn perform(
         metrics.called(&method, Some(&error), began.elapsed());
         return Err(error);
     }
-    let call = begin(rpc, caller, deadline);
+    let mut call = begin(rpc, caller, deadline);
+    call.batch_bytes = batch_bytes;
     // A client that hangs up drops this future, and with it the guard.
     let _abandoned = call.call_deadline.abandon_on_drop();
     let result = in_time(&call, dispatch::call(&call, &method, &params)).await;

@@ -204,6 +204,8 @@ impl<'a> Search<'a> {
         let limits = self.rpc.limits();
         let mib = limits.max_response_bytes >> 20;
         let busy = "limit exceeded: the node is sending too many large answers";
+        // A batch begins with `[`.
+        let is_first_call = self.rpc.batch_bytes <= 1;
         match limit {
             SearchLimit::Time => RpcError::timeout(format!(
                 "query timeout exceeded: {NARROW} (RPC_TIMEOUT); ask for fewer blocks"
@@ -212,7 +214,7 @@ impl<'a> Search<'a> {
                 "query returned more than {} results; {NARROW} (RPC_MAX_LOGS)",
                 limits.max_logs
             )),
-            SearchLimit::Response if self.next == self.from => RpcError::new(
+            SearchLimit::Response if self.next == self.from && is_first_call => RpcError::new(
                 ErrorKind::ResponseTooLarge,
                 format!(
                     "response too large: the logs of block {} do not fit the {mib} MiB limit (RPC_MAX_ANSWER_MIB); \

@@ -8,7 +8,7 @@ use axolotl_common::genesis::DEV_CHAIN_ID;
 use serde_json::{Value, json};
 
 use super::{Fixture, MAX_FEE, err, ok, send};
-use crate::RpcLimits;
+use crate::{RpcLimits, call::Caller, http::process};
 
 /// Returns a chain with responses of 1 MiB.
 fn chain() -> Fixture {
@@ -130,4 +130,26 @@ async fn a_filter_pages_by_whole_blocks_and_skips_none() {
             -32003
         );
     }
+}
+
+#[tokio::test]
+async fn a_filter_keeps_the_logs_that_do_not_fit_its_batch() {
+    let fixture = chain();
+    let rpc = fixture.rpc();
+    let filter = json!([ok(&rpc, "eth_newFilter", json!([{}])).await]);
+    emit(&fixture, &[6]).await;
+    let batch = json!([
+        { "jsonrpc": "2.0", "id": 1, "method": "eth_getLogs", "params": since(1) },
+        { "jsonrpc": "2.0", "id": 2, "method": "eth_getLogs", "params": since(1) },
+        { "jsonrpc": "2.0", "id": 3, "method": "eth_getFilterChanges", "params": filter },
+    ]);
+    let response = process(&rpc, &Caller::default(), batch.to_string().as_bytes()).await;
+    let [all, query, poll]: [Value; 3] = serde_json::from_str(&response.unwrap().text()).unwrap();
+    assert_eq!(all["result"].as_array().unwrap().len(), 6);
+    assert_eq!(query["error"]["code"], -32005);
+    assert_eq!(poll["error"], query["error"]);
+    assert_eq!(
+        ok(&rpc, "eth_getFilterChanges", filter).await,
+        all["result"]
+    );
 }
