@@ -2,12 +2,18 @@
 
 use axolotl_service::http_server::websocket::{End, Stop, TextPart, part_head, text_head};
 use bytes::Bytes;
-use futures::{StreamExt, stream::BoxStream};
+use futures::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+/// Longest frame that tungstenite, and hence alloy, accepts by default. Its messages may be four times as long.
+const MAX_FRAME_BYTES: usize = 16 << 20;
 
 /// The answer to a client's message.
 pub enum Message {
-    /// Complete in memory; sent as one frame.
+    /// Complete in memory; sent as one frame if it fits.
     Whole(Vec<Bytes>),
     /// Of unknown length; sent in fragments. An error closes the connection.
     Streamed(BoxStream<'static, Result<Bytes, End>>),
@@ -16,24 +22,27 @@ pub enum Message {
 impl Message {
     /// Writes the parts, and releases the memory of each.
     pub(super) async fn write(self, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
-        match self {
+        let mut parts = match self {
             Self::Whole(parts) => {
                 let length = parts.iter().map(Bytes::len).sum();
-                out.write_all(&text_head(length)).await?;
-                for part in parts {
-                    out.write_all(&part).await?;
+                if length <= MAX_FRAME_BYTES {
+                    out.write_all(&text_head(length)).await?;
+                    for part in parts {
+                        out.write_all(&part).await?;
+                    }
+                    return Ok(());
                 }
+                stream::iter(parts).map(Ok).boxed()
             }
-            Self::Streamed(mut parts) => {
-                let mut position = TextPart::First;
-                while let Some(part) = parts.next().await.transpose()? {
-                    out.write_all(&part_head(part.len(), position)).await?;
-                    out.write_all(&part).await?;
-                    position = TextPart::Next;
-                }
-                out.write_all(&part_head(0, TextPart::Last)).await?;
-            }
+            Self::Streamed(parts) => parts,
+        };
+        let mut position = TextPart::First;
+        while let Some(part) = parts.next().await.transpose()? {
+            out.write_all(&part_head(part.len(), position)).await?;
+            out.write_all(&part).await?;
+            position = TextPart::Next;
         }
+        out.write_all(&part_head(0, TextPart::Last)).await?;
         Ok(())
     }
 }
