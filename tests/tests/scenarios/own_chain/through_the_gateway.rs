@@ -1,6 +1,8 @@
 //! What clients get at the gateway of a chain that `axolotl up` started from a gas-free template.
 
+mod custom_errors;
 mod differential;
+mod logs;
 mod otterscan;
 mod pinning;
 mod replicas;
@@ -22,7 +24,7 @@ const REVERTS: &str = "0x0000000000000000000000000000000000001002";
 const EMITS: &str = "0x0000000000000000000000000000000000001003";
 /// Fails unless the previous block has a hash.
 const NEEDS_HASH: &str = "0x0000000000000000000000000000000000001004";
-/// More than a search returns, and more than 12 MiB of JSON.
+/// More than 12 MiB of JSON.
 const LOGS: usize = 40_000;
 
 struct Chain {
