@@ -2,17 +2,28 @@
 
 use axolotl_chain::EpochChange;
 use axolotl_common::{
-    Epoch, SignedRecord, ValidatorSet,
+    Epoch, EpochRecord, SignedRecord, ValidatorSet,
     membership::MAX_RECORD_BYTES,
     proposal::{appointers, approvers, describe},
     registry_api::{PastChange, Review},
 };
 use axolotl_ledger::ChainSpec;
+use serde::Serialize;
 
 use super::{Answer, RpcError, call::RpcCall};
 
 /// Most records in one answer. Each takes a binary search among the blocks that begin epochs.
 const PAGE_RECORDS: usize = 64;
+
+/// An entry of the history.
+#[derive(Serialize)]
+struct Entry {
+    #[serde(flatten)]
+    change: PastChange,
+    /// In the first entry of a page: the record before it. No other call returns the validators of the genesis.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    predecessor: Option<EpochRecord>,
+}
 
 /// `axolotl_getEpochRecords`: the next final records after an epoch, oldest first. An empty list is the end.
 pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
@@ -23,7 +34,10 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
     {
         after = change.signed.record.number;
         bytes += change.signed.size();
-        page.push(past(rpc.chain().spec(), change));
+        page.push(Entry {
+            predecessor: page.is_empty().then(|| change.predecessor.clone()),
+            change: past(rpc.chain().spec(), change),
+        });
     }
     rpc.json(&page)
 }
