@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from chain import NODES, compile_contract, dev_account, receipt, send, wait_until
+from chain import NODES, URLS, compile_contract, dev_account, receipt, send, wait_until
 from conftest import REGISTRY, picture
 from playwright.sync_api import expect
 
@@ -87,6 +87,19 @@ def test_blocks_rise(open_page):
     picture(page, "overview")
 
 
+def test_the_overview_shows_the_gateway_and_fees_in_gwei(open_page):
+    page = open_page()
+    expect(page.locator("[data-plot=base_fee_wei] figcaption")).to_contain_text("Base fee (gwei)", timeout=SLOW_MS)
+    state = page.locator("#gateway .badge")
+    expect(state).to_have_text("ready", timeout=SLOW_MS)
+    expect(page.locator("#gateway dd")).to_have_text(["4", re.compile(r"^[1-9]"), re.compile(r"^\d"), "0"], timeout=SLOW_MS)
+    page.route(f"{URLS[0]}/status", lambda route: route.fulfill(json={"nodes": 0, "warnings": [{"message": MARKUP}]}))
+    expect(state).to_have_text("no node available", timeout=SLOW_MS)
+    expect(page.locator("#gateway .notice")).to_have_text(MARKUP)
+    page.route(f"{URLS[0]}/status", lambda route: route.fulfill(json={}))
+    expect(state).to_have_text("unreachable", timeout=SLOW_MS)
+
+
 def crash(label):
     """Kills the processes of a node until the registry gives it up."""
     killed = set()
@@ -128,6 +141,37 @@ def test_a_killed_validator_fails_and_its_replacement_votes(open_page):
     wait_until("no replacement votes", voting, REPLACED_MS / 1000)
     expect(page.locator("#quorum")).to_contain_text("4 of 4 voting, quorum 3", timeout=REPLACED_MS)
     picture(page, "replaced")
+
+
+def test_blocks_name_their_validators_before_and_after_the_replacement(open_page):
+    ask = NODES[0].manager.request_blocking
+    change = ask("axolotl_getEpochRecords", [0])[0]
+    old, new = ({one["public_key"]: one["node_id"] for one in record["members"]} for record in (change["predecessor"], change["signed"]["record"]))
+    assert sorted(old.values()) == ["node1", "node2", "node3", "node4"]
+    last = change["height"]
+    wait_until("the new epoch has no block", lambda: NODES[0].eth.block_number > last)
+    page = open_page(f"blocks?before={last + 2}.0")
+    marked = page.locator("#explored td[data-column=block]:has(.badge)")
+    expect(marked).to_have_text(f"{last:,}Validator change", timeout=SLOW_MS)
+    picture(page, "explorer-blocks")
+
+    def field(name):
+        return page.locator(f"#explored dt:text-is('{name}') + dd")
+
+    for number, epoch, names in [(last + 1, f"{change['epoch']}began after block {last:,}", new), (last, str(change["predecessor"]["number"]), old)]:
+        # Nodes may hold different certificates, so the page's own counts.
+        with page.expect_response(lambda response: "getCommitCertificate" in (response.request.post_data or "")) as certificate:
+            page.goto(f"{REGISTRY}/#/block/{number}")
+        signers = dict(certificate.value.json()["result"]["signatures"])
+        expect(field("Epoch")).to_have_text(epoch, timeout=SLOW_MS)
+        expect(field("Proposer")).to_have_text(names[NODES[0].eth.get_block(number)["extraData"].to_0x_hex()])
+        expect(field("Signers").locator(".badge")).to_have_text([name for key, name in names.items() if key in signers])
+        expect(field("Signers")).to_contain_text(f"{len(signers)} of 4 validators")
+    expect(field("Left")).to_have_text(VICTIM)
+    expect(field("Joined")).to_have_text([name for key, name in new.items() if key not in old])
+    picture(page, "explorer-change")
+    page.goto(f"{REGISTRY}/#/block/0")
+    expect(field("Validators").locator(".badge")).to_have_text(list(old.values()), timeout=SLOW_MS)
 
 
 def test_a_page_that_is_opened_later_shows_the_incident(open_page):
@@ -346,6 +390,7 @@ def test_every_view_fits_a_phone_and_is_accessible(open_page, language, scheme):
     for name, view in VIEWS.items():
         page.locator(f"#views a[data-view={name}]").click()
         expect(page.locator(f"#{name}")).to_be_visible()
+        expect(page.locator(f"#{name} [aria-busy]")).to_have_count(0, timeout=SLOW_MS)
         assert page.evaluate("document.documentElement.scrollWidth") <= 390, name
         picture(page, f"phone-{name}-{language}-{scheme}")
         found = Axe().run(page).response["violations"]

@@ -247,6 +247,36 @@ def test_token_transfers_are_listed_and_hostile_names_stay_text(page, shop):
     expect(line).to_have_count(60)
 
 
+def test_an_account_lists_its_token_balances(page, shop):
+    w3, owner = NODES[0], dev_account(4)
+
+    def deploy(name, argument):
+        compiled = compile_contract(name)
+        code = w3.eth.contract(abi=compiled["abi"], bytecode=compiled["bytecode"]).constructor(argument).data_in_transaction
+        return receipt(w3, send(w3, owner, data=code))["contractAddress"]
+
+    token = deploy("token", 2_000 * 10**18)
+    receipt(w3, send(w3, owner, to=token, data=encoded("transfer(address,uint256)", shop.delegator, 5 * 10**17)))
+    visit(page, f"address/{shop.delegator}?tab=balances")
+    expect(page.locator("#explored td")).to_contain_text(["AXT", "Axolotl Test", "ERC-20", "0.5"])
+    # The shop emits transfers, but has no balanceOf.
+    visit(page, f"address/{shop.holder}?tab=balances")
+    expect(column(page, "amount")).to_have_text(["not reported"] * 4)
+
+    deploy("collection", owner.address)
+    balances = ["2", *(f"{67 * number:,} × #{number}" for number in range(30, 0, -1)), "1,999.5"]
+    shown = visit(page, f"address/{owner.address}?tab=balances")
+    expect(column(page, "amount")).to_have_text(balances[:PAGE])
+    expect(shown).to_contain_text("Only tokens with transfers since block")
+    picture(page, "explorer-balances")
+    more = page.locator("#explored button.more")
+    more.click()
+    more.click()
+    expect(more).to_have_count(0)
+    expect(column(page, "amount")).to_have_text(balances)
+    expect(shown).not_to_contain_text("Only tokens")
+
+
 @pytest.fixture
 def gap():
     """A transaction behind a missing nonce, and the function that sends that nonce."""
@@ -403,7 +433,7 @@ def test_every_page_fits_and_is_accessible(page, shop, gap, language, scheme, wi
     # test_dashboard.py checks the first page. A check takes a second, so each page gets one.
     views = {
         "en": [f"tx/{shop.transfer}", f"token/{shop.address}?after=0.-1", f"address/{shop.address}"],
-        "vi": ["abis", "pool", f"tx/{shop.custom}", f"block/{FULL_BLOCK}"],
+        "vi": ["abis", "pool", f"tx/{shop.custom}", f"block/{FULL_BLOCK}", f"address/{shop.holder}?tab=balances"],
     }
     for view in views[language]:
         name = view.split("/")[0]

@@ -6,6 +6,7 @@ const POLL_MS = 1_000;
 const AWAY_MS = 10_000;
 /** Blocks that are kept, and most that are read at once after a pause. */
 const KEPT = 60;
+const TOKEN_KEY = "axolotl-rpc-token ";
 
 /** Why a node refused a call; `reason` is the code in the error's data. */
 export class CallError extends Error {
@@ -19,16 +20,47 @@ export class CallError extends Error {
 /** The gateway gave no JSON-RPC answer in time, or the browser withheld it. */
 export class Unreachable extends Error {}
 
+/** Whether a call failed for want of a valid token. */
+export const needsToken = (error) => error instanceof CallError && /^(token|jwt)_/.test(error.reason);
+
 export class Gateway {
+  #token = "";
+
   constructor(url) {
     this.url = url;
+    try {
+      this.#token = sessionStorage.getItem(TOKEN_KEY + url) ?? "";
+    } catch {
+      // Storage is blocked.
+    }
+  }
+
+  /** The JSON-RPC token, which lasts as long as the tab. The registry's tokens are never sent to the gateway. */
+  get token() {
+    return this.#token;
+  }
+
+  set token(secret) {
+    this.#token = secret;
+    try {
+      sessionStorage.setItem(TOKEN_KEY + this.url, secret);
+    } catch {
+      // It lasts until the page is reloaded.
+    }
+  }
+
+  /** Reads a route that needs no token, such as "status". */
+  async get(path) {
+    const response = await fetch(`${this.url.replace(/\/$/, "")}/${path}`, { cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (!response.ok) throw new Unreachable(`HTTP ${response.status}`);
+    return response.text();
   }
 
   async #post(body) {
     const send = async () => {
       const response = await fetch(this.url, {
         method: "POST",
-        headers: { "content-type": "application/json" },
+        headers: { "content-type": "application/json", ...(this.#token && { authorization: `Bearer ${this.#token}` }) },
         body: JSON.stringify(body),
         credentials: "omit",
         signal: AbortSignal.timeout(TIMEOUT_MS),
@@ -86,6 +118,7 @@ export class Blocks {
 
   async #follow(gateway, changed) {
     for (;;) {
+      const { token } = gateway;
       if (!document.hidden) {
         try {
           const fresh = await this.#read(gateway);
@@ -99,7 +132,10 @@ export class Blocks {
           }
         }
       }
-      await new Promise((resolve) => setTimeout(resolve, this.reachable ? POLL_MS : AWAY_MS));
+      // A new token ends the pause.
+      for (let left = this.reachable ? POLL_MS : AWAY_MS; left > 0 && token === gateway.token; left -= POLL_MS) {
+        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+      }
     }
   }
 

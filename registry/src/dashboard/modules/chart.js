@@ -9,7 +9,7 @@ import { current, t } from "./language.js";
  * @typedef {{ name: string, colour: number | null, values: (number | null)[] }} Line A line of the chain has no name or colour.
  * @typedef {{ start: number, step: number, from: number, to: number, spans: [number, number][] }} Times
  *   When the first value was taken, the time between values, the ends of the axis, and periods to shade; in milliseconds.
- * @typedef {[name: string, size: number][]} Units Smallest first.
+ * @typedef {[name: string, size: number, from?: number][]} Units Smallest first. By default, a unit is used from twice its size.
  * @typedef {{ title: string, units: Units, isCount: boolean, lines: Line[], times: Times }} Plot
  */
 
@@ -56,7 +56,7 @@ const figure = (value) => (value < 100 ? value.toLocaleString(current(), { maxim
 const tickLabel = (value, most) => (value && most >= 10_000 ? `${figure(value / 1000)}k` : figure(value));
 
 /** @param {number} value @param {Units} units */
-const unitFor = (value, units) => units.filter(([, size]) => value >= 2 * size).pop() ?? units[0];
+const unitFor = (value, units) => units.filter(([, size, from = 2 * size]) => value >= from).pop() ?? units[0];
 
 /** @param {number | null | undefined} value @param {Units} units */
 function withUnit(value, units) {

@@ -5,6 +5,7 @@ import { Blocks, Gateway } from "./chain.js";
 import { byId, say } from "./dom.js";
 import { Explorer, ROUTES } from "./explorer/explorer.js";
 import { clock } from "./format.js";
+import { GatewayCard } from "./gateway.js";
 import { History, rates } from "./history.js";
 import { choose, current, preferred, t } from "./language.js";
 import { Follower } from "./live.js";
@@ -25,6 +26,7 @@ choose(preferred());
 
 const settings = await read("dashboard/settings.json").catch(() => ({}));
 const gateway = new Gateway(settings.gateway_url ?? `${location.protocol}//${location.hostname}:8545`);
+const gatewayCard = new GatewayCard(byId("gateway"), gateway);
 const history = new History(byId("incidents"), byId("plots"), byId("resources"));
 const network = new Network(byId("network"));
 const nodes = new Nodes(byId("nodes"));
@@ -42,7 +44,10 @@ function showConnection() {
 /** Shows the state in the view that is open. */
 function showState() {
   showConnection();
-  showNotices(status, connection.mode, clock(connection.since), connection.refusal);
+  // The explorer needs no token of the registry.
+  const mode = view === "explorer" && connection.mode === "locked" ? null : connection.mode;
+  byId("connection").style.visibility = mode ? "" : "hidden";
+  showNotices(status, mode, clock(connection.since), connection.refusal);
   if (view === "operate") operations.update(status);
   if (!status) return;
   say(byId("chain"), status.chain_id ? t("chain", { id: status.chain_id }) : "");
@@ -72,6 +77,7 @@ function open(isFirst) {
   }
   document.title = `${t(view)} · Axolotl`;
   showState();
+  gatewayCard.refresh();
   if (view === "events") timeline.choose(wanted ? Number(wanted) : null);
   if (view === "explorer") explorer.open(name, wanted, new URLSearchParams(query));
   else explorer.close();

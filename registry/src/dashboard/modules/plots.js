@@ -35,7 +35,7 @@ const OF_CHAIN = [
   { key: "blocks_per_second", text: "blocks_rate", units: PLAIN },
   { key: "longest_wait_ms", text: "longest_wait", units: TIME, isCount: true },
   { key: "voting", text: "voting_validators", units: PLAIN, isCount: true },
-  { key: "base_fee_wei", text: "base_fee_plot", units: [["wei", 1], ["Mwei", 1e6], ["gwei", 1e9]], isCount: true },
+  { key: "base_fee_wei", text: "base_fee_plot", units: [["wei", 1], ["gwei", 1e9, 1e6]], isCount: true },
 ];
 
 /** @type {Measure[]} */

@@ -25,6 +25,10 @@ export const texts = {
   advice: "What you can do",
   upgrade: "Upgrade", upgrading: "{upgraded} of {nodes} nodes run {release}",
 
+  gateway: "Gateway", gateway_ready: "ready", gateway_unready: "no node available", gateway_nodes: "Available nodes",
+  gateway_requests: "Requests since start", gateway_repeated_calls: "Retried on another node", gateway_unanswered_requests: "Unanswered",
+  gateway_advice: "This browser cannot read its status. Check that it runs at GATEWAY_URL, that the browser trusts its certificate, and that RPC_CORS allows {origin}.",
+
   owners: "Owners", owner: "Owner", seats_voting: "Seats voting", owner_spares: "Spares", key: "Key",
   proposals: "Proposals", proposal: "Proposal", approved_by: "Approved by", proposed_change: "Change",
   proposal_proposed: "proposed", proposal_issued_again: "issued again", proposal_approved: "approved", proposal_waiting_for_quorum: "waiting for a quorum",

@@ -25,6 +25,10 @@ export const texts = {
   advice: "Bạn có thể làm gì",
   upgrade: "Nâng cấp", upgrading: "{upgraded} trên {nodes} nút chạy {release}",
 
+  gateway: "Gateway", gateway_ready: "sẵn sàng", gateway_unready: "không có nút khả dụng", gateway_nodes: "Nút khả dụng",
+  gateway_requests: "Yêu cầu từ khi khởi động", gateway_repeated_calls: "Thử lại ở nút khác", gateway_unanswered_requests: "Không được trả lời",
+  gateway_advice: "Trình duyệt không đọc được trạng thái của gateway. Hãy kiểm tra gateway đang chạy tại GATEWAY_URL, trình duyệt tin chứng chỉ của nó, và RPC_CORS cho phép {origin}.",
+
   owners: "Các chủ sở hữu", owner: "Chủ sở hữu", seats_voting: "Ghế bỏ phiếu", owner_spares: "Dự phòng", key: "Khóa",
   proposals: "Các đề xuất", proposal: "Đề xuất", approved_by: "Bên đã duyệt", proposed_change: "Thay đổi",
   proposal_proposed: "đã đề xuất", proposal_issued_again: "đã phát hành lại", proposal_approved: "đã duyệt", proposal_waiting_for_quorum: "chờ đủ túc số",

@@ -1,6 +1,6 @@
 //! Explorer and dashboard in a real browser, on a cluster whose node is killed and which grows: `tests/browser`, in Python.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use alloy_primitives::{Address, U64, U256};
 use anyhow::{Context, ensure};
@@ -10,6 +10,8 @@ use axolotl_tests::{
     Cluster, Options, binaries, cluster::START, load::FEES, ports::free_port, python, wait,
 };
 use serde_json::json;
+
+use crate::own_chain::Machine;
 
 /// Timeout for the tests: two of them wait for a new validator.
 const RUN: Duration = Duration::from_secs(600);
@@ -91,4 +93,46 @@ async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<(
         .env("AXOLOTL_SCREENSHOTS", pictures);
     python::run("pytest", &mut pytest, RUN).await?;
     cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_explorer_works_with_tls_and_tokens() -> anyhow::Result<()> {
+    let environment = python::environment().await?;
+    let mut machine = Machine::prepare()?;
+    let directory = machine.cluster.home().to_owned();
+    let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    fs::write(directory.join("cert.pem"), issued.cert.pem())?;
+    fs::write(directory.join("key.pem"), issued.key_pair.serialize_pem())?;
+    fs::write(directory.join("read_token"), "secret-of-the-readers")?;
+    fs::write(
+        directory.join("tokens"),
+        "gateway secret-of-the-gateway *\n",
+    )?;
+    let tls_port = free_port()?;
+    let [dashboard, gateway] = [tls_port, machine.cluster.ports().registry + 1]
+        .map(|port| format!("https://127.0.0.1:{port}"));
+    machine.variables = [
+        ("TLS_CERT_FILE", "cert.pem"),
+        ("TLS_KEY_FILE", "key.pem"),
+        ("READ_TOKEN_FILE", "read_token"),
+        ("RPC_TOKEN_FILE", "tokens"),
+        ("TLS_PORT", &tls_port.to_string()),
+        ("GATEWAY_URL", &gateway),
+        ("RPC_CORS", &format!("*,{dashboard}")),
+    ]
+    .map(|(name, value)| (name.into(), value.into()))
+    .into();
+    machine.type_in("up --detach --nodes 1").await?;
+    let tests = binaries::repository().join("tests/browser/test_tokens.py");
+    let mut pytest = python::pytest(&environment, &tests);
+    pytest
+        .env("AXOLOTL_REGISTRY_URL", dashboard)
+        .env("AXOLOTL_RPC_URLS", gateway)
+        .env("AXOLOTL_SECRETS", directory)
+        .env(
+            "AXOLOTL_SCREENSHOTS",
+            binaries::directory()?.join("screenshots"),
+        );
+    python::run("pytest", &mut pytest, RUN).await?;
+    machine.type_in("down --wipe").await.map(drop)
 }

@@ -1,11 +1,12 @@
 // @ts-check
-// One account or contract: its state, its history, its token transfers and its code.
+// One account or contract: its state, its history, its tokens and its code.
 
 /** @import { Row } from "./lists.js" */
 /** @import { Found, Range } from "./paging.js" */
 /** @import { Gateway, Receipt, Request, Transaction, View } from "./rpc.js" */
 import { el, pairs } from "../dom.js";
 import { number } from "../format.js";
+import { balanceList } from "./balances.js";
 import { quantity, size } from "./hex.js";
 import { rowOf, transactionTable } from "./lists.js";
 import { PAGE, beyond, compare, pageByPosition } from "./paging.js";
@@ -77,11 +78,12 @@ export async function addressView({ gateway, id, query }) {
   const [balance, nonce, code] = await gateway.all(["eth_getBalance", "eth_getTransactionCount", "eth_getCode"].map((method) => [method, id, "latest"]));
   const delegate = DELEGATION.exec(code)?.[1];
   const isContract = size(code) > 0 && !delegate;
-  const tabs = ["transactions", "transfers", ...(isContract ? ["code"] : [])];
+  const tabs = ["transactions", "transfers", "balances", ...(isContract ? ["code"] : [])];
   const open = tabs.find((tab) => tab === query.get("tab")) ?? tabs[0];
   const readTab = async () => {
     if (open === "transactions") return history(gateway, id, query);
     if (open === "transfers") return transferPage(gateway, query, { holder: id });
+    if (open === "balances") return balanceList(gateway, id);
     const link = el("a", { href: `#/abis?address=${id}` }, t("add_its_abi"));
     return [note(phrase("code_size", { count: number(size(code)), link })), bytes(code, t("code"))];
   };

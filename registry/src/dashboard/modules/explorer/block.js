@@ -4,11 +4,12 @@
 /** @import { Gateway, Receipt, Request, Transaction, View } from "./rpc.js" */
 import { el, pairs } from "../dom.js";
 import { number } from "../format.js";
+import { consensusOf } from "./consensus.js";
 import { HASH } from "./hex.js";
 import { rowOf, transactionTable } from "./lists.js";
 import { PAGE, numberedPager, pageNumber } from "./paging.js";
 import { addressLink, aside, card, dated, ether, fullHash, gasBar, gwei, heading, note } from "./parts.js";
-import { orProblem } from "./rpc.js";
+import { orProblem, problem } from "./rpc.js";
 import { t } from "./texts.js";
 
 /** @param {Gateway} gateway @param {number} height @param {number} total @param {number} page */
@@ -47,8 +48,11 @@ export async function findBlockView({ gateway, id, query }) {
     height && [t("parent"), el("a", { href: `#/block/${height - 1}`, class: "mono" }, block.parentHash)],
     [t("state_root"), el("code", {}, block.stateRoot)],
   ]);
-  const list = await orProblem(gateway, transactions(gateway, height, total, pageNumber(query)));
-  return { title, content: [heading(title, neighbours), card(null, fields), card(t("transactions"), list)] };
+  const [{ mark, cards }, list] = await Promise.all([
+    consensusOf(gateway, block).catch((error) => ({ mark: null, cards: [card(t("consensus"), problem(error, gateway))] })),
+    orProblem(gateway, transactions(gateway, height, total, pageNumber(query))),
+  ]);
+  return { title, content: [heading(title, mark, neighbours), card(null, fields), ...cards, card(t("transactions"), list)] };
 }
 
 /** @param {Request} request @returns {Promise<View>} */

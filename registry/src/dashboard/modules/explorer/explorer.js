@@ -3,6 +3,7 @@
 
 /** @import { Blocks } from "../chain.js" */
 /** @import { Gateway, Request, View } from "./rpc.js" */
+import { needsToken } from "../chain.js";
 import { el } from "../dom.js";
 import { abisView } from "./abis.js";
 import { addressView } from "./address.js";
@@ -11,7 +12,8 @@ import { ADDRESS, HASH } from "./hex.js";
 import { blocksView, latestView, transactionsView } from "./latest.js";
 import { heading, updateAges } from "./parts.js";
 import { poolView } from "./pool.js";
-import { orProblem, problem } from "./rpc.js";
+import { problem } from "./rpc.js";
+import { signInView } from "./sign_in.js";
 import { t } from "./texts.js";
 import { tokenView } from "./token.js";
 import { transactionView } from "./transaction.js";
@@ -49,6 +51,8 @@ function target(typed) {
 
 /** @returns {View} */
 const notUnderstood = () => ({ title: t("explorer"), content: [heading(t("explorer")), el("p", { class: "notice", role: "alert" }, t("not_understood"))] });
+
+const reopen = () => window.dispatchEvent(new HashChangeEvent("hashchange"));
 
 export class Explorer {
   #root;
@@ -100,14 +104,15 @@ export class Explorer {
       event.preventDefault();
       const fragment = target(wanted.value);
       if (!fragment) this.#show(async () => notUnderstood(), false);
-      else if (fragment === location.hash) window.dispatchEvent(new HashChangeEvent("hashchange"));
+      else if (fragment === location.hash) reopen();
       else location.hash = fragment;
     };
     const panel = el("div", { id: "wallet", role: "status" });
-    const click = async () => {
-      const notice = await orProblem(this.#gateway, addToWallet(this.#gateway, panel));
-      if (notice) panel.replaceChildren(notice);
-    };
+    const click = () =>
+      addToWallet(this.#gateway, panel).catch((error) => {
+        if (needsToken(error)) this.#show(async () => this.#failure(error), false);
+        else panel.replaceChildren(problem(error, this.#gateway));
+      });
     const menu = [...ROUTES].filter(([, route]) => !route.id).map(([name]) => name);
     const links = menu.map((name) => el("a", { href: `#/${name}`, "aria-current": name === open && "page" }, t(name === "explorer" ? "latest" : name)));
     const bar = el(
@@ -116,16 +121,28 @@ export class Explorer {
       el("nav", { class: "tabs", "aria-label": t("explorer") }, links),
       el("form", { id: "find", role: "search", submit }, wanted, el("button", {}, t("search"))),
       el("button", { id: "add-to-wallet", type: "button", class: "quiet", click }, t("add_to_wallet")),
+      this.#gateway.token ? el("button", { id: "forget-token", type: "button", class: "quiet", click: () => this.#useToken("") }, t("forget_token")) : null,
     );
     return [bar, panel];
+  }
+
+  /** @param {string} token */
+  #useToken(token) {
+    this.#gateway.token = token;
+    reopen();
+  }
+
+  /** @param {unknown} error @returns {View} */
+  #failure(error) {
+    if (needsToken(error)) return signInView(this.#gateway, (token) => this.#useToken(token));
+    return { title: t("explorer"), content: [heading(t("explorer")), problem(error, this.#gateway)], isLive: true };
   }
 
   /** @param {() => Promise<View>} read @param {boolean} isRefresh */
   async #show(read, isRefresh) {
     const turn = ++this.#turn;
     this.#reread = null;
-    /** @type {View} */
-    const view = await read().catch((error) => ({ title: t("explorer"), content: [heading(t("explorer")), problem(error, this.#gateway)], isLive: true }));
+    const view = await read().catch((error) => this.#failure(error));
     if (turn !== this.#turn) return;
     const content = view.content.filter((part) => part !== null);
     if (isRefresh) updateAges(this.#shown);

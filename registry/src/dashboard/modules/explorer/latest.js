@@ -73,7 +73,7 @@ export async function latestView({ gateway, blocks }) {
       "div",
       { class: "latest" },
       card(title("transactions"), rows.length ? await transactionTable(gateway, rows) : note(t("no_recent_transactions"))),
-      card(title("blocks"), blockTable(newest.slice(0, LATEST))),
+      card(title("blocks"), await blockTable(gateway, newest.slice(0, LATEST))),
     ),
   ];
   return { title: t("explorer"), content, isLive: true };
@@ -104,6 +104,6 @@ async function findBlocks(gateway, range) {
 
 /** @param {Request} request @returns {Promise<View>} */
 export async function blocksView({ gateway, query }) {
-  const page = await pageByPosition(query, (range) => findBlocks(gateway, range), (rows) => blockTable(rows.map((row) => row.block)), "no_blocks");
+  const page = await pageByPosition(query, (range) => findBlocks(gateway, range), (rows) => blockTable(gateway, rows.map((row) => row.block)), "no_blocks");
   return { title: t("blocks"), content: [heading(t("blocks")), card(null, page)], isLive: !String(query) };
 }

@@ -5,6 +5,8 @@
 /** @import { Block, Gateway, Receipt, Transaction } from "./rpc.js" */
 import { el } from "../dom.js";
 import { number } from "../format.js";
+import { changeBadge, proposer } from "./consensus.js";
+import { readEpochs } from "./epochs.js";
 import { size } from "./hex.js";
 import { functionName } from "./library.js";
 import { addressLink, age, badge, blockLink, ether, gasBar, gwei, icon, listing, transactionLink } from "./parts.js";
@@ -67,15 +69,18 @@ export async function transactionTable(gateway, rows, own) {
   return listing("transactions", ["transaction", "method", "block", "age", "from", "to", "#value"], cells);
 }
 
-/** @param {Block[]} blocks */
-export function blockTable(blocks) {
+/** @param {Gateway} gateway @param {Block[]} blocks */
+export async function blockTable(gateway, blocks) {
+  // A token may exclude `axolotl_`. The list then has keys for names, and a block's page says why.
+  const epochs = await readEpochs(gateway).catch(() => []);
   const cells = blocks.map((block) => [
-    blockLink(block.number),
+    [blockLink(block.number), changeBadge(epochs, Number(block.number))],
     age(block.timestamp),
+    proposer(epochs, block),
     addressLink(block.miner),
     el("span", { class: block.transactions.length ? null : "muted" }, number(block.transactions.length)),
     gasBar(block.gasUsed, block.gasLimit),
     gwei(block.baseFeePerGas),
   ]);
-  return listing("blocks", ["block", "age", "fee_recipient", "#count", "#gas_used", "#base_fee"], cells);
+  return listing("blocks", ["block", "age", "proposer", "fee_recipient", "#count", "#gas_used", "#base_fee"], cells);
 }

@@ -41,19 +41,19 @@ export function beyond(rows, { cursor, isOlder }) {
 }
 
 /**
- * Searches windows of blocks until it has more than a page of rows, or has used its requests.
+ * Searches windows of blocks until it has more than `enough` rows, or has used its requests.
  * @template {{position: Position}} Row
- * @param {Gateway} gateway @param {Range} range @param {{maxWidth: number, requests: number}} limits
+ * @param {Gateway} gateway @param {Range} range @param {{maxWidth: number, requests: number, enough?: number}} limits
  * @param {(from: number, to: number) => Promise<Row[]>} read @returns {Promise<Found<Row>>}
  */
-export async function scan(gateway, range, { maxWidth, requests }, read) {
+export async function scan(gateway, range, { maxWidth, requests, enough = PAGE }, read) {
   const { cursor, isOlder } = range;
   const head = Number(await gateway.call("eth_blockNumber"));
   let [low, high] = isOlder ? [1, Math.min(cursor?.[0] ?? head, head)] : [Math.max(cursor?.[0] ?? 1, 1), head];
   let width = GROWTH;
   /** @type {Found<Row>} */
   const found = { rows: [] };
-  for (let left = requests; low <= high && found.rows.length <= PAGE; left--) {
+  for (let left = requests; low <= high && found.rows.length <= enough; left--) {
     if (left === 0) return { ...found, resume: found.rows.at(-1)?.position ?? (isOlder ? [high + 1, -1] : [low, -1]) };
     const [from, to] = isOlder ? [Math.max(low, high - width + 1), high] : [low, Math.min(high, low + width - 1)];
     try {

@@ -28,7 +28,7 @@ import { untrusted } from "./untrusted.js";
  * @property {Authorization[]} [authorizationList]
  * @typedef {{address: string, topics: string[], data: string, blockNumber: string, blockTimestamp: string, logIndex: string, transactionHash: string}} Log
  * @typedef {{status: string, gasUsed: string, effectiveGasPrice: string, contractAddress: string | null, revertReason?: string, logs: Log[]}} Receipt
- * @typedef {{number: string, hash: string, timestamp: string, miner: string, gasUsed: string, gasLimit: string, baseFeePerGas: string, transactions: string[]}} Block
+ * @typedef {{number: string, hash: string, timestamp: string, miner: string, extraData: string, gasUsed: string, gasLimit: string, baseFeePerGas: string, transactions: string[]}} Block
  *
  * @typedef {{gateway: Gateway, blocks: import("../chain.js").Blocks, id: string, query: URLSearchParams}} Request what a view is asked for
  * @typedef {{title: string, content: (Node | null)[], isLive?: boolean}} View a live one is read again every few seconds
@@ -36,7 +36,7 @@ import { untrusted } from "./untrusted.js";
 
 const METHOD_NOT_FOUND = -32601;
 /** Values of `error.data.reason` that have a text with a remedy. */
-const EXPLAINED = ["no_address_index", "state_not_held", "block_not_held"];
+const EXPLAINED = ["no_address_index", "state_not_held", "block_not_held", "method_not_allowed"];
 
 /** @param {unknown} error @returns {string} */
 function textKey(error) {

@@ -12,6 +12,21 @@ export const texts = {
   no_address_index: "No available node indexes transactions by address. Start an observer, or set ADDRESS_INDEX=true on the nodes. Token transfers do not need the index.",
   state_not_held: "Calls need the state of this block, which no node has: it is older than STATE_HISTORY, or every node joined later by state sync. An archive observer keeps all state.",
   block_not_held: "No available node holds these blocks: they were pruned, or are still being backfilled. ({why})",
+  method_not_allowed: "Your token or GATEWAY_METHODS does not allow a method that this page needs. ({why})",
+
+  sign_in: "Token required", access_token: "JSON-RPC token", use_token: "Use", forget_token: "Forget token",
+  token_wanted: "The gateway at {url} requires a token. The chain's operator has it in GATEWAY_TOKEN_FILE or RPC_TOKEN_FILE.",
+  token_refused: "The gateway refused the token: it is wrong, or was revoked.", token_kept: "The token is kept until this tab is closed.",
+  token_form: "The secret alone, without spaces.",
+
+  consensus: "Consensus", epoch: "Epoch", proposer: "Proposer", signers: "Signers", signed_by: "{count} of {all} validators, in round {round}",
+  not_signers: "Not in the certificate", quorum_suffices: "A certificate needs only a quorum, so these may have voted too.",
+  adopted: "None: a recovery or restart adopted this block.", validators: "Validators", since_block: "began after block {block}",
+  validator_change: "Validator change", new_epoch: "New epoch", epoch_begins: "Epoch {epoch} begins after this block",
+  joined: "Joined", left: "Left", record: "Record", approved_by: "Approved by",
+
+  balances: "Token balances", standard: "Standard", no_balance: "not reported", no_balances: "No tokens found.",
+  balances_since: "Only tokens with transfers since block {height} are listed.", more_balances: "Look for more",
 
   pages: "Pages", newest: "Newest", newer: "Newer", older: "Older", oldest: "Oldest", first: "First", previous: "Previous", next: "Next", last: "Last",
   rows: "{first}–{last} of {total}", in_block: "Block {first}", in_blocks: "Blocks {first} to {last}",
@@ -79,6 +94,7 @@ export const texts = {
 
   add_to_wallet: "Add to wallet", network_name: "Network name", rpc_url: "RPC URL", currency: "Currency symbol", explorer_url: "Block explorer URL",
   no_wallet: "No wallet was found in this browser. Enter these settings in your wallet.", confirm_in_wallet: "Confirm the request in your wallet.",
+  wallet_token: "The RPC URL contains your token in place of TOKEN, and the wallet stores it.",
   wallet_added: "The wallet has this network now.", wallet_declined: "The request was declined in the wallet.",
   wallet_refused: "The wallet refused: {why} Enter these settings by hand; wallets may require HTTPS except on localhost.",
 };

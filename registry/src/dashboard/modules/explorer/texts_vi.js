@@ -12,6 +12,21 @@ export const texts = {
   no_address_index: "Không có nút nào lập chỉ mục giao dịch theo địa chỉ. Hãy chạy một nút quan sát, hoặc đặt ADDRESS_INDEX=true cho các nút. Danh sách chuyển token không cần chỉ mục này.",
   state_not_held: "Các lời gọi cần trạng thái của khối này, nhưng không nút nào có: nó cũ hơn STATE_HISTORY, hoặc mọi nút đều tham gia sau bằng đồng bộ trạng thái. Một observer lưu trữ giữ toàn bộ trạng thái.",
   block_not_held: "Không có nút nào giữ các khối này: chúng đã bị xóa bớt, hoặc vẫn đang được tải về. ({why})",
+  method_not_allowed: "Token của bạn hoặc GATEWAY_METHODS không cho phép một phương thức mà trang này cần. ({why})",
+
+  sign_in: "Cần token truy cập", access_token: "Token JSON-RPC", use_token: "Dùng", forget_token: "Quên token",
+  token_wanted: "Gateway tại {url} yêu cầu token. Người vận hành chuỗi giữ nó trong GATEWAY_TOKEN_FILE hoặc RPC_TOKEN_FILE.",
+  token_refused: "Gateway từ chối token: token sai hoặc đã bị thu hồi.", token_kept: "Token được giữ cho đến khi đóng thẻ này.",
+  token_form: "Chỉ nhập chuỗi bí mật, không có dấu cách.",
+
+  consensus: "Đồng thuận", epoch: "Kỷ nguyên", proposer: "Nút đề xuất", signers: "Các nút đã ký", signed_by: "{count} trên {all} validator, ở vòng {round}",
+  not_signers: "Không có trong chứng nhận", quorum_suffices: "Chứng nhận chỉ cần đủ túc số, nên các nút này vẫn có thể đã bỏ phiếu.",
+  adopted: "Không có: khối này được tiếp nhận khi khôi phục hoặc khởi động lại chuỗi.", validators: "Các validator", since_block: "bắt đầu sau khối {block}",
+  validator_change: "Đổi validator", new_epoch: "Kỷ nguyên mới", epoch_begins: "Kỷ nguyên {epoch} bắt đầu sau khối này",
+  joined: "Tham gia", left: "Rời đi", record: "Bản ghi", approved_by: "Bên đã duyệt",
+
+  balances: "Số dư token", standard: "Chuẩn", no_balance: "không được báo", no_balances: "Không tìm thấy token nào.",
+  balances_since: "Chỉ liệt kê các token được chuyển từ khối {height} trở đi.", more_balances: "Tìm thêm",
 
   pages: "Phân trang", newest: "Mới nhất", newer: "Mới hơn", older: "Cũ hơn", oldest: "Cũ nhất", first: "Đầu", previous: "Trước", next: "Sau", last: "Cuối",
   rows: "{first}–{last} trên {total}", in_block: "Khối {first}", in_blocks: "Khối {first} đến {last}",
@@ -79,6 +94,7 @@ export const texts = {
 
   add_to_wallet: "Thêm vào ví", network_name: "Tên mạng", rpc_url: "URL RPC", currency: "Ký hiệu tiền tệ", explorer_url: "URL trình khám phá khối",
   no_wallet: "Không tìm thấy ví trong trình duyệt này. Hãy nhập các thông số trên vào ví của bạn.", confirm_in_wallet: "Hãy xác nhận yêu cầu trong ví.",
+  wallet_token: "URL RPC chứa token của bạn ở vị trí TOKEN, và ví sẽ lưu nó.",
   wallet_added: "Ví đã có mạng này.", wallet_declined: "Yêu cầu đã bị từ chối trong ví.",
   wallet_refused: "Ví từ chối: {why} Hãy nhập thủ công các thông số trên; ví có thể yêu cầu HTTPS, trừ khi dùng localhost.",
 };

@@ -4,15 +4,14 @@
 /** @import { Gateway, Request, View } from "./rpc.js" */
 /** @import { Token } from "./tokens.js" */
 import { el, pairs } from "../dom.js";
-import { ADDRESS, HASH, word } from "./hex.js";
+import { ADDRESS } from "./hex.js";
 import { addressLink, badge, card, heading, note, units } from "./parts.js";
 import { orProblem } from "./rpc.js";
 import { t } from "./texts.js";
-import { readTokens, tokenUnits } from "./tokens.js";
+import { readBalances, readTokens, tokenUnits } from "./tokens.js";
 import { transferPage } from "./transfers.js";
 import { untrusted } from "./untrusted.js";
 
-const BALANCE_OF = "0x70a08231";
 const MAX_TEXT = 100;
 
 /** @param {string} value @param {Token} token */
@@ -20,8 +19,8 @@ const amount = (value, token) => (token.standard === "ERC-20" ? tokenUnits(value
 
 /** @param {Gateway} gateway @param {Token} token @param {string} holder */
 async function balance(gateway, token, holder) {
-  const [output] = await gateway.each("eth_call", [[{ to: token.address, data: BALANCE_OF + word(holder) }, "latest"]]);
-  return HASH.test(output) ? [t("balance"), amount(output, token)] : null;
+  const [value] = await readBalances(gateway, holder, [token]);
+  return value && [t("balance"), amount(value, token)];
 }
 
 /** @param {Request} request @returns {Promise<View>} */

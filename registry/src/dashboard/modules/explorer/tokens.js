@@ -8,7 +8,7 @@ import { el } from "../dom.js";
 import { short } from "../format.js";
 import { parse } from "./abi.js";
 import { decode, decodeLog, utf8 } from "./decode.js";
-import { checksummed, size } from "./hex.js";
+import { HASH, checksummed, size, word } from "./hex.js";
 import { units } from "./parts.js";
 import { STANDARDS } from "./standards.js";
 import { t } from "./texts.js";
@@ -56,6 +56,20 @@ export async function readTokens(gateway, addresses) {
     return /** @type {Token} */ ({ address, standard, name, symbol, decimals, supply });
   });
   return new Map(tokens.map((token) => [token.address, token]));
+}
+
+const [BALANCE_OF, BALANCE_OF_ID] = ["0x70a08231", "0x00fdd58e"];
+
+/**
+ * Asks contracts for a holder's balances; null where one reports none. Only ERC-1155 takes an `id`.
+ * @param {Gateway} gateway @param {string} holder @param {{address: string, id?: string}[]} assets @returns {Promise<(string | null)[]>}
+ */
+export async function readBalances(gateway, holder, assets) {
+  /** @param {string | undefined} id */
+  const input = (id) => (id === undefined ? BALANCE_OF + word(holder) : BALANCE_OF_ID + word(holder) + word(`0x${BigInt(id).toString(16)}`));
+  /** @type {(string | null)[]} */
+  const outputs = await gateway.each("eth_call", assets.map(({ address, id }) => [{ to: address, data: input(id), gas: GAS }, "latest"]));
+  return outputs.map((output) => (HASH.test(output ?? "") ? output : null));
 }
 
 /** Returns the transfer that a log reports; null if it reports none. @param {Log} log @returns {Transfer | null} */

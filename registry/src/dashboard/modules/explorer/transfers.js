@@ -1,6 +1,7 @@
 // @ts-check
 // Lists of token transfers, from the nodes' log index.
 
+/** @import { Range } from "./paging.js" */
 /** @import { Gateway, Log } from "./rpc.js" */
 /** @import { Token, Transfer } from "./tokens.js" */
 import { quantity, word } from "./hex.js";
@@ -39,10 +40,10 @@ async function transferTable(gateway, transfers, own) {
 }
 
 /**
- * Returns a page of the transfers of a token, of a holder, or of both.
- * @param {Gateway} gateway @param {URLSearchParams} query @param {{token?: string, holder?: string}} wanted
+ * Finds the transfers of a token, of a holder, or of both.
+ * @param {Gateway} gateway @param {Range} range @param {{token?: string, holder?: string, enough?: number}} wanted
  */
-export function transferPage(gateway, query, { token, holder }) {
+export function findTransfers(gateway, range, { token, holder, enough }) {
   /** @param {number} from @param {number} to */
   const read = async (from, to) => {
     const blocks = { fromBlock: quantity(from), toBlock: quantity(to) };
@@ -52,5 +53,9 @@ export function transferPage(gateway, query, { token, holder }) {
     const logs = new Map(found.flat().map((log) => [`${log.blockNumber}.${log.logIndex}`, log]));
     return [...logs.values()].flatMap((log) => transferOf(log) ?? []);
   };
-  return pageByPosition(query, (range) => scan(gateway, range, SEARCH, read), (rows) => transferTable(gateway, rows, holder), "no_transfers");
+  return scan(gateway, range, { ...SEARCH, enough }, read);
 }
+
+/** Returns a page of those transfers. @param {Gateway} gateway @param {URLSearchParams} query @param {{token?: string, holder?: string}} wanted */
+export const transferPage = (gateway, query, wanted) =>
+  pageByPosition(query, (range) => findTransfers(gateway, range, wanted), (rows) => transferTable(gateway, rows, wanted.holder), "no_transfers");

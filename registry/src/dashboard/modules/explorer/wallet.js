@@ -3,7 +3,7 @@
 
 /** @import { Gateway } from "./rpc.js" */
 import { el, pairs } from "../dom.js";
-import { card, fullHash } from "./parts.js";
+import { card, copyButton, fullHash, note } from "./parts.js";
 import { phrase, t } from "./texts.js";
 import { untrusted } from "./untrusted.js";
 
@@ -25,14 +25,18 @@ function provider() {
   return found;
 }
 
+/** Returns the gateway's URL with a password, if it needs one. MetaMask ignores a password without a name. @param {Gateway} gateway @param {string} password */
+const rpcUrl = ({ url, token }, password) => (token ? url.replace("://", `://wallet:${encodeURIComponent(password)}@`) : url);
+
 /** Shows the chain's settings in a panel, and offers them to the wallet. @param {Gateway} gateway @param {HTMLElement} panel */
 export async function addToWallet(gateway, panel) {
   const chainId = await gateway.call("eth_chainId");
   const chainName = `Axolotl ${BigInt(chainId)}`;
   const explorer = new URL(".", location.href).href.replace(/\/$/, "");
+  const url = rpcUrl(gateway, gateway.token);
   const settings = pairs([
     [t("network_name"), fullHash(chainName)],
-    [t("rpc_url"), fullHash(gateway.url)],
+    [t("rpc_url"), el("code", {}, rpcUrl(gateway, "TOKEN")), copyButton(url), gateway.token ? note(t("wallet_token")) : null],
     [t("chain_id"), fullHash(String(BigInt(chainId)))],
     [t("currency"), fullHash("ETH")],
     [t("explorer_url"), fullHash(explorer)],
@@ -45,11 +49,11 @@ export async function addToWallet(gateway, panel) {
   show("", t("confirm_in_wallet"));
   const nativeCurrency = { name: "Ether", symbol: "ETH", decimals: 18 };
   try {
-    await wallet.request({ method: "wallet_addEthereumChain", params: [{ chainId, chainName, nativeCurrency, rpcUrls: [gateway.url], blockExplorerUrls: [explorer] }] });
+    await wallet.request({ method: "wallet_addEthereumChain", params: [{ chainId, chainName, nativeCurrency, rpcUrls: [url], blockExplorerUrls: [explorer] }] });
     show("good", t("wallet_added"));
   } catch (error) {
     const { code, message } = Object(error);
     if (code === REJECTED) show("", t("wallet_declined"));
-    else show("bad", phrase("wallet_refused", { why: untrusted(String(message ?? error)) }));
+    else show("bad", phrase("wallet_refused", { why: untrusted(String(message ?? error).replaceAll(url, rpcUrl(gateway, "TOKEN"))) }));
   }
 }

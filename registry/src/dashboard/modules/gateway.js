@@ -1,0 +1,76 @@
+// @ts-check
+// The gateway on the overview, as this browser reaches it: its state, counters and warnings.
+
+/** @import { Gateway } from "./chain.js" */
+import { el } from "./dom.js";
+import { number } from "./format.js";
+import { t } from "./language.js";
+
+/** @typedef {{nodes: number, warnings: {message: string}[]}} Status */
+
+const REFRESH_MS = 5_000;
+/** Metrics, without `axolotl_` and `_total`. They are also the keys of their texts. */
+const COUNTERS = ["gateway_requests", "gateway_repeated_calls", "gateway_unanswered_requests"];
+
+/** @param {string} metrics @param {string} name */
+function counter(metrics, name) {
+  const value = new RegExp(`^axolotl_${name}_total (\\d+)`, "m").exec(metrics)?.[1];
+  return value ? number(value) : "–";
+}
+
+/** @param {Gateway} gateway @returns {Promise<Status>} */
+async function readStatus(gateway) {
+  const { nodes, warnings } = JSON.parse(await gateway.get("status"));
+  // Throws if another server answered.
+  return { nodes, warnings: [...warnings] };
+}
+
+export class GatewayCard {
+  #root;
+  #gateway;
+  /** @type {{status: Status | null, metrics: string} | null} */
+  #reading = null;
+  #isReading = false;
+
+  /** @param {HTMLElement} root @param {Gateway} gateway */
+  constructor(root, gateway) {
+    this.#root = root;
+    this.#gateway = gateway;
+    setInterval(() => this.refresh(), REFRESH_MS);
+  }
+
+  /** Reads the gateway again, if the card is visible. */
+  async refresh() {
+    if (document.hidden || this.#root.closest("[hidden]")) return;
+    // The language may have changed.
+    this.#show();
+    if (this.#isReading) return;
+    this.#isReading = true;
+    // A proxy may withhold the metrics alone.
+    const [status, metrics] = await Promise.all([readStatus(this.#gateway).catch(() => null), this.#gateway.get("metrics").catch(() => "")]);
+    this.#isReading = false;
+    this.#reading = { status, metrics };
+    this.#show();
+  }
+
+  #show() {
+    if (!this.#reading) return this.#root.replaceChildren(el("p", { class: "muted" }, t("connecting")));
+    const { status, metrics } = this.#reading;
+    const state = status ? (status.nodes ? "gateway_ready" : "gateway_unready") : "unreachable";
+    /** @param {string} key @param {string} value */
+    const figure = (key, value) => el("div", { "data-figure": key }, el("dt", {}, t(key)), el("dd", {}, value));
+    const parts = [
+      el("p", {}, el("span", { class: `badge ${status?.nodes ? "good" : "bad"}` }, t(state)), " ", el("code", {}, this.#gateway.url)),
+      status
+        ? el("dl", {}, figure("gateway_nodes", number(status.nodes)), COUNTERS.map((name) => figure(name, counter(metrics, name))))
+        : el("p", { class: "muted" }, t("gateway_advice", { origin: location.origin })),
+      ...(status?.warnings ?? []).map(({ message }) => el("p", { class: "notice", lang: "en" }, message)),
+    ];
+    // What has not changed stays, and with it a selected URL.
+    const old = [...this.#root.children];
+    if (old.length !== parts.length) return this.#root.replaceChildren(...parts);
+    parts.forEach((part, at) => {
+      if (!part.isEqualNode(old[at])) old[at].replaceWith(part);
+    });
+  }
+}
