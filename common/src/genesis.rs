@@ -170,6 +170,8 @@ pub const MIN_VETO_MS: u64 = 3_000;
 pub const DEFAULT_EXIT_VETO_MS: u64 = MIN_VETO_MS;
 /// Longest interval between empty blocks that needs no longer veto.
 pub const MAX_IDLE_INTERVAL_MS: u64 = 60_000;
+/// Shortest delay of a block that counts as a halt: longer than a round that waits for a heavy transaction, and the next one.
+pub const MIN_HALT_MS: u64 = 12_000;
 
 impl Timing {
     /// Returns the longest pause after a block while transactions wait.
@@ -181,10 +183,11 @@ impl Timing {
     }
 
     /// Returns the time without a block after which a chain with this idle interval is halted: that interval, and five of the
-    /// longest timeouts.
+    /// longest timeouts, or [`MIN_HALT_MS`].
     pub fn halted_after(&self, empty_block_interval_ms: u64) -> Duration {
         Duration::from_millis(
-            empty_block_interval_ms.saturating_add(self.max_timeout_ms.saturating_mul(5)),
+            empty_block_interval_ms
+                .saturating_add(self.max_timeout_ms.saturating_mul(5).max(MIN_HALT_MS)),
         )
     }
 

@@ -84,15 +84,30 @@ impl Cluster {
         timers: Timers,
         timing: serde_json::Value,
     ) -> anyhow::Result<Self> {
+        Self::start_with_template(nodes, timers, |template| {
+            template["axolotl"]["timing"] = timing;
+        })
+        .await
+    }
+
+    /// As [`Self::start_with`], on a development chain whose genesis template is edited first.
+    ///
+    /// # Errors
+    /// When it does not come up.
+    pub async fn start_with_template(
+        nodes: usize,
+        timers: Timers,
+        edit: impl FnOnce(&mut serde_json::Value),
+    ) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(Options {
             nodes,
             registry_env: vec![timers.variable()],
         })?;
-        let template = serde_json::json!({
+        let mut template = serde_json::json!({
             "config": chain_config(DEV_CHAIN_ID),
             "alloc": dev_alloc(),
-            "axolotl": { "timing": timing },
         });
+        edit(&mut template);
         let file = cluster.home().join("template.json");
         fs::write(&file, template.to_string())?;
         let variable = (

@@ -42,3 +42,11 @@ pub fn mute(program: &Path) -> anyhow::Result<String> {
         program.display()
     ))
 }
+
+/// Keeps a core busy until the returned process is dropped.
+pub fn busy_loop() -> std::io::Result<Child> {
+    Command::new("sh")
+        .args(["-c", "while :; do :; done"])
+        .kill_on_drop(true)
+        .spawn()
+}

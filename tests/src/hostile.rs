@@ -313,7 +313,8 @@ async fn transfers(
     let mut waiting = VecDeque::new();
     let mut took = Vec::new();
     while !*stopped.borrow() || !waiting.is_empty() {
-        if !*stopped.borrow() && due <= Instant::now() {
+        // All that are due: a gateway holds a request for receipts until the next block.
+        while !*stopped.borrow() && due <= Instant::now() {
             let signed = account.transfer(DEV_CHAIN_ID, nonce, to, U256::from(1), FEES);
             let node = &nodes[nonce as usize % nodes.len()];
             let sent = node.send_raw(&signed.raw).await;

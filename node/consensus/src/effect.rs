@@ -109,6 +109,8 @@ pub enum Effect {
         round: Round,
         /// Time limit for executing the block's transactions; zero: the block has none.
         budget: Duration,
+        /// Whether the block may instead hold one heavy transaction; the builder then sends [`crate::Input::HeavyBlock`] first.
+        allows_heavy: bool,
         /// A planned record for the block to carry: see [`crate::seats`].
         record: Option<Arc<SignedRecord>>,
         /// The validator that the block is to name as the builder of the next one.

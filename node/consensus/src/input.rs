@@ -171,6 +171,15 @@ pub enum Input {
     },
     /// Whether there is something to put into a block: an executable transaction or a pending record.
     Work(bool),
+    /// Whether all of that work is heavy transactions.
+    OnlyHeavy(bool),
+    /// A validator, which may be this node, has started to execute a heavy transaction for its block of round 0.
+    HeavyBlock {
+        /// Height of the block.
+        height: Height,
+        /// The validator.
+        builder: PublicKey,
+    },
     /// Number of executable transactions that the last block left in the pool. Precedes [`Input::Begin`].
     Backlog(usize),
     /// Answer to [`crate::Effect::AskHighestVotes`], or at any later time.

@@ -69,6 +69,7 @@ mod epoch;
 mod future;
 mod hang;
 mod heartbeats;
+mod heavy;
 mod input;
 mod known_heads;
 mod latencies;
@@ -103,6 +104,7 @@ pub use driver::{Admission, Driver, Lock, LostLock, StatedHead};
 pub use effect::{Effect, FatalError, ProposalFault, in_one_turn};
 pub use hang::HangDetector;
 pub use heartbeats::{PeerHeartbeat, SignedHeartbeat};
+pub use heavy::{HEAVY_TIMEOUT, MAX_HEAVY_PAUSE};
 pub use input::{
     BlockSummary, Config, HeightLimits, HeightStart, Input, Now, TimerId, TimerKind, Verdict,
 };

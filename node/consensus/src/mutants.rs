@@ -102,6 +102,12 @@ axolotl_common::mutants! {
     EverySignedBlockExecuted,
     /// The node executes a proposed block to its end, although the round is over.
     CheckWithoutEnd,
+    /// A heavy round has the timeouts of any other.
+    HeavyRoundNotExtended,
+    /// The node waits for a heavy block whenever the leader announces one.
+    HeavyWithoutPause,
+    /// The leader keeps a heavy block whose round has failed, and proposes it later.
+    HeavyBlockKept,
     /// The node votes at once for whatever change of the validators the authority signed.
     ChangeDelayIgnored,
     /// The node gives seats to keys that did not accept them.

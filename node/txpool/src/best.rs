@@ -4,9 +4,7 @@
 //! Nothing is copied beforehand: senders are taken from the pool's index as the block fills, so the
 //! cost of a block depends on its contents, not on the size of the pool.
 //!
-//! A heavy transaction ([`super::interrupted`]) is handed out when there is no other, and none
-//! follows it: a block has one attempt, and it delays no other sender. Later transactions of its
-//! sender wait with it.
+//! A heavy transaction ([`super::interrupted`]) is passed over, and so are the later ones of its sender.
 
 use std::{
     cmp::Reverse,
@@ -31,17 +29,18 @@ struct Candidate {
     tip: u128,
     seq: Reverse<u64>,
     tx: Tx,
-    heavy: bool,
 }
 
 impl Candidate {
-    /// `None` when it cannot pay this base fee.
+    /// `None` when it is heavy, or cannot pay this base fee.
     fn new(pool: &Pool, pooled: &Pooled, base_fee: u64) -> Option<Self> {
+        if pool.is_heavy(&pooled.tx.hash()) {
+            return None;
+        }
         Some(Self {
             tip: pooled.tx.effective_tip(base_fee)?,
             seq: Reverse(pooled.seq),
             tx: Arc::clone(&pooled.tx),
-            heavy: pool.is_heavy(&pooled.tx.hash()),
         })
     }
 
@@ -87,10 +86,6 @@ pub struct BestTransactions {
     /// Handed out last: its successor is looked up when the next one is asked for.
     last: Option<Tx>,
     skipped: BTreeSet<Address>,
-    /// The best heavy transaction so far.
-    heavy: Option<Tx>,
-    /// A heavy transaction was handed out: the end.
-    finished: bool,
 }
 
 impl BestTransactions {
@@ -106,8 +101,6 @@ impl BestTransactions {
             exhausted: false,
             last: None,
             skipped: BTreeSet::new(),
-            heavy: None,
-            finished: false,
         }
     }
 
@@ -150,9 +143,6 @@ impl BestTransactions {
 
 impl TxSource for BestTransactions {
     fn next(&mut self) -> Option<Tx> {
-        if self.finished {
-            return None;
-        }
         if let Some(last) = self.last.take() {
             self.push_successor(&last);
         }
@@ -165,15 +155,8 @@ impl TxSource for BestTransactions {
             {
                 self.pull();
             }
-            let Some(Candidate { tx, heavy, .. }) = self.candidates.pop() else {
-                self.finished = true;
-                return self.heavy.take();
-            };
+            let Candidate { tx, .. } = self.candidates.pop()?;
             if self.skipped.contains(&tx.sender()) {
-                continue;
-            }
-            if heavy {
-                self.heavy.get_or_insert(tx);
                 continue;
             }
             self.last = Some(Arc::clone(&tx));

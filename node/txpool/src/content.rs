@@ -56,3 +56,14 @@ impl SenderContent {
         }
     }
 }
+
+/// What the pool has for the next block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PoolWork {
+    /// Nothing.
+    None,
+    /// Only transactions that wait for a block of their own.
+    OnlyHeavy,
+    /// A transaction for an ordinary block.
+    Ordinary,
+}

@@ -62,13 +62,13 @@ impl PoolCounters {
         catalog.counter(
             "axolotl_pool_marked_heavy_total",
             &[],
-            "Transactions whose execution timed out, kept for one retry in isolation, at the lowest priority",
+            "Transactions too slow for an ordinary block, which get one of their own",
             self.marked_heavy.clone(),
         );
         catalog.counter(
             "axolotl_pool_set_aside_total",
             &[],
-            "Transactions dropped because their execution timed out twice",
+            "Transactions dropped because they exceed the limit of CPU time or of loaded code",
             self.set_aside.clone(),
         );
         catalog.gauge(

@@ -33,8 +33,8 @@ pub enum DropReason {
     /// The gap before it was not closed.
     #[error("an earlier nonce of its account was missing for too long")]
     Expired,
-    /// Its execution did not end in time, twice.
-    #[error("its execution exceeds the time limit of a block")]
+    /// It exceeded the limits of a block of its own.
+    #[error("its execution exceeds the limit of CPU time or of loaded code")]
     SetAside,
     /// No block can hold it.
     #[error("no block can hold it")]

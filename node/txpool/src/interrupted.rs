@@ -1,81 +1,28 @@
 //! Transactions whose execution did not end in the time that a block may take.
 //!
-//! A transaction has two attempts. After the first it is *heavy*: it stays in the pool, and blocks take
-//! it last, one in a block ([`super::best`]). After the second it is *set aside*: it leaves this node's
-//! pool, and neither gossip, nor the journal, nor a client can add it again while its hash is
-//! remembered. Another validator may still include it, so the transactions behind it stay queued. It is
-//! forgotten when its nonce is used.
+//! Such a transaction is *heavy*: it stays in the pool, ordinary blocks pass it over ([`super::best`]), and it waits for a
+//! block of its own. If it exceeds the limits there too, it is *set aside*: it leaves the pool, and neither gossip, nor the
+//! journal, nor a client can add it again while its hash is remembered. A faster validator may still include it, so the
+//! transactions behind it stay queued. It is forgotten when its nonce is used.
 //!
-//! Keyed by hash and not part of the pooled transaction: a transaction that was evicted from a full
-//! pool and returns by gossip does not regain its attempts.
+//! Keyed by hash and not part of the pooled transaction: one that was evicted and returns by gossip keeps its standing.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use alloy_primitives::{Address, B256};
 
 /// Interrupted transactions that are remembered; beyond that the one interrupted first is forgotten,
-/// and has both attempts again. A hash costs its sender a signature and this node at most one time
+/// and is tried again. A hash costs its sender a signature and this node at most one time
 /// budget, of which a minute has a few hundred: this many are more than ten minutes of nothing else.
 pub const INTERRUPTED_MAX: usize = 4_096;
-
-/// Why a transaction was interrupted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InterruptReason {
-    /// The execution exceeded its time limit.
-    ExecutionTime {
-        /// Its time limit.
-        limit: Duration,
-    },
-    /// The block with it was not decided: other validators may not have executed it in time.
-    BlockNotDecided,
-}
-
-impl InterruptReason {
-    /// Returns the stable code of the reason.
-    pub const fn code(&self) -> &'static str {
-        match self {
-            Self::ExecutionTime { .. } => "execution_time",
-            Self::BlockNotDecided => "block_not_decided",
-        }
-    }
-}
-
-impl std::fmt::Display for InterruptReason {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::ExecutionTime { limit } => {
-                write!(
-                    f,
-                    "its execution did not finish within {} ms",
-                    limit.as_millis()
-                )
-            }
-            Self::BlockNotDecided => {
-                f.write_str("the validators did not finalise the block that contained it")
-            }
-        }
-    }
-}
-
-/// The result of an interruption.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Interruption {
-    /// After the first: the transaction is tried once more, alone and last.
-    MarkedHeavy,
-    /// After the second: the transaction left the pool.
-    SetAside,
-}
 
 /// Status of an interrupted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It has one more attempt.
+    /// It waits for a block of its own.
     Heavy,
-    /// It has no attempt left.
-    SetAside(InterruptReason),
+    /// It exceeds the limits of a transaction.
+    SetAside,
 }
 
 /// An interrupted transaction.
@@ -142,11 +89,9 @@ impl InterruptedSet {
         standing == Some(Standing::Heavy)
     }
 
-    pub(super) fn set_aside(&self, hash: &B256) -> Option<InterruptReason> {
-        match self.by_hash.get(hash)?.0.standing {
-            Standing::SetAside(reason) => Some(reason),
-            Standing::Heavy => None,
-        }
+    pub(super) fn is_set_aside(&self, hash: &B256) -> bool {
+        let standing = self.by_hash.get(hash).map(|(known, _)| known.standing);
+        standing == Some(Standing::SetAside)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -154,7 +99,7 @@ impl InterruptedSet {
     }
 
     /// Iterates over all entries, the oldest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = Interrupted> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = Interrupted> {
         self.by_age
             .values()
             .filter_map(|hash| self.by_hash.get(hash))

@@ -6,8 +6,7 @@
 //! refused.
 //!
 //! Each transaction that enters the pool is appended to a [`journal`], from which it is restored
-//! after a restart. A transaction whose execution does not end in time gets one more attempt, alone
-//! and last, and is then set aside: [`interrupted`].
+//! after a restart. A transaction whose execution does not end in time waits for a block of its own: [`interrupted`].
 
 mod backlog;
 pub mod best;
@@ -36,7 +35,7 @@ use std::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use alloy_primitives::{Address, B256, keccak256};
@@ -45,10 +44,10 @@ use axolotl_ledger::{ChainSpec, Rules, Transaction, TransactionError, Tx, transa
 use tokio::sync::{Notify, broadcast};
 
 pub use best::BestTransactions;
-pub use content::{Added, PoolStats, SenderContent};
+pub use content::{Added, PoolStats, PoolWork, SenderContent};
 pub use counters::PoolCounters;
 pub use dropped::{DropReason, Dropped};
-pub use interrupted::{InterruptReason, Interrupted, Interruption, Standing};
+pub use interrupted::{Interrupted, Standing};
 pub use journal::{JournalFailure, JournalOptions, Recovered};
 pub use limits::{Origin, SenderState, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
@@ -69,7 +68,7 @@ pub struct TxPool {
     decoded: Arc<Decoded>,
     new: broadcast::Sender<Tx>,
     changed: Arc<Notify>,
-    /// Whether the last [`has_executable`](Self::has_executable) found something: its caller need not be woken for more.
+    /// Whether the last [`work`](Self::work) found an ordinary transaction: its caller need not be woken for more.
     has_work: Arc<AtomicBool>,
     /// Number of the fork that the next block follows, as far as records say.
     fork: Arc<AtomicU64>,
@@ -307,26 +306,12 @@ impl TxPool {
         }
     }
 
-    /// Records that the execution of a transaction did not end in its time. After the first time the
-    /// transaction is handed out last, and alone; after the second it is set aside. Returns `None` when
-    /// it is not in the pool.
-    pub fn interrupted(&self, hash: &B256, reason: InterruptReason) -> Option<Interruption> {
-        let heavy = lock(&self.pool).is_heavy(hash);
-        if heavy {
-            self.set_aside(hash, reason)
-                .then_some(Interruption::SetAside)
-        } else {
-            self.mark_heavy(hash).then_some(Interruption::MarkedHeavy)
-        }
-    }
-
-    /// Makes [`best`](Self::best) hand this transaction out last, and alone. Returns whether it is in
-    /// the pool.
+    /// Lets a transaction wait for a block of its own. Returns whether it is in the pool.
     pub fn mark_heavy(&self, hash: &B256) -> bool {
         let Some(noted) = lock(&self.pool).mark_heavy(hash) else {
             return false;
         };
-        tracing::info!(%hash, sender = %noted.sender, nonce = noted.nonce, "a transaction timed out; retrying it once in isolation, at the lowest priority");
+        tracing::info!(%hash, sender = %noted.sender, nonce = noted.nonce, "a transaction is too slow for an ordinary block; it gets one of its own");
         self.counters.marked_heavy.inc();
         if let Some(journal) = &self.journal {
             journal.push_interrupted(noted);
@@ -337,11 +322,11 @@ impl TxPool {
     /// Removes a transaction from the pool, and refuses it until its nonce is used or its hash is
     /// forgotten ([`interrupted::INTERRUPTED_MAX`]). Those behind it are queued. Returns whether it was
     /// there.
-    pub fn set_aside(&self, hash: &B256, reason: InterruptReason) -> bool {
-        let Some(noted) = self.change(|pool| pool.set_aside(hash, reason)) else {
+    pub fn set_aside(&self, hash: &B256) -> bool {
+        let Some(noted) = self.change(|pool| pool.set_aside(hash)) else {
             return false;
         };
-        tracing::warn!(%hash, sender = %noted.sender, nonce = noted.nonce, code = reason.code(), %reason, "a transaction is set aside by this node; it may still be included by another validator until its nonce is used");
+        tracing::warn!(%hash, sender = %noted.sender, nonce = noted.nonce, "{}", TxPoolError::SetAside);
         self.counters.set_aside.inc();
         if let Some(journal) = &self.journal {
             journal.push_interrupted(noted);
@@ -349,7 +334,22 @@ impl TxPool {
         true
     }
 
-    /// Returns whether a transaction is handed out last, and alone.
+    /// Returns the transaction for a heavy block: see [`Pool::next_heavy`].
+    pub fn next_heavy(&self, base_fee: u64) -> Option<Tx> {
+        lock(&self.pool).next_heavy(base_fee)
+    }
+
+    /// Holds no empty block against a transaction for this long. Only the leader knows which ones wait for a heavy block.
+    pub fn excuse_empty_blocks(&self, time: Duration) {
+        lock(&self.pool).excuse_empty_blocks(self.created.elapsed() + time);
+    }
+
+    /// Returns the hashes of the transactions that were set aside last.
+    pub fn last_set_aside(&self, most: usize) -> Vec<B256> {
+        lock(&self.pool).last_set_aside(most)
+    }
+
+    /// Returns whether a transaction waits for a block of its own.
     pub fn is_heavy(&self, hash: &B256) -> bool {
         lock(&self.pool).is_heavy(hash)
     }
@@ -395,12 +395,12 @@ impl TxPool {
         BestTransactions::new(Arc::clone(&self.pool), base_fee)
     }
 
-    /// Returns whether a block with this base fee could hold anything.
-    pub fn has_executable(&self, base_fee: u64) -> bool {
+    /// Returns what a block with this base fee could hold.
+    pub fn work(&self, base_fee: u64) -> PoolWork {
         let pool = lock(&self.pool);
-        let found = pool.has_executable(base_fee);
+        let found = pool.work(base_fee);
         // Stored under the lock, so that it is seen with the next transaction that is added.
-        self.has_work.store(found, Relaxed);
+        self.has_work.store(found == PoolWork::Ordinary, Relaxed);
         found
     }
 
@@ -461,8 +461,8 @@ impl TxPool {
         self.new.subscribe()
     }
 
-    /// Returns the notification that a transaction became executable after [`has_executable`](Self::has_executable)
-    /// found none: under load a listener that has work is not woken for each. It holds one permit, so it is for one
+    /// Returns the notification that a transaction became executable after [`work`](Self::work)
+    /// found no ordinary one: under load a listener that has work is not woken for each. It holds one permit, so it is for one
     /// listener, which asks again after each block.
     pub fn changed(&self) -> Arc<Notify> {
         Arc::clone(&self.changed)

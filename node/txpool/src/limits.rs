@@ -3,7 +3,7 @@
 use alloy_primitives::U256;
 use axolotl_ledger::{Role, Transaction, TransactionError};
 
-use super::{interrupted::InterruptReason, journal::JournalFailure};
+use super::journal::JournalFailure;
 
 /// Bounds of the pool. Each names what happens beyond it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,11 +142,13 @@ pub enum TxPoolError {
     /// The pool is full of transactions that pay no less.
     #[error("txpool is full")]
     Full,
-    /// The transaction was set aside: its execution does not end in time on this node.
+    /// The transaction exceeded the limits of a block of its own.
     #[error(
-        "transaction set aside by this node: {0}; it may still be included by another validator until its nonce is used"
+        "transaction set aside by this node: it takes more than {} s of CPU time, or loads more than {} MiB of code; send a smaller one with the same nonce",
+        axolotl_ledger::MAX_TRANSACTION_TIME.as_secs(),
+        axolotl_ledger::execution::MAX_LOADED_CODE_BYTES >> 20
     )]
-    SetAside(InterruptReason),
+    SetAside,
     /// The journal cannot be written: an accepted transaction would be lost when the process ends.
     #[error(
         "transaction not accepted: this node's journal of accepted transactions cannot be written: {0}; send it to another \

@@ -15,16 +15,19 @@
 
 mod bounds;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
 
 use alloy_primitives::{Address, B256, U256};
 use axolotl_ledger::Tx;
 
 use super::{
     backlog::Backlog,
-    content::{Added, PoolStats, SenderContent},
+    content::{Added, PoolStats, PoolWork, SenderContent},
     dropped::{DropReason, DroppedSet},
-    interrupted::{InterruptReason, Interrupted, InterruptedSet, Standing},
+    interrupted::{Interrupted, InterruptedSet, Standing},
     limits::{Origin, SenderState, TxPoolError, TxPoolLimits},
     queue::{HeadKey, Pooled, Queue, TailKey, replaces, size_of},
     recent::RecentHashes,
@@ -65,6 +68,8 @@ pub struct Pool {
     suspects: BTreeSet<Address>,
     sweep: bounds::Sweep,
     backlog: Backlog,
+    /// See [`Pool::excuse_empty_blocks`].
+    excused_until: Option<Duration>,
 }
 
 impl Pool {
@@ -89,6 +94,7 @@ impl Pool {
             suspects: BTreeSet::new(),
             sweep: bounds::Sweep::default(),
             backlog: Backlog::default(),
+            excused_until: None,
         }
     }
 
@@ -109,9 +115,7 @@ impl Pool {
 
     /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set aside.
     pub fn knows(&self, hash: &B256) -> bool {
-        self.contains(hash)
-            || self.mined.contains(hash)
-            || self.interrupted.set_aside(hash).is_some()
+        self.contains(hash) || self.mined.contains(hash) || self.interrupted.is_set_aside(hash)
     }
 
     /// The transaction with this hash.
@@ -254,8 +258,8 @@ impl Pool {
             self.interrupted.nonces_used(sender, next);
             return Err(TxPoolError::NonceTooLow { next, nonce });
         }
-        if let Some(reason) = self.interrupted.set_aside(&hash) {
-            return Err(TxPoolError::SetAside(reason));
+        if self.interrupted.is_set_aside(&hash) {
+            return Err(TxPoolError::SetAside);
         }
         let gap = self.limits.max_nonce_gap;
         if nonce - next > gap {
@@ -521,7 +525,7 @@ impl Pool {
             };
             let nonce = queue.state.nonce;
             let given_up = queue.txs.get_mut(&nonce).is_some_and(|pooled| {
-                pooled.empty_blocks += 1;
+                pooled.empty_blocks += u32::from(self.excused_until.is_none());
                 pooled.empty_blocks > MAX_EMPTY_BLOCKS
             });
             if given_up && let Some(pooled) = self.take(&head.sender, nonce, true) {
@@ -556,16 +560,39 @@ impl Pool {
         self.rekey(base_fee);
     }
 
-    /// Marks a pooled transaction to be handed out last, and alone. `None` when it is not in the
-    /// pool.
+    /// Marks a pooled transaction as heavy. `None` when it is not in the pool.
     pub fn mark_heavy(&mut self, hash: &B256) -> Option<Interrupted> {
         self.note(hash, Standing::Heavy)
     }
 
+    /// Returns the executable heavy transaction that has waited longest, and moves it to the back: one whose block keeps failing
+    /// holds up no other.
+    pub fn next_heavy(&mut self, base_fee: u64) -> Option<Tx> {
+        let tx = self.interrupted.iter().find_map(|noted| {
+            let tx = &self.pooled(&noted.hash)?.tx;
+            let is_next = self.senders.get(&noted.sender)?.state.nonce == noted.nonce;
+            (is_next && tx.effective_tip(base_fee).is_some()).then(|| tx.clone())
+        })?;
+        self.mark_heavy(&tx.hash());
+        Some(tx)
+    }
+
+    /// Holds no empty block against a transaction until the pool has this age.
+    pub fn excuse_empty_blocks(&mut self, until: Duration) {
+        self.excused_until = Some(until);
+    }
+
+    /// Returns the hashes of the transactions that were set aside last.
+    pub fn last_set_aside(&self, most: usize) -> Vec<B256> {
+        let newest = self.interrupted.iter().rev();
+        let aside = newest.filter(|noted| noted.standing == Standing::SetAside);
+        aside.map(|noted| noted.hash).take(most).collect()
+    }
+
     /// Removes a transaction from the pool and refuses it from then on. Those behind it are queued.
     /// `None` when it is not in the pool.
-    pub fn set_aside(&mut self, hash: &B256, reason: InterruptReason) -> Option<Interrupted> {
-        let noted = self.note(hash, Standing::SetAside(reason))?;
+    pub fn set_aside(&mut self, hash: &B256) -> Option<Interrupted> {
+        let noted = self.note(hash, Standing::SetAside)?;
         self.take(&noted.sender, noted.nonce, true);
         self.dropped.insert(*hash, DropReason::SetAside);
         Some(noted)
@@ -593,7 +620,7 @@ impl Pool {
         self.dropped.get(hash)
     }
 
-    /// Returns whether a transaction is to be handed out last, and alone.
+    /// Returns whether a transaction waits for a block of its own.
     pub fn is_heavy(&self, hash: &B256) -> bool {
         self.interrupted.is_heavy(hash)
     }
@@ -666,12 +693,21 @@ impl Pool {
         queue.txs.get(&nonce).filter(|_| nonce < queue.ready)
     }
 
-    /// Returns whether a block with this base fee could hold anything.
-    pub fn has_executable(&self, base_fee: u64) -> bool {
+    /// Returns what a block with this base fee could hold.
+    pub fn work(&self, base_fee: u64) -> PoolWork {
         let slack = self.slack(base_fee);
-        self.heads_after(None, usize::MAX)
+        let mut payable = self
+            .heads_after(None, usize::MAX)
             .take_while(|(head, _)| head.price.0.saturating_add(slack) >= 0)
-            .any(|(_, pooled)| pooled.tx.effective_tip(base_fee).is_some())
+            .filter(|(_, pooled)| pooled.tx.effective_tip(base_fee).is_some())
+            .peekable();
+        if payable.peek().is_none() {
+            PoolWork::None
+        } else if payable.all(|(_, pooled)| self.is_heavy(&pooled.tx.hash())) {
+            PoolWork::OnlyHeavy
+        } else {
+            PoolWork::Ordinary
+        }
     }
 }
 

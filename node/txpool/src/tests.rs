@@ -174,7 +174,7 @@ fn a_gap_that_a_block_closed_during_admission_is_no_gap() {
     assert_eq!(pool.pending_nonce(&sender), None);
     pool.advance(&sender, rich(1));
     assert_eq!(pool.pending_nonce(&sender), Some(2));
-    assert!(pool.has_executable(BASE_FEE));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::Ordinary);
     assert_eq!(new.try_recv().unwrap().nonce(), 1);
     // A slower thread brings an older state.
     pool.advance(&sender, rich(0));
@@ -189,7 +189,7 @@ fn a_gap_is_no_work_until_it_is_filled() {
         let added = add(&pool, &tx(0, nonce, 9 * GWEI, GWEI)).unwrap();
         assert!(!added.executable && added.promoted.is_empty());
     }
-    assert!(!pool.has_executable(BASE_FEE));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::None);
     assert_eq!(pool.pending_nonce(&signer(0).address()), None);
     assert!(new.try_recv().is_err());
     let added = add(&pool, &tx(0, 0, 9 * GWEI, GWEI)).unwrap();
@@ -202,9 +202,9 @@ fn a_gap_is_no_work_until_it_is_filled() {
         [0, 1, 2]
     );
     assert_eq!(new.try_recv().unwrap().nonce(), 0);
-    assert!(pool.has_executable(BASE_FEE));
-    assert!(pool.has_executable(9 * BASE_FEE));
-    assert!(!pool.has_executable(9 * BASE_FEE + 1));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::Ordinary);
+    assert_eq!(pool.work(9 * BASE_FEE), PoolWork::Ordinary);
+    assert_eq!(pool.work(9 * BASE_FEE + 1), PoolWork::None);
     assert_eq!(pool.pending_nonce(&signer(0).address()), Some(3));
     assert_eq!(drain(pool.best(BASE_FEE)).len(), 3);
     let content = pool.content();
@@ -361,7 +361,7 @@ fn an_account_that_was_read_before_a_block_is_read_again() {
     // With the nonce before that block, this one seems to be behind a gap.
     assert!(!add(&pool, &own[1]).unwrap().executable);
     pool.on_block(&[], &|_| rich(1), BASE_FEE);
-    assert!(pool.has_executable(BASE_FEE));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::Ordinary);
 }
 
 #[test]
@@ -428,12 +428,12 @@ fn who_has_work_is_not_woken_for_more() {
     let mined = tx(0, 0, 9 * GWEI, GWEI);
     add(&pool, &mined).unwrap();
     assert!(is_woken() && !is_woken());
-    assert!(pool.has_executable(BASE_FEE));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::Ordinary);
     add(&pool, &tx(1, 0, 9 * GWEI, GWEI)).unwrap();
     assert!(!is_woken());
     let both = [mined, tx(1, 0, 9 * GWEI, GWEI)];
     pool.on_block(&both, &|_| rich(1), BASE_FEE);
-    assert!(!pool.has_executable(BASE_FEE));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::None);
     add(&pool, &tx(2, 0, 9 * GWEI, GWEI)).unwrap();
     assert!(is_woken());
 }
@@ -512,7 +512,7 @@ fn what_no_block_takes_is_given_up() {
     let pool = txpool(limits(100));
     add(&pool, &tx(0, 0, 9 * GWEI, GWEI)).unwrap();
     let mut blocks = 0;
-    while pool.has_executable(BASE_FEE) {
+    while pool.work(BASE_FEE) != PoolWork::None {
         pool.on_block(&[], &|_| rich(0), BASE_FEE);
         blocks += 1;
         assert!(blocks < 1_000);

@@ -14,7 +14,7 @@ pub enum WaitReason {
     FeeBelowBaseFee,
     /// The balance does not cover it if the sender's earlier transactions cost their maximum.
     InsufficientFunds,
-    /// Its execution timed out once, so it is tried last, and alone.
+    /// It is too slow for an ordinary block, and waits for one of its own.
     SlowExecution,
     /// An earlier transaction of the sender is held back.
     BehindEarlier {

@@ -1,10 +1,10 @@
 //! Every code with which a node refuses a transaction, with its text: written into docs/transaction-codes.md.
 
-use std::{collections::BTreeSet, fs, io, path::Path, time::Duration};
+use std::{collections::BTreeSet, fs, io, path::Path};
 
 use alloy_primitives::{Address, U256};
 use axolotl_ledger::TransactionError;
-use axolotl_txpool::{InterruptReason, JournalFailure, TxPoolError};
+use axolotl_txpool::{JournalFailure, TxPoolError};
 use strum::VariantNames;
 
 const HEAD: &str = "# Codes of refused transactions
@@ -118,9 +118,7 @@ fn refused() -> Vec<TxPoolError> {
         TxPoolError::ReplacementUnderpriced,
         TxPoolError::SenderLimit(2_048),
         TxPoolError::Full,
-        TxPoolError::SetAside(InterruptReason::ExecutionTime {
-            limit: Duration::from_millis(250),
-        }),
+        TxPoolError::SetAside,
         TxPoolError::Journal(JournalFailure::File {
             action: "append",
             kind: io::ErrorKind::StorageFull,

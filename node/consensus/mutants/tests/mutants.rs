@@ -21,9 +21,14 @@ use axolotl_common::mutants::Mutant as OfAll;
 use axolotl_consensus::mutants::Mutant;
 use axolotl_registry_core::mutants::Mutant as OfRegistry;
 use sim::{
-    budgets, byzantine::ActorKind, charters, disk_faults, failovers, failovers::Witnesses, fleets,
-    forecasts, liveness, losses::random_loss, lost_votes, outages, owners, random_setup, run,
-    schedules, thefts, vetoes, world::Setup,
+    budgets,
+    byzantine::ActorKind,
+    charters, disk_faults, failovers,
+    failovers::Witnesses,
+    fleets, forecasts, liveness,
+    losses::random_loss,
+    lost_votes, outages, owners, random_setup, run, schedules, thefts, vetoes,
+    world::{Setup, heavy::Heavy},
 };
 
 /// A rule that is switched off.
@@ -289,6 +294,31 @@ fn one_block_of_a_round_is_executed() {
 fn an_execution_ends_with_its_round() {
     let setup = |seed| schedules::one_liar(seed, ActorKind::SlowBodies);
     finds(Mutant::CheckWithoutEnd, "progress", 8, setup);
+}
+
+#[test]
+fn a_heavy_round_waits_for_its_block() {
+    finds(Mutant::HeavyRoundNotExtended, "heavy blocks", 4, |seed| {
+        Heavy::new(3_500, true).among(4, seed)
+    });
+}
+
+#[test]
+fn a_failed_heavy_block_is_given_up() {
+    finds(Mutant::HeavyBlockKept, "heavy blocks", 4, |seed| {
+        Heavy::new(20_000, false).among(1, seed)
+    });
+}
+
+#[test]
+fn followers_bound_the_share_of_heavy_rounds() {
+    let greedy = Heavy {
+        greedy: Some(0),
+        ..Heavy::new(1_000, true)
+    };
+    finds(Mutant::HeavyWithoutPause, "heavy share", 4, |seed| {
+        greedy.clone().among(4, seed)
+    });
 }
 
 // Lost quorums: rules of a node.

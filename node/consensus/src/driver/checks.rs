@@ -126,7 +126,8 @@ impl Driver {
         let limit = [TimerKind::Propose, TimerKind::Prevote, TimerKind::Precommit]
             .map(|kind| timeout(&self.config.timing, kind, round).max(current.stretch))
             .iter()
-            .sum();
+            .sum::<Duration>()
+            + self.heavy.left(self.now);
         self.out.push(Effect::CheckBlock {
             height: current.start.height,
             round,

@@ -28,7 +28,15 @@ impl Driver {
             _ => return base,
         };
         let most = Duration::from_millis(self.config.timing.max_timeout_ms);
-        let after = (base + way).min(most);
+        let heavy = match (kind, round) {
+            (TimerKind::Propose, Round(0)) => self.heavy.left(self.now),
+            // A validator whose prevote is needed may take twice as long as the others.
+            (TimerKind::Prevote, Round(0)) => {
+                self.heavy.elapsed(self.now).min(self.heavy.left(self.now))
+            }
+            _ => Duration::ZERO,
+        };
+        let after = (base + way).min(most) + heavy;
         if mutant!(TimeoutCapped) {
             return after;
         }

@@ -92,6 +92,7 @@ impl Driver {
 
     /// Cancels the building and execution of blocks for the height.
     pub(super) fn abandon(&mut self) {
+        self.heavy.end(self.now);
         self.cancel_check();
         if let Some(current) = &mut self.current
             && let Some(round) = current.build.take()

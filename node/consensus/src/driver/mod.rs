@@ -38,6 +38,7 @@ use crate::{
     credit::BlockCredit,
     effect::{Effect, FatalError, in_one_turn},
     future::FutureMessages,
+    heavy::{HEAVY_TIMEOUT, HeavyRounds},
     input::{Config, HeightStart, Input, Now, TimerId, TimerKind},
     latencies::Latencies,
     liveness::{Ahead, AheadAction},
@@ -148,6 +149,9 @@ pub struct Driver {
     ahead: Ahead,
     timers: BTreeSet<TimerId>,
     work: bool,
+    /// See [`Input::OnlyHeavy`].
+    only_heavy: bool,
+    heavy: HeavyRounds,
     /// See [`Input::Backlog`].
     backlog: usize,
     /// This node is about to stop.
@@ -192,6 +196,8 @@ impl Driver {
             ahead: Ahead::default(),
             timers: BTreeSet::new(),
             work: false,
+            only_heavy: false,
+            heavy: HeavyRounds::default(),
             backlog: 0,
             leaves: false,
             budget: BuildBudget::new(&config.timing),
@@ -268,6 +274,11 @@ impl Driver {
                     Ok(())
                 }
             }
+            Input::OnlyHeavy(only_heavy) => {
+                self.note_only_heavy(only_heavy);
+                Ok(())
+            }
+            Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder),
             Input::Backlog(transactions) => {
                 self.backlog = transactions;
                 Ok(())
@@ -292,6 +303,7 @@ impl Driver {
             }
             Input::Agent(_) => Ok(()),
         };
+        self.review_heavy_round();
         let result = result.and_then(|()| self.propose_built());
         self.review_checks();
         self.attendance.note_own(now, self.last_vote.as_ref());
@@ -315,11 +327,20 @@ impl Driver {
             .and_then(|current| current.core.round())
     }
 
-    /// Returns the minimum timeout of a step at this height, raised by slow executions; zero when there was none.
+    /// Returns how long slow executions may make a step of this height; zero when there was none.
     pub fn stretch(&self) -> Duration {
-        self.current
-            .as_ref()
-            .map_or(Duration::ZERO, |current| current.stretch)
+        match &self.current {
+            Some(current) if self.heavy.includes(current.start.height) => {
+                current.stretch.max(HEAVY_TIMEOUT)
+            }
+            Some(current) => current.stretch,
+            None => Duration::ZERO,
+        }
+    }
+
+    /// Returns whether the current round waits for a heavy block.
+    pub fn is_heavy_round(&self) -> bool {
+        self.heavy.is_running()
     }
 
     /// Returns the proposer of the present round.

@@ -1,6 +1,7 @@
 //! Small tables of steps. What needs time, loss and crashes is in `tests/simulation.rs`.
 
 mod floods;
+mod heavy;
 mod relaying;
 mod twins;
 
@@ -555,6 +556,7 @@ fn an_idle_chain_waits_for_a_reason() {
             height: Height(6),
             round: Round(0),
             budget: Duration::from_millis(150),
+            allows_heavy: true,
             record: None,
             successor: None,
         }),

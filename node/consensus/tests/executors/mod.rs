@@ -11,7 +11,7 @@ use crate::{
         random_setup, rate, run,
         schedules::with_speeds,
         seeds,
-        world::{Outcome, Setup},
+        world::{Outcome, Setup, heavy::Heavy},
     },
 };
 
@@ -96,4 +96,49 @@ fn a_chain_that_was_halted_for_hours_goes_on_within_seconds() {
 #[test]
 fn recoveries_with_executors_of_different_speed() {
     run_all(SEEDS, |seed| with_speeds(random_loss(seed)));
+}
+
+#[test]
+fn a_heavy_block_is_decided_or_its_height_is_decided_without_it() {
+    let beside = |old: &[usize], are_decided| Heavy {
+        old: old.iter().copied().collect(),
+        ..Heavy::new(2_000, are_decided)
+    };
+    for (n, heavy) in [
+        (1, Heavy::new(7_000, true)),
+        (4, Heavy::new(3_500, true)),
+        (1, Heavy::new(20_000, false)),
+        (4, Heavy::new(20_000, false)),
+        (4, Heavy::new(6_000, false)),
+        (4, beside(&[3], true)),
+        (4, beside(&[2, 3], false)),
+        (4, beside(&[1, 2, 3], false)),
+        (
+            4,
+            Heavy {
+                greedy: Some(0),
+                ..Heavy::new(1_000, true)
+            },
+        ),
+    ] {
+        println!("{n} validators, {heavy:?}");
+        for seed in seeds(4) {
+            let outcome = run_or_panic(heavy.clone().among(n, seed));
+            assert!(outcome.tally.contains_key("heavy announced"), "seed {seed}");
+        }
+    }
+}
+
+fn with_heavy(mut setup: Setup) -> Setup {
+    let seed = usize::try_from(setup.seed).unwrap();
+    setup.plan.heavy.cost = [100_000, 700_000, 2 * SECOND, 5 * SECOND, 20 * SECOND][seed % 5];
+    setup.plan.heavy.old = (0..setup.n).rev().take(seed % 3).collect();
+    setup
+}
+
+#[test]
+fn heavy_blocks_beside_faults_and_a_liar() {
+    for seed in seeds(SEEDS) {
+        run_or_panic(with_heavy(with_speeds(random_setup(seed, 4, 1))));
+    }
 }

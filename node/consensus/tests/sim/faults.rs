@@ -129,6 +129,7 @@ pub(crate) struct Plan {
     /// Cost of an empty block on the fastest node, and of each transaction.
     pub(crate) block_cost: Micros,
     pub(crate) transaction_cost: Micros,
+    pub(crate) heavy: super::world::heavy::Heavy,
     /// What messages cost; `None` where they take no time.
     pub(crate) costs: Option<super::world::costs::Costs>,
     /// Whether a registry needs the lease of a cluster to act: see `World::keep_lease`.
@@ -156,6 +157,7 @@ impl Plan {
             speeds: Vec::new(),
             block_cost: 0,
             transaction_cost: 0,
+            heavy: Default::default(),
             costs: None,
             leased: false,
             replicated: false,
@@ -244,6 +246,7 @@ impl Plan {
             speeds: Vec::new(),
             block_cost: 0,
             transaction_cost: 0,
+            heavy: Default::default(),
             costs: None,
             leased: false,
             replicated: false,

@@ -23,6 +23,7 @@ mod commits;
 mod disk;
 mod error;
 mod finality;
+mod heavy;
 mod metrics;
 mod previews;
 mod promises;

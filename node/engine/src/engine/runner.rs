@@ -30,7 +30,7 @@ use axolotl_consensus::{
 use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
 use axolotl_network::{MessageToken, Network};
 use axolotl_storage::{ConsensusLog, DataDir};
-use axolotl_txpool::TxPool;
+use axolotl_txpool::{PoolWork, TxPool};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinSet,
@@ -42,6 +42,7 @@ use super::{
     ChainConflict, CommitMeter, EngineError, EngineParts, EngineStatus, Inbound, Introduction,
     PreviousRun, StatusBook, base_fee_above,
     disk::remember,
+    heavy::{HeavyNotice, HeavyNotices},
     next_start,
     previews::{self, Previews},
     promises::Kept,
@@ -76,10 +77,14 @@ pub(super) struct Runner {
     start: Instant,
     key: PublicKey,
     work: bool,
+    only_heavy: bool,
     commits: CommitMeter,
     /// The build and the check under way, to cancel them by.
     build: Option<((Height, Round), Arc<Control>)>,
     check: Option<(Hash, Arc<Control>)>,
+    /// The same for the copy of the leader's heavy block.
+    heavy: Option<Arc<Control>>,
+    heavy_notices: HeavyNotices,
     previews: Previews,
     /// When consensus last learned the round trips to peers.
     measured: Option<Instant>,
@@ -179,9 +184,12 @@ impl Runner {
             start: Instant::now(),
             key,
             work: false,
+            only_heavy: false,
             commits: parts.metrics.commits().clone(),
             build: None,
             check: None,
+            heavy: None,
+            heavy_notices: HeavyNotices::default(),
             previews: Previews::default(),
             measured: None,
             unfit: parts.previous.unfit,
@@ -241,7 +249,7 @@ impl Runner {
                     self.on_arrivals(arrived).await?;
                 }
                 // Under load each transaction changes the pool: that there is more work is no news.
-                () = changed.notified(), if !self.work => self.check_work().await?,
+                () = changed.notified(), if !self.work || self.only_heavy => self.check_work().await?,
             }
         }
         Ok(self.log.sync()?)
@@ -363,10 +371,13 @@ impl Runner {
     async fn on_done(&mut self, done: Done) -> Result<(), EngineError> {
         match done {
             Done::Preview(message) => {
-                if let Err(error) = self.network.publish_directly(message) {
-                    tracing::debug!(%error, "a preview was not sent");
-                }
+                self.send_directly("preview", message);
                 Ok(())
+            }
+            Done::Heavy(block) => {
+                self.send_directly("heavy block", HeavyNotice::Block(block).encode());
+                let (height, builder) = (block.height, self.key);
+                self.input(Input::HeavyBlock { height, builder }).await
             }
             Done::Built {
                 height,
@@ -429,8 +440,36 @@ impl Runner {
             self.input(Input::Begin(next_start(&self.chain))).await?;
             self.tell_begin();
             self.review_lead();
+            self.follow_heavy().await?;
+        }
+        if head.validators.contains(&self.key)
+            && let Some(notice) = self.heavy_notices.due(since(self.start), &self.txpool)
+        {
+            self.send_directly("set aside", notice.encode());
         }
         self.measure().await
+    }
+
+    /// Passes on the leader's announcement of a heavy block, and builds the block too if consensus waits for it.
+    async fn follow_heavy(&mut self) -> Result<(), EngineError> {
+        let height = self.height();
+        let Some(builder) = self.validator.driver().proposer_of(Round(0)) else {
+            return Ok(());
+        };
+        let Some(block) = self.heavy_notices.take_block(&builder, height) else {
+            return Ok(());
+        };
+        self.input(Input::HeavyBlock { height, builder }).await?;
+        if !self.validator.driver().is_heavy_round() || self.heavy.is_some() {
+            return Ok(());
+        }
+        let control = Arc::clone(self.heavy.insert(Arc::default()));
+        self.job(Job::Heavy {
+            builder,
+            block,
+            control,
+        })
+        .await
     }
 
     /// Reports that the lead is passed on, if this node is about to stop.
@@ -562,6 +601,14 @@ impl Runner {
                     // The commit that the turn may hold comes first.
                     self.end_turn(turn).await?;
                     return self.on_preview(from, preview).await;
+                }
+                if let Some(notice) = HeavyNotice::decode(&bytes) {
+                    self.network.ignore(token);
+                    self.end_turn(turn).await?;
+                    let validators = &self.chain.head().validators;
+                    self.heavy_notices
+                        .receive(from, notice, validators, &self.txpool);
+                    return self.follow_heavy().await;
                 }
                 match SignedHeartbeat::decode(&bytes) {
                     Some(signed) => self.on_heartbeat(from, signed, token),
@@ -707,17 +754,22 @@ impl Runner {
         let head = self.chain.head();
         let params = self.chain.params_above(&head);
         let lowest_base_fee = lowest_reachable(base_fee_above(&self.chain), params.base_fee_floor);
-        let is_pending = self.txpool.has_executable(lowest_base_fee);
+        let pooled = self.txpool.work(lowest_base_fee);
+        let is_pending = pooled != PoolWork::None;
         self.commits.set_pending(Instant::now(), is_pending);
         // Wallets derive their fee cap from the head, so new bounds must not wait for the next empty block.
         let is_fee_stale = head
             .header
             .base_fee_per_gas
             .is_some_and(|fee| params.clamp_base_fee(fee) != fee);
-        let work = is_pending
-            || is_fee_stale
+        let has_other_work = is_fee_stale
             || self.validator.offered(since(self.start)).is_some()
             || head.due.is_some();
+        let only_heavy = pooled == PoolWork::OnlyHeavy && !has_other_work;
+        if std::mem::replace(&mut self.only_heavy, only_heavy) != only_heavy {
+            self.input(Input::OnlyHeavy(only_heavy)).await?;
+        }
+        let work = is_pending || has_other_work;
         if work == self.work {
             return Ok(());
         }

@@ -5,6 +5,7 @@
 //! engine, which never waits for an execution.
 
 mod foreign;
+mod heavy;
 mod limits;
 mod root_cost;
 
@@ -31,16 +32,17 @@ use axolotl_ledger::{
 };
 use axolotl_metrics::spans::BlockTimes;
 use axolotl_network::SyncBlock;
-use axolotl_txpool::{InterruptReason, SenderState, TxPool};
+use axolotl_txpool::{SenderState, TxPool};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 pub(super) use self::limits::{CheckLimit, Control};
 use self::{
+    heavy::HeavyBuilder,
     limits::{BuildLimit, Timed},
     root_cost::RootCost,
 };
-use super::{ChainConflict, EngineError, EngineMetrics, Refusal, previews};
+use super::{ChainConflict, EngineError, EngineMetrics, Refusal, heavy::HeavyBlock, previews};
 use crate::sync::ApplyError;
 
 /// Jobs that may wait for the thread. The engine waits for room beyond that: it has at most a
@@ -59,6 +61,8 @@ pub(super) enum Job {
         round: Round,
         /// Time that executing its transactions may take.
         budget: Duration,
+        /// Whether it may hold one heavy transaction instead.
+        allows_heavy: bool,
         /// The planned record that waits for a block; left out if no block may carry it any more.
         record: Option<Bytes>,
         /// The validator that the block names as the builder of the next one.
@@ -74,6 +78,15 @@ pub(super) enum Job {
         bytes: Bytes,
         /// Time limit of the execution.
         limit: CheckLimit,
+    },
+    /// Build the heavy block that the leader builds, so that the check of its proposal finds the result.
+    Heavy {
+        /// The leader.
+        builder: PublicKey,
+        /// What it has announced.
+        block: HeavyBlock,
+        /// Cancels it.
+        control: Arc<Control>,
     },
     /// Execute a proposed block as for a prevote.
     Check {
@@ -142,7 +155,7 @@ impl Job {
     const fn name(&self) -> &'static str {
         match self {
             Self::Build { .. } => "build",
-            Self::Preview { .. } => "preview",
+            Self::Preview { .. } | Self::Heavy { .. } => "preview",
             Self::Check { .. } => "check",
             Self::Commit { .. } => "commit",
             Self::Apply { .. } => "apply",
@@ -158,6 +171,8 @@ impl Job {
 pub(super) enum Done {
     /// The transactions of the block that is being built are known: the message for the other validators.
     Preview(Vec<u8>),
+    /// The block that is being built is a heavy one.
+    Heavy(HeavyBlock),
     /// A block was built.
     Built {
         /// Height of the block.
@@ -209,8 +224,7 @@ pub(super) struct Worker {
     /// The basis of the executed blocks: their parent, and the record of the epoch in force. Both affect
     /// whether a block is valid.
     basis: Option<Basis>,
-    /// Blocks of this height that were built here with a heavy transaction.
-    heavy: BTreeMap<B256, B256>,
+    heavy: HeavyBuilder,
     /// Votes have decided a block since the process started.
     has_decided: bool,
     /// The roles of accounts that the pool was checked with.
@@ -247,7 +261,7 @@ impl Worker {
             done,
             executed: BTreeMap::new(),
             basis: None,
-            heavy: BTreeMap::new(),
+            heavy: HeavyBuilder::default(),
             has_decided: false,
             roles: None,
             root_cost: RootCost::default(),
@@ -269,10 +283,21 @@ impl Worker {
                     height,
                     round,
                     budget,
+                    allows_heavy,
                     record,
                     successor,
                     control,
-                } => self.build((height, round), budget, (record, successor), &control),
+                } => self.build(
+                    (height, round),
+                    (budget, allows_heavy),
+                    (record, successor),
+                    &control,
+                ),
+                Job::Heavy {
+                    builder,
+                    block,
+                    control,
+                } => self.follow_heavy(builder, block, &control),
                 Job::Preview {
                     height,
                     bytes,
@@ -329,7 +354,7 @@ impl Worker {
     fn build(
         &mut self,
         (height, round): (Height, Round),
-        budget: Duration,
+        (budget, allows_heavy): (Duration, bool),
         (record, successor): (Option<Bytes>, Option<PublicKey>),
         control: &Control,
     ) -> Result<(), EngineError> {
@@ -338,47 +363,41 @@ impl Worker {
         }
         self.rebase();
         let began = Instant::now();
-        let tip = self.chain.tip();
-        let base_fee = base_fee_above(&self.chain);
+        let timestamp = timestamps::proposed(unix_now_s(), self.chain.tip().header.timestamp);
+        // Neither a change of validators nor a handover waits for a heavy transaction.
+        let allows_heavy = allows_heavy && record.is_none() && successor.is_none();
         let attributes = BlockAttributes {
-            timestamp: timestamps::proposed(unix_now_s(), tip.header.timestamp),
+            timestamp,
             builder: self.key,
             requests: record.into_iter().map(Into::into).collect(),
         };
-        let limit = BuildLimit::new(control, budget, self.root_cost);
-        let most = axolotl_consensus::build_budget(&self.chain.spec().genesis.axolotl().timing);
-        let pool = self.txpool.best(base_fee);
-        let send_preview = |preview: &Block, keys| {
-            let peers = tip.validators.len() - 1;
-            // The name of a successor is added to the finished block.
-            if successor.is_none()
-                && let Some(message) = previews::message_for(preview, keys, peers)
-            {
-                self.answer(Done::Preview(message));
-            }
-        };
-        let mut source = Timed::new(pool, &self.txpool, &limit, (budget, most), &send_preview);
-        let built = match self.chain.build(attributes, &mut source, &limit) {
+        let built =
+            if allows_heavy && let Some(tx) = self.txpool.next_heavy(base_fee_above(&self.chain)) {
+                let transaction = tx.hash();
+                self.answer(Done::Heavy(HeavyBlock {
+                    height,
+                    timestamp,
+                    transaction,
+                }));
+                self.heavy
+                    .build((&self.chain, &self.txpool), attributes, tx, control)
+            } else {
+                // The name of a successor is added to the finished block, so a preview would not match.
+                self.build_ordinary(attributes, budget, successor.is_none(), control)
+            };
+        let built = match built {
             Ok(built) => built,
             Err(ExecutionError::State(error)) => return Err(error.into()),
             Err(ExecutionError::UnknownFork(why)) => return Err(why.into()),
             Err(ExecutionError::Interrupted) => return Ok(()), // cancelled
             Err(error) => return Err(EngineError::OwnBlock(error)),
         };
-        let heavy = source.heavy;
-        drop(source);
-        self.root_cost = limit.measured_root_cost();
-        self.metrics.computed_roots(limit.roots_time());
         let built = match &successor {
             Some(successor) => built.naming(successor),
             None => built,
         };
         let (block, bytes) = (Hash(built.hash.0), built.bytes.clone().0);
         let (transactions, gas) = (built.block.transactions.len(), built.block.header.gas_used);
-        let included = |hash: &B256| built.block.transactions.iter().any(|tx| tx.hash() == *hash);
-        if let Some(heavy) = heavy.filter(included) {
-            self.heavy.insert(built.hash, heavy);
-        }
         self.keep(built, began, true);
         self.answer(Done::Built {
             height,
@@ -388,6 +407,68 @@ impl Worker {
             transactions,
             gas,
         });
+        Ok(())
+    }
+
+    fn build_ordinary(
+        &mut self,
+        attributes: BlockAttributes,
+        budget: Duration,
+        has_preview: bool,
+        control: &Control,
+    ) -> Result<ExecutedBlock, ExecutionError> {
+        let limit = BuildLimit::new(control, budget, self.root_cost);
+        let most = axolotl_consensus::build_budget(&self.chain.spec().genesis.axolotl().timing);
+        let pool = self.txpool.best(base_fee_above(&self.chain));
+        let peers = self.chain.tip().validators.len() - 1;
+        let send_preview = |preview: &Block, keys| {
+            if has_preview && let Some(message) = previews::message_for(preview, keys, peers) {
+                self.answer(Done::Preview(message));
+            }
+        };
+        let mut source = Timed::new(pool, &limit, (budget, most), &send_preview);
+        let built = self.chain.build(attributes, &mut source, &limit)?;
+        let too_slow = source.too_slow;
+        self.heavy.note_too_slow(&self.txpool, too_slow);
+        self.root_cost = limit.measured_root_cost();
+        self.metrics.computed_roots(limit.roots_time());
+        Ok(built)
+    }
+
+    /// Builds the leader's heavy block, unless its proposal came first. A node that lacks the transaction waits for that.
+    fn follow_heavy(
+        &mut self,
+        builder: PublicKey,
+        block: HeavyBlock,
+        control: &Control,
+    ) -> Result<(), EngineError> {
+        self.rebase();
+        let is_useful = self.next_height() == block.height
+            && self.executed.is_empty()
+            && block.timestamp <= self.latest_timestamp()
+            && !control.is_cancelled();
+        let Some(tx) = self.txpool.get(&block.transaction).filter(|_| is_useful) else {
+            return Ok(());
+        };
+        let began = Instant::now();
+        let attributes = BlockAttributes {
+            timestamp: block.timestamp,
+            builder,
+            requests: Vec::new(),
+        };
+        match self
+            .heavy
+            .build((&self.chain, &self.txpool), attributes, tx, control)
+        {
+            Ok(built) => {
+                self.metrics.executed(began.elapsed());
+                self.keep(built, began, false);
+            }
+            Err(ExecutionError::State(error)) => return Err(error.into()),
+            Err(error) => {
+                tracing::debug!(height = %block.height, %error, "a heavy block was not built");
+            }
+        }
         Ok(())
     }
 
@@ -500,7 +581,6 @@ impl Worker {
         if self.basis != basis {
             self.basis = basis;
             self.executed.clear();
-            self.heavy.clear();
         }
     }
 
@@ -593,7 +673,6 @@ impl Worker {
         if round > Round(0) {
             tracing::info!(%height, %round, "a block needed more than one round");
         }
-        self.blame_heavy(&executed.hash);
         let transactions = executed.block.transactions.clone();
         self.chain.append(executed, certificate)?;
         self.has_decided = true;
@@ -604,17 +683,6 @@ impl Worker {
         let hashes = transactions.iter().map(|tx| tx.hash().0);
         self.metrics.spans().committed(hashes, times, began);
         Ok(())
-    }
-
-    /// Heavy transactions of blocks that this node built and that were not decided had their last
-    /// attempt: the others may not have executed them in time.
-    fn blame_heavy(&mut self, decided: &B256) {
-        for (block, transaction) in std::mem::take(&mut self.heavy) {
-            if block != *decided {
-                let reason = InterruptReason::BlockNotDecided;
-                self.txpool.interrupted(&transaction, reason);
-            }
-        }
     }
 
     /// Makes the appended blocks durable and visible, and notifies the pool and the engine.

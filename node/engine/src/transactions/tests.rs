@@ -4,7 +4,7 @@ use axolotl_chain::StorageOptions;
 use axolotl_common::{Epoch, Hash, Height, KeyPair};
 use axolotl_ledger::Tx;
 use axolotl_network::{NetworkConfig, PeerStatus};
-use axolotl_txpool::{InterruptReason, SenderState, TxPoolLimits};
+use axolotl_txpool::{SenderState, TxPoolLimits};
 
 use crate::test_chain::{Call, append, open, signer};
 
@@ -158,8 +158,7 @@ fn the_journal_is_admitted_by_the_rules_of_the_next_block() {
     txpool
         .add(Arc::clone(&aside), Origin::Peer, sender)
         .unwrap();
-    let limit = Duration::from_millis(150);
-    assert!(txpool.set_aside(&aside.hash(), InterruptReason::ExecutionTime { limit }));
+    assert!(txpool.set_aside(&aside.hash()));
 
     let kept = [
         &mined, &ahead, &good, &heavy, &unfunded, &cheap, &replaced, &dearer, &aside,

@@ -1,17 +1,13 @@
 use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{Address, B256};
-use axolotl_ledger::{SkipReason, Tx, TxSource};
+use axolotl_ledger::Tx;
 
 use crate::test_chain::{GWEI, signer};
 use crate::{
     interrupted::{INTERRUPTED_MAX, InterruptedSet},
     tests::{BASE_FEE, drain, rich, tx, txpool},
     *,
-};
-
-const REASON: InterruptReason = InterruptReason::ExecutionTime {
-    limit: Duration::from_millis(150),
 };
 
 fn pool_with(txs: &[Tx]) -> TxPool {
@@ -31,7 +27,7 @@ fn hashes(txs: &[Tx]) -> Vec<B256> {
 }
 
 #[test]
-fn heavy_transactions_come_last_and_one_in_a_block() {
+fn heavy_transactions_stay_out_of_ordinary_blocks_and_take_turns() {
     let offer = |from: u8, nonce, tip: u128| tx(from, nonce, 90 * GWEI, tip * GWEI);
     // Two heavy ones that pay most, one of them with a successor; others behind and before them.
     let heavy = [offer(0, 0, 50), offer(1, 1, 60)];
@@ -45,45 +41,46 @@ fn heavy_transactions_come_last_and_one_in_a_block() {
     for tx in &heavy {
         assert!(pool.mark_heavy(&tx.hash()));
     }
-    let expected = [&others[1], &others[2], &others[3], &heavy[0]];
-    let expected: Vec<B256> = expected.map(|tx| tx.hash()).to_vec();
-    // In the order in which they come up: sender 1 has its heavy one behind another.
-    assert_eq!(hashes(&drain(pool.best(BASE_FEE))), expected);
+    assert_eq!(hashes(&drain(pool.best(BASE_FEE))), hashes(&others[1..]));
+    assert_eq!(pool.work(BASE_FEE), PoolWork::Ordinary);
+    let turns = || [(); 2].map(|()| pool.next_heavy(BASE_FEE).unwrap().hash());
     assert_eq!(
-        hashes(&drain(pool.best(BASE_FEE))),
-        expected,
-        "twice the same"
+        turns(),
+        [heavy[0].hash(); 2],
+        "the other one is not its sender's next"
     );
 
-    // What follows the refusal of a heavy one is the end, too.
-    let mut best = pool.best(BASE_FEE);
-    let mut last = None;
-    while let Some(tx) = best.next() {
-        last = Some(tx);
-    }
-    best.skip_sender(&last.unwrap(), &SkipReason::Bytes);
-    assert!(best.next().is_none());
-
-    // With a heavy one alone there is still something to be done.
-    let alone = pool_with(&heavy[..1]);
-    alone.mark_heavy(&heavy[0].hash());
-    assert!(alone.has_executable(BASE_FEE));
-    assert_eq!(hashes(&drain(alone.best(BASE_FEE))), hashes(&heavy[..1]));
+    pool.on_block(&others[1..], &|_| rich(1), BASE_FEE);
+    assert_eq!(pool.work(BASE_FEE), PoolWork::OnlyHeavy);
+    assert_eq!(turns(), [heavy[1].hash(), heavy[0].hash()]);
+    assert!(pool.next_heavy(u64::MAX).is_none());
 }
 
 #[test]
-fn the_second_interruption_sets_aside() {
+fn empty_blocks_between_heavy_ones_drop_nothing() {
+    for (excuse, left) in [(Duration::from_secs(3_600), 1), (Duration::ZERO, 0)] {
+        let pool = pool_with(&[tx(0, 0, 9 * GWEI, GWEI)]);
+        pool.excuse_empty_blocks(excuse);
+        for _ in 0..1_000 {
+            pool.on_block(&[], &|_| rich(0), BASE_FEE);
+        }
+        assert_eq!(pool.len(), left);
+    }
+}
+
+#[test]
+fn what_is_set_aside_is_refused_and_can_be_replaced() {
     let own: Vec<Tx> = (0..3).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     let pool = pool_with(&own);
     let victim = own[1].hash();
-    assert_eq!(pool.interrupted(&B256::ZERO, REASON), None);
-    let first = pool.interrupted(&victim, REASON);
-    assert_eq!(first, Some(Interruption::MarkedHeavy));
+    assert!(!pool.mark_heavy(&B256::ZERO));
+    assert!(pool.mark_heavy(&victim));
     assert!(pool.contains(&victim) && pool.is_heavy(&victim));
-    let second = pool.interrupted(&victim, REASON);
-    assert_eq!(second, Some(Interruption::SetAside));
+    assert!(pool.last_set_aside(9).is_empty());
+    assert!(pool.set_aside(&victim));
     assert!(!pool.contains(&victim) && !pool.is_heavy(&victim));
-    assert_eq!(pool.interrupted(&victim, REASON), None);
+    assert!(!pool.set_aside(&victim));
+    assert_eq!(pool.last_set_aside(9), [victim]);
     let counted = pool.counters();
     assert_eq!(
         (counted.marked_heavy.get(), counted.set_aside.get()),
@@ -93,11 +90,7 @@ fn the_second_interruption_sets_aside() {
     // Gossip does not bring it back, and a client gets the reason.
     assert!(pool.knows(&victim));
     let refused = add(&pool, &own[1]).unwrap_err();
-    assert_eq!(
-        refused.to_string(),
-        "transaction set aside by this node: its execution did not finish within 150 ms; it may still be \
-         included by another validator until its nonce is used"
-    );
+    assert!(matches!(refused, TxPoolError::SetAside));
     assert!(!refused.may_pass());
     // What is behind it is queued, not lost.
     let content = pool.content();
@@ -113,7 +106,7 @@ fn the_second_interruption_sets_aside() {
 fn what_is_set_aside_is_forgotten_with_its_nonce() {
     let own: Vec<Tx> = (0..3).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     let by_block = pool_with(&own);
-    by_block.set_aside(&own[1].hash(), REASON);
+    by_block.set_aside(&own[1].hash());
     by_block.on_block(&own[..1], &|_| rich(1), BASE_FEE);
     assert!(by_block.knows(&own[1].hash()));
     let another = tx(0, 1, 8 * GWEI, GWEI);
@@ -124,7 +117,7 @@ fn what_is_set_aside_is_forgotten_with_its_nonce() {
 
     // Of an account that has nothing else in the pool.
     let by_state = pool_with(&own[..1]);
-    by_state.set_aside(&own[0].hash(), REASON);
+    by_state.set_aside(&own[0].hash());
     assert!(by_state.is_empty() && by_state.knows(&own[0].hash()));
     let late = by_state.add(Arc::clone(&own[0]), Origin::Local, rich(1));
     assert!(matches!(late, Err(TxPoolError::NonceTooLow { .. })));
@@ -154,7 +147,7 @@ fn the_oldest_interruption_is_forgotten_first() {
         hash: B256::left_padding_from(&i.to_be_bytes()),
         sender: signer((i % 3) as u8).address(),
         nonce: (i % 7) as u64,
-        standing: Standing::SetAside(REASON),
+        standing: Standing::SetAside,
     };
     for i in 0..INTERRUPTED_MAX {
         set.insert(noted(i));
@@ -164,8 +157,8 @@ fn the_oldest_interruption_is_forgotten_first() {
     assert_eq!(set.len(), INTERRUPTED_MAX);
     set.insert(noted(INTERRUPTED_MAX));
     assert_eq!(set.len(), INTERRUPTED_MAX);
-    assert!(set.set_aside(&noted(0).hash).is_some());
-    assert!(set.set_aside(&noted(1).hash).is_none());
+    assert!(set.is_set_aside(&noted(0).hash));
+    assert!(!set.is_set_aside(&noted(1).hash));
     assert_eq!(set.iter().next(), Some(noted(2)));
     set.nonces_used(signer(0).address(), 7);
     assert!(set.iter().all(|noted| noted.sender != signer(0).address()));

@@ -15,9 +15,10 @@
 use std::time::Duration;
 
 use alloy_primitives::{Address, B256, Bytes};
+use axolotl_ledger::MAX_TRANSACTION_TIME;
 
 use crate::{
-    interrupted::{InterruptReason, Interrupted, Standing},
+    interrupted::{Interrupted, Standing},
     queue::TX_OVERHEAD_BYTES,
 };
 
@@ -120,12 +121,7 @@ pub(super) fn encode(salt: Salt, entry: &Entry, out: &mut Vec<u8>) {
             out.extend_from_slice(&noted.nonce.to_le_bytes());
             let (standing, limit) = match noted.standing {
                 Standing::Heavy => (STANDING_HEAVY, Duration::ZERO),
-                Standing::SetAside(InterruptReason::ExecutionTime { limit }) => {
-                    (STANDING_EXECUTION_TIME, limit)
-                }
-                Standing::SetAside(InterruptReason::BlockNotDecided) => {
-                    (STANDING_BLOCK_NOT_DECIDED, Duration::ZERO)
-                }
+                Standing::SetAside => (STANDING_EXECUTION_TIME, MAX_TRANSACTION_TIME),
             };
             let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
             out.push(standing);
@@ -218,7 +214,7 @@ fn read_payload(bytes: &Bytes, start: usize, end: usize) -> Option<Entry> {
     }
 }
 
-fn read_interrupted(body: &[u8]) -> Option<Interrupted> {
+pub(super) fn read_interrupted(body: &[u8]) -> Option<Interrupted> {
     let body: &[u8; INTERRUPTED_BYTES] = body.try_into().ok()?;
     let (hash, rest) = body.split_first_chunk::<32>()?;
     let (sender, rest) = rest.split_first_chunk::<20>()?;
@@ -230,9 +226,11 @@ fn read_interrupted(body: &[u8]) -> Option<Interrupted> {
         sender: Address::from(*sender),
         nonce: u64::from_le_bytes(*nonce),
         standing: match *standing {
-            STANDING_HEAVY => Standing::Heavy,
-            STANDING_EXECUTION_TIME => Standing::SetAside(InterruptReason::ExecutionTime { limit }),
-            STANDING_BLOCK_NOT_DECIDED => Standing::SetAside(InterruptReason::BlockNotDecided),
+            STANDING_EXECUTION_TIME if limit >= MAX_TRANSACTION_TIME => Standing::SetAside,
+            // Releases up to 0.4 set transactions aside for less, so these get another attempt.
+            STANDING_HEAVY | STANDING_EXECUTION_TIME | STANDING_BLOCK_NOT_DECIDED => {
+                Standing::Heavy
+            }
             _ => return None,
         },
     })

@@ -11,16 +11,13 @@ use super::{
 };
 use crate::test_chain::{CHAIN_ID, Call, GWEI, spec};
 use crate::{
-    InterruptReason, Origin, Standing, TxPool, TxPoolError,
+    Origin, Standing, TxPool, TxPoolError,
     best::lock,
     tests::{BASE_FEE, rich, tx},
 };
 
 /// No test waits longer for its journal.
 const DEADLINE: Duration = Duration::from_secs(20);
-const REASON: InterruptReason = InterruptReason::ExecutionTime {
-    limit: Duration::from_millis(150),
-};
 
 fn cheap(from: u8, nonce: u64) -> Tx {
     tx(from, nonce, 9 * GWEI, GWEI)
@@ -32,7 +29,7 @@ fn small() -> (Vec<u8>, Vec<Entry>) {
         .map(|nonce| Entry::Transaction(cheap(0, nonce).raw().clone()))
         .collect();
     let of = cheap(0, 1);
-    for standing in [Standing::Heavy, Standing::SetAside(REASON)] {
+    for standing in [Standing::Heavy, Standing::SetAside] {
         entries.push(Entry::Interrupted(Interrupted {
             hash: of.hash(),
             sender: of.sender(),
@@ -126,7 +123,7 @@ fn a_record_within_a_transaction_is_none() {
         hash: victim.hash(),
         sender: victim.sender(),
         nonce: 0,
-        standing: Standing::SetAside(REASON),
+        standing: Standing::SetAside,
     });
     let mut input = Vec::new();
     encode(Salt([0; 8]), &made_up, &mut input);
@@ -244,9 +241,9 @@ fn what_was_flushed_outlives_the_pool() {
     add(&pool, &taken[3], Origin::Local).unwrap();
     // What leaves the pool before it was written need not be in the file.
     pool.flush().unwrap();
-    pool.interrupted(&taken[1].hash(), REASON);
-    pool.interrupted(&taken[3].hash(), REASON);
-    pool.interrupted(&taken[3].hash(), REASON);
+    pool.mark_heavy(&taken[1].hash());
+    pool.mark_heavy(&taken[3].hash());
+    pool.set_aside(&taken[3].hash());
     pool.flush().unwrap();
     // The process has ended: nothing more is written, and the next start finds this.
     let (again, recovered) = kept.open();
@@ -255,8 +252,8 @@ fn what_was_flushed_outlives_the_pool() {
     for tx in &recovered.transactions {
         let added = add(&again, tx, Origin::Returned);
         match added {
-            Err(TxPoolError::SetAside(reason)) => {
-                assert_eq!((tx.hash(), reason), (taken[3].hash(), REASON));
+            Err(TxPoolError::SetAside) => {
+                assert_eq!(tx.hash(), taken[3].hash());
             }
             other => other.unwrap(),
         }
@@ -508,7 +505,7 @@ fn a_push_beyond_the_bound_is_in_the_next_rewrite() {
     for from in 0..10 {
         add(&pool, &cheap(from, 0), Origin::Peer).unwrap();
     }
-    pool.interrupted(&cheap(3, 0).hash(), REASON);
+    pool.mark_heavy(&cheap(3, 0).hash());
     pool.flush().unwrap();
     let file = kept.file();
     assert_eq!(file.entries.len(), 11);
@@ -560,4 +557,19 @@ fn many_clients_at_once_lose_nothing() {
         .for_each(|thread| thread.join().unwrap());
     let (_, recovered) = kept.open();
     assert_eq!(recovered.transactions.len(), 200);
+}
+
+#[test]
+fn what_an_earlier_release_set_aside_gets_another_attempt() {
+    for (standing, limit_ms, expected) in [
+        (1, 199u64, Standing::Heavy),
+        (2, 0, Standing::Heavy),
+        (1, 3_000, Standing::SetAside),
+    ] {
+        let body = [&[7; 60][..], &[standing], &limit_ms.to_le_bytes()].concat();
+        assert_eq!(
+            super::format::read_interrupted(&body).unwrap().standing,
+            expected
+        );
+    }
 }

@@ -89,6 +89,7 @@ impl Pool {
     /// Drops transactions that have been in the pool for too long and still wait for a missing nonce. `now` is the age of the
     /// pool.
     pub fn expire(&mut self, now: Duration) {
+        self.excused_until.take_if(|until| *until <= now);
         let Sweep { at, seq } = self.sweep;
         if now < at + QUEUED_TTL {
             return;

@@ -276,7 +276,7 @@ proptest! {
             for at in [reference.base_fee, base_fee, 3 * BASE_FEE, 30 * BASE_FEE] {
                 let found = drain(pool.best(at));
                 let expected = reference.best(at);
-                prop_assert_eq!(pool.has_executable(at), !expected.is_empty());
+                prop_assert_eq!(pool.work(at) == crate::PoolWork::None, expected.is_empty());
                 let tips = |txs: Vec<Tx>| -> Vec<_> {
                     txs.iter().map(|tx| tx.effective_tip(at)).collect()
                 };

@@ -59,6 +59,7 @@ mod sync;
 mod tmpfs;
 mod traces;
 mod under_attack;
+mod under_heavy_load;
 mod under_hostile_peers;
 mod under_siege;
 mod without_pidfd;

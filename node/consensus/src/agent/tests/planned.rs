@@ -45,6 +45,7 @@ fn a_record_that_others_refuse_is_proposed_in_round_0_only_and_ever_less_often()
                 height: Height(height),
                 round: Round(round),
                 budget: MINUTE,
+                allows_heavy: false,
                 record: None,
                 successor: None,
             };

@@ -100,6 +100,7 @@ impl World {
                 height,
                 round,
                 budget,
+                allows_heavy,
                 record,
                 successor,
             } => {
@@ -108,7 +109,13 @@ impl World {
                     self.check_offer(node, place, signed)?;
                 }
                 let record = self.planted(node).map(Arc::new).or(record);
-                self.directive_build(node, place, budget, record.as_deref(), successor)?;
+                self.directive_build(
+                    node,
+                    place,
+                    (budget, allows_heavy),
+                    record.as_deref(),
+                    successor,
+                )?;
             }
             Effect::CancelBuild { height, round } => self.cancel_build(node, height, round),
             Effect::CheckBlock {

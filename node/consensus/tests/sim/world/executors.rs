@@ -62,7 +62,7 @@ impl World {
         &mut self,
         node: usize,
         (height, round): (Height, Round),
-        budget: std::time::Duration,
+        (budget, allows_heavy): (std::time::Duration, bool),
         record: Option<&SignedRecord>,
         successor: Option<PublicKey>,
     ) -> Result<(), Violation> {
@@ -76,11 +76,14 @@ impl World {
             each => usize::try_from(budget / each).unwrap().max(1),
         };
         let nonce = self.rng.random();
+        let allows_heavy = allows_heavy && record.is_none() && successor.is_none();
+        let (own, extra) = self.announce_heavy(node, (height, round), allows_heavy);
         let block = Block {
+            extra,
             successor: self.name(successor),
             ..self.nodes[node].build(nonce, most, record)
         };
-        let cost = self.cost(node, block.transactions.len());
+        let cost = self.cost(node, block.transactions.len()) + own;
         let bytes = block.encode();
         let what = What::Build {
             height,

@@ -17,6 +17,7 @@ pub(crate) mod executors;
 mod fleet;
 mod forecasts;
 mod forks;
+pub(crate) mod heavy;
 mod late_calls;
 mod liveness;
 mod lives;
@@ -111,6 +112,12 @@ enum Event {
         boot: u64,
         id: TimerId,
         number: u64,
+    },
+    /// A node hears of a heavy block.
+    Heavy {
+        from: usize,
+        to: usize,
+        height: Height,
     },
     /// A node has built or checked a block.
     Executed {
@@ -643,6 +650,7 @@ impl World {
                 self.step(to, Input::HighestVoteSeen(testimony))
             }
             Event::Fault(fault) => self.fault(fault),
+            Event::Heavy { from, to, height } => self.hear_heavy(from, to, height),
             Event::Heal => self.heal(),
             Event::Executed { .. }
             | Event::Written { .. }

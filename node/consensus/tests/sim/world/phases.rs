@@ -43,6 +43,7 @@ impl World {
             }
             if self.is_over()? {
                 self.check_turns()?;
+                self.check_heavy()?;
                 let chains: Vec<_> = self
                     .nodes
                     .iter()

@@ -43,17 +43,14 @@ impl Runner {
                 }
                 Effect::Flush => self.log.sync()?,
                 Effect::Broadcast(message) => self.broadcast(&message),
-                Effect::Heartbeat(signed) => {
-                    if let Err(error) = self.network.publish_directly(signed.encode()) {
-                        tracing::debug!(%error, "a heartbeat was not sent");
-                    }
-                }
+                Effect::Heartbeat(signed) => self.send_directly("heartbeat", signed.encode()),
                 Effect::SetTimer { id, after } => self.timers.set(id, since(self.start) + after),
                 Effect::CancelTimer(id) => self.timers.cancel(id),
                 Effect::BuildBlock {
                     height,
                     round,
                     budget,
+                    allows_heavy,
                     record,
                     successor,
                 } => {
@@ -64,6 +61,7 @@ impl Runner {
                         height,
                         round,
                         budget,
+                        allows_heavy,
                         record,
                         successor,
                         control,
@@ -166,12 +164,23 @@ impl Runner {
                 Effect::Fatal(error) => return Err(error.into()),
             }
         }
+        let is_heavy_round = self.validator.driver().is_heavy_round();
+        if let Some(control) = self.heavy.take_if(|_| !is_heavy_round) {
+            control.cancel();
+        }
         if logged {
             self.note_votes();
         }
         self.note_arrivals();
         self.note_round();
         Ok(())
+    }
+
+    /// Sends a message whose loss costs only time.
+    pub(super) fn send_directly(&self, kind: &'static str, message: Vec<u8>) {
+        if let Err(error) = self.network.publish_directly(message) {
+            tracing::debug!(kind, %error, "a message was not sent");
+        }
     }
 
     /// Gossip is best effort: consensus sends its votes again.

@@ -15,17 +15,15 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_ledger::{Block, SkipReason, TimeLimit, TransactionError, Tx, TxSource};
-use axolotl_txpool::{BestTransactions, InterruptReason, TxPool};
+use axolotl_txpool::BestTransactions;
 
 use super::root_cost::RootCost;
 
 /// Share of a block's time that a transaction gets at its first attempt: one that does not end in it
 /// leaves as much for others.
 const FIRST_ATTEMPT_SHARE: u32 = 2;
-/// A heavy transaction, which comes alone and last, may run until so many thirds of a block's time are over. That is a
-/// third of the propose timeout: the other validators have twice as long to receive and execute the block, or the
-/// round fails.
-const ALONE_THIRDS: u32 = 4;
+/// A block with less than this share of the largest budget is too small to show that a transaction is heavy.
+const FAIR_BUDGET_SHARE: u32 = 4;
 /// Once transactions that were interrupted have used up their share of a block, the rest of it is for
 /// those that cannot take long: at the slowest rate known (10 gas in a microsecond) 30 ms.
 const SMALL_GAS: u64 = 300_000;
@@ -151,30 +149,26 @@ impl TimeLimit for BuildLimit<'_> {
 /// own.
 pub(super) struct Timed<'a> {
     inner: BestTransactions,
-    txpool: &'a TxPool,
     limit: &'a BuildLimit<'a>,
     /// Gets the preview, and the number of keys in its roots.
     on_closed: &'a dyn Fn(&Block, usize),
     budget: Duration,
-    /// Whether the budget is large enough for a last attempt.
-    takes_heavy: bool,
-    /// When the block began.
-    opened: Instant,
+    /// See [`FAIR_BUDGET_SHARE`].
+    is_fair: bool,
     /// When the transaction handed out last began.
     began: Instant,
     /// Time that it was given.
     slice: Duration,
     /// Time of transactions that were interrupted.
     lost: Duration,
-    /// The heavy transaction that was handed out.
-    pub(super) heavy: Option<B256>,
+    /// Those of them that had a fair attempt.
+    pub(super) too_slow: Vec<B256>,
 }
 
 impl<'a> Timed<'a> {
     /// `most` is the largest budget that a block may have.
     pub(super) fn new(
         inner: BestTransactions,
-        txpool: &'a TxPool,
         limit: &'a BuildLimit<'a>,
         (budget, most): (Duration, Duration),
         on_closed: &'a dyn Fn(&Block, usize),
@@ -182,16 +176,14 @@ impl<'a> Timed<'a> {
         let now = Instant::now();
         Self {
             inner,
-            txpool,
             limit,
             on_closed,
             budget,
-            takes_heavy: budget >= most,
-            opened: now,
+            is_fair: budget >= most / FAIR_BUDGET_SHARE,
             began: now,
             slice: Duration::ZERO,
             lost: Duration::ZERO,
-            heavy: None,
+            too_slow: Vec::new(),
         }
     }
 
@@ -210,20 +202,7 @@ impl TxSource for Timed<'_> {
                 return None;
             }
             let tx = self.inner.next()?;
-            let hash = tx.hash();
             self.began = now;
-            if self.txpool.is_heavy(&hash) {
-                let until = self.opened + self.budget * ALONE_THIRDS / 3;
-                self.slice = until.saturating_duration_since(now);
-                // Its last attempt is in a block that has a whole budget left for it.
-                if !self.takes_heavy || self.slice < self.budget {
-                    return None;
-                }
-                self.limit.block.set(until);
-                self.limit.transaction.set(Some(until));
-                self.heavy = Some(hash);
-                return Some(tx);
-            }
             if self.lost >= self.first_attempt() && tx.gas_limit() > SMALL_GAS {
                 self.inner.skip_sender(&tx, &SkipReason::Time);
                 continue;
@@ -255,10 +234,8 @@ impl TxSource for Timed<'_> {
         // A transaction that came when little time was left, or in a small block, had no fair attempt.
         // An attempt counts by the time that it was given, not by what it used: a precompiled contract
         // that cannot end in it is not started.
-        if self.takes_heavy && self.slice >= self.first_attempt() {
-            let limit = self.slice;
-            let reason = InterruptReason::ExecutionTime { limit };
-            self.txpool.interrupted(&tx.hash(), reason);
+        if self.is_fair && self.slice >= self.first_attempt() {
+            self.too_slow.push(tx.hash());
         }
     }
 }

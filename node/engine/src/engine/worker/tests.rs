@@ -126,7 +126,7 @@ impl World {
         let budget = Duration::from_millis(150);
         self.worker.build(
             (height, Round(0)),
-            budget,
+            (budget, true),
             (None, None),
             &Control::default(),
         )

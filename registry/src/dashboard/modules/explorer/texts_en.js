@@ -71,7 +71,7 @@ export const texts = {
   waits_nonce_gap: "Nonce {nonce} is missing. Send a transaction with that nonce.",
   waits_fee_below_base_fee: "Its max fee is below the base fee. Wait, or replace it with a higher fee.",
   waits_insufficient_funds: "The sender's balance does not cover it after the earlier transactions.",
-  waits_slow_execution: "Its execution timed out once. It is retried when nothing else waits.",
+  waits_slow_execution: "It is too slow for an ordinary block, and waits for one of its own.",
   waits_behind_earlier: "Behind the sender's transaction with nonce {nonce}, which is held up.",
   was_dropped: "The pool dropped this transaction: {why}",
   dropped_replaced: "another one with the same nonce replaced it.", dropped_evicted: "the pool filled with transactions that pay more.",

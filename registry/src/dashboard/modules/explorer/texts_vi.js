@@ -71,7 +71,7 @@ export const texts = {
   waits_nonce_gap: "Thiếu nonce {nonce}. Hãy gửi một giao dịch với nonce đó.",
   waits_fee_below_base_fee: "Phí tối đa thấp hơn phí cơ sở. Hãy chờ, hoặc thay bằng giao dịch có phí cao hơn.",
   waits_insufficient_funds: "Sau các giao dịch trước đó, số dư của người gửi không đủ.",
-  waits_slow_execution: "Đã một lần thực thi quá thời gian. Sẽ được thử lại khi không còn giao dịch nào khác chờ.",
+  waits_slow_execution: "Giao dịch quá chậm cho một khối thông thường và đang chờ một khối riêng.",
   waits_behind_earlier: "Đứng sau giao dịch có nonce {nonce} của cùng người gửi, hiện đang bị kẹt.",
   was_dropped: "Hàng chờ đã loại giao dịch này: {why}",
   dropped_replaced: "một giao dịch khác cùng nonce đã thay thế nó.", dropped_evicted: "hàng chờ đã đầy các giao dịch trả phí cao hơn.",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alloy_primitives::{Address, U256};
-use axolotl_txpool::{Origin, SenderState};
+use axolotl_txpool::{Origin, PoolWork, SenderState};
 use tokio::time::timeout;
 
 use super::bench::Bench;
@@ -31,7 +31,7 @@ async fn a_transaction_that_waits_for_a_lower_base_fee_is_work() {
     assert!(added.is_ok());
     let changed = runner.txpool.changed();
     let is_woken = timeout(Duration::ZERO, changed.notified()).await.is_ok();
-    assert!(is_woken && !runner.txpool.has_executable(base_fee_above(&runner.chain)));
+    assert!(is_woken && runner.txpool.work(base_fee_above(&runner.chain)) == PoolWork::None);
     runner.check_work().await.unwrap();
     assert!(runner.work);
 }

@@ -12,7 +12,6 @@ use axolotl_tests::{
     processes::{self, Signal},
     wait,
 };
-use tokio::process::Command;
 
 use super::{
     super::{
@@ -153,12 +152,7 @@ async fn slow_disks_busy_cores_and_a_suspend_replace_nobody() -> anyhow::Result<
     wait::span(Duration::from_secs(20)).await;
     slow.clear();
     for _ in 0..4 {
-        slow.push(
-            Command::new("sh")
-                .args(["-c", "while :; do :; done"])
-                .kill_on_drop(true)
-                .spawn()?,
-        );
+        slow.push(hangs::busy_loop()?);
     }
     wait::span(Duration::from_secs(20)).await;
     site.client.progresses().await?;
