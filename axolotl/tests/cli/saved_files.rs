@@ -232,3 +232,20 @@ async fn the_output_of_solc_is_an_artifact() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn a_dash_is_not_taken_for_the_name_of_a_snapshot() {
+    let home = Home::new();
+    for command in [
+        "dump",
+        "export",
+        "verify chain.snapshot --genesis genesis.json --records",
+    ] {
+        home.fail(
+            &format!("snapshot {command} -"),
+            2,
+            &["cannot write to standard output"],
+        )
+        .await;
+    }
+}
