@@ -3,6 +3,7 @@
 //! `axolotl authority` and `axolotl owner` differ in who may approve, and in what they print.
 
 mod appointment;
+mod file;
 pub(crate) mod history;
 mod key;
 pub(crate) mod pending;
@@ -10,7 +11,6 @@ mod records;
 mod review;
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -30,11 +30,13 @@ use clap::Args;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-pub(crate) use self::{appointment::Nomination, key::SigningKey, review::Reviewed};
+pub(crate) use self::{
+    appointment::Nomination,
+    file::{read_decision, write_decision},
+    key::SigningKey,
+    review::Reviewed,
+};
 pub use self::{key::KeyArgs, pending::PendingArgs, records::RecordsArgs};
-
-/// Largest file with a decision: an appointment has the records of tens of thousands of epochs.
-const MAX_DECISION_BYTES: u64 = 256 << 20;
 
 /// Arguments of `new-key`.
 #[derive(Args, Clone, Debug)]
@@ -127,23 +129,6 @@ pub(crate) fn read_restart(file: &Path) -> anyhow::Result<SignedRecord> {
             file.display()
         )
     })
-}
-
-/// Reads what an earlier holder wrote.
-pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
-    path: &Path,
-) -> anyhow::Result<Option<T>> {
-    let name = || path.display().to_string();
-    match user_file::read_up_to(path, MAX_DECISION_BYTES).map(String::into_bytes) {
-        Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(name),
-    }
-}
-
-pub(crate) fn write_decision(path: &Path, decision: &impl serde::Serialize) -> anyhow::Result<()> {
-    let text = format!("{}\n", serde_json::to_string_pretty(decision)?);
-    fs::write(path, text).with_context(|| path.display().to_string())
 }
 
 /// Says how many holders of offline keys, and the owners of how many seats, have yet to sign a file.

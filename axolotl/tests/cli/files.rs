@@ -1,10 +1,18 @@
 //! Commands on files: keys of nodes, genesis documents.
 
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+};
+
 use axolotl_common::genesis::GenesisDocument;
 use axolotl_storage::{DataDir, data_dir::CONFLICT_RECORD};
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::{fake::key, tool::Home};
+use crate::{
+    fake::key,
+    tool::{Home, axolotl, ended},
+};
 
 fn validators(count: u8) -> String {
     let line = |number: u8| {
@@ -354,5 +362,61 @@ async fn limits_that_do_not_fit_together_are_refused_or_warned_of() {
     document["config"]["amsterdamTime"] = 5.into();
     home.write("later.json", &document.to_string());
     home.fail("genesis check later.json", 1, &["config.amsterdamTime"])
+        .await;
+}
+
+#[tokio::test]
+async fn a_failed_write_keeps_the_approvals_in_a_file() {
+    let home = Home::new();
+    let mut make = format!(
+        "genesis make --chain-id 4242 --out genesis.json --authority-key {} {}",
+        key(9),
+        validators(4)
+    );
+    make += "--fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=1ether";
+    for name in ["k1", "k2"] {
+        let new = home.json(&format!("authority new-key {name}")).await;
+        make += &format!(" --offline-key {}", new["public_key"].as_str().unwrap());
+    }
+    home.succeed(&make).await;
+    let approve = "authority accept-loss --epoch 3 --genesis genesis.json";
+    home.succeed(&format!("{approve} --key k1 --file loss.json"))
+        .await;
+    let (file, second) = (
+        home.path("loss.json"),
+        format!("{approve} --key k2 --file link"),
+    );
+    symlink(&file, home.path("link")).unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o664)).unwrap();
+    let approvals = || {
+        serde_json::from_slice::<Vec<serde_json::Value>>(&fs::read(&file).unwrap())
+            .unwrap()
+            .len()
+    };
+
+    // No file may grow, as on a full disk.
+    let mut limited = home.command("/bin/sh");
+    limited
+        .args([
+            "-c",
+            &format!("trap '' XFSZ; ulimit -f 0; exec \"$0\" {second}"),
+        ])
+        .arg(axolotl());
+    let failed = ended(limited, "").await;
+    assert!(
+        failed.code == 1 && failed.stderr.contains("cannot write link"),
+        "{failed:#?}"
+    );
+    assert_eq!(approvals(), 1);
+
+    home.succeed(&second).await;
+    assert_eq!(approvals(), 2);
+    assert_eq!(
+        fs::metadata(&file).unwrap().permissions().mode() & 0o777,
+        0o664
+    );
+
+    fs::File::create(&file).unwrap().set_len(300 << 20).unwrap();
+    home.fail(&second, 1, &["link: it has 314572800 bytes"])
         .await;
 }

@@ -175,7 +175,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "a file or an answer that the user of a command names",
     ),
     (
-        "tools/src/approvals.rs",
+        "tools/src/approvals/file.rs",
         "a file or an answer that the user of a command names",
     ),
     (
