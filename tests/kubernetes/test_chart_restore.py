@@ -123,6 +123,20 @@ def test_the_job_fills_the_claims_that_the_registry_will_find(namespace):
     assert CLAIM not in {one["kind"] for one in retried}
 
 
+def test_the_job_has_the_cloud_role_of_the_archiver(namespace):
+    role = {"eks.amazonaws.com/role-arn": "arn:aws:iam::111122223333:role/backup"}
+    values = {**RESTORE, "nodes": {"podTemplate": {"spec": {"serviceAccountName": "nodes"}}}}
+    assert pod_templates(render(values, *namespace()))["restore"]["spec"]["serviceAccountName"] == "nodes"
+    objects = render({**values, "registry": {"serviceAccountAnnotations": role}}, *namespace())
+    for name in ["registry", "restore"]:
+        assert pod_templates(objects)[name]["spec"]["serviceAccountName"] == name
+        account = by_name(objects)["ServiceAccount", name]
+        assert account["metadata"]["annotations"].items() >= role.items()
+        for version in VERSIONS:
+            assert kubernetes_validate.validate(account, version, strict=True) == version
+    assert hooks(objects)["ServiceAccount", "restore"]["metadata"]["annotations"]["helm.sh/hook-weight"] == "-1"
+
+
 def test_a_new_prefix_restores_beside_surviving_claims(namespace):
     old = "axolotl-node1-data"
     restore = {"source": "s3://bucket?region=a", "height": 12_000_000, "timeline": 0, "disks": [old], "approvals": "{}"}

@@ -95,6 +95,9 @@ registry:
     clusterIP: ""
   # Creates a ClusterRole with which the registry reads the zone of each host, and spreads the gateways over zones.
   readZones: false
+  # A cloud role for the backup's bucket, such as {eks.amazonaws.com/role-arn: …}. They go on the service account `registry`, and
+  # on an account `restore` for that Job.
+  serviceAccountAnnotations: {}
   # Includes up to 100 MB for the continuous backup.
   resources:
     requests: {cpu: 100m, memory: 256Mi}

@@ -50,6 +50,9 @@ labels:
 {{- /* A restore binds a validator's volume, so it runs where nodes do. */ -}}
 {{- $role := ternary "nodes" $component (eq $component "restore") -}}
 {{- $template := include "axolotl.podTemplate" (list $root (get $root.Values $role).podTemplate) | fromJson -}}
+{{- if and (eq $component "restore") $root.Values.registry.serviceAccountAnnotations -}}
+{{- $_ := set $template.spec "serviceAccountName" "restore" -}}
+{{- end -}}
 {{- $own := dict
   "labels" (dict "app.kubernetes.io/name" "axolotl" "app.kubernetes.io/component" $component)
   "annotations" (dict "checksum/settings" (last .)) -}}

@@ -27,6 +27,21 @@ data:
   {{- with $restore.approvals }}
   restart.json: {{ b64enc . }}
   {{- end }}
+{{- /* The registry's account does not exist yet, and has rights that the Job does not need. */}}
+{{- with .Values.registry.serviceAccountAnnotations }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: restore
+  {{- include "axolotl.metadata" (list $ "restore") | nindent 2 }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+    helm.sh/hook: pre-install
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation
+automountServiceAccountToken: false
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: Job

@@ -4,6 +4,10 @@ kind: ServiceAccount
 metadata:
   name: registry
   {{- include "axolotl.metadata" (list $ "registry") | nindent 2 }}
+  {{- with .Values.registry.serviceAccountAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
