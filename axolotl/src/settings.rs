@@ -13,6 +13,7 @@ use axolotl_settings::{
     Catalogue, Line, Role, Service, SettingsFile, Sources, Values, catalogue::command_of, value,
 };
 use axolotl_tools::{
+    backup::credentials_fault,
     config::Settings,
     locate::ChainArgs,
     up::{Environment, UpArgs},
@@ -98,7 +99,11 @@ fn faults(role: Role, values: &Values, sources: &Sources) -> Vec<String> {
         Role::Launcher => UpArgs::read(values, sources).err(),
         Role::Client => None,
     };
-    faults.unwrap_or_default().lines
+    let mut lines = faults.unwrap_or_default().lines;
+    if role == Role::Registry {
+        lines.extend(credentials_fault(values, sources));
+    }
+    lines
 }
 
 #[cfg(test)]

@@ -14,8 +14,10 @@ use crate::{ports::reserve_span, processes, wait};
 
 /// The only bucket.
 pub const BUCKET: &str = "backups";
-/// The secret half of the only access key.
+/// The secret half of each access key.
 pub const SECRET: &str = "secret-of-the-bucket";
+/// The access key of [`S3Server::credentials`], and one to replace it.
+pub const KEY_IDS: [&str; 2] = [KEY_ID, "renewed"];
 const KEY_ID: &str = "archiver";
 const START: Duration = Duration::from_secs(120);
 
@@ -54,8 +56,8 @@ impl S3Server {
     /// When SeaweedFS is not installed, or does not start.
     pub async fn start() -> anyhow::Result<Self> {
         let home = tempfile::Builder::new().prefix("axolotl-s3-").tempdir()?;
-        let key = json!({ "accessKey": KEY_ID, "secretKey": SECRET });
-        let identity = json!({ "name": KEY_ID, "credentials": [key], "actions": ["Admin"] });
+        let keys = KEY_IDS.map(|id| json!({ "accessKey": id, "secretKey": SECRET }));
+        let identity = json!({ "name": KEY_ID, "credentials": keys, "actions": ["Admin"] });
         fs::write(
             home.path().join("s3.json"),
             json!({ "identities": [identity] }).to_string(),
@@ -77,6 +79,11 @@ impl S3Server {
             "s3://{BUCKET}/chain?endpoint=http://127.0.0.1:{}",
             self.port
         )
+    }
+
+    /// Returns the port of its S3 API.
+    pub fn port(&self) -> u16 {
+        self.port
     }
 
     /// Returns the content of a `BACKUP_CREDENTIALS_FILE`.

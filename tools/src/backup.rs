@@ -52,6 +52,7 @@ use tokio::{
     time::sleep,
 };
 
+pub use self::stored::credentials_fault;
 use self::{
     inspect::InspectArgs,
     session::Session,
@@ -310,7 +311,7 @@ impl Job {
         let store = Store::create(&self.url, &access.credentials(&self.url, &self.sources)?)?;
         Box::pin(Session::open(
             registry,
-            store,
+            store.on_retry(stored::note_retry),
             password,
             self.args.options.clone(),
         ))

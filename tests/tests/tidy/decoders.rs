@@ -35,6 +35,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "read only after age authenticated it",
     ),
     (
+        "tools/archive/src/credentials/file.rs",
+        "the operator's own file, of at most 64 KiB",
+    ),
+    (
         "tools/src/up/restore/backup.rs",
         "read only after its password authenticated it",
     ),

@@ -21,8 +21,8 @@ use axolotl_ledger::ChainSpec;
 use crate::{
     ArchiveError, Base, Catalog, Expired, Route, Segment, Store, TimelineId,
     catalog::{BASES, BLOCKS},
-    key::{KEY, Key},
-    store::Download,
+    key::{KEY, Key, check_new_password},
+    store::{Download, relay},
 };
 
 const GENESIS: &str = "genesis.age";
@@ -30,6 +30,8 @@ const REGISTRY: &str = "registry";
 const MAX_KEY_BYTES: u64 = 4 << 10;
 /// Backups of the registry that each timeline keeps.
 const KEPT_REGISTRIES: usize = 3;
+/// Most names that are held at a time where their number grows with the chain.
+const BATCH: usize = 10_000;
 /// An unfinished base that nobody has written to for this long is removed.
 const ABANDONED: Duration = Duration::from_secs(3_600);
 
@@ -56,7 +58,8 @@ fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
     let mut download = match store.download(KEY) {
         Err(missing @ ArchiveError::Missing { .. }) => {
             // Unlike a read, a listing tells a missing bucket from a missing object on every server.
-            let is_empty = store.directories(BLOCKS)?.is_empty() && !store.has(GENESIS)?;
+            let is_empty =
+                store.list(BLOCKS, None).next().transpose()?.is_none() && !store.has(GENESIS)?;
             return Err(if is_empty {
                 ArchiveError::NoArchive
             } else {
@@ -103,6 +106,7 @@ impl Archive {
     /// Opens the archive of a chain, or starts one.
     pub fn create(store: Store, password: &str, genesis: Hash) -> Result<Self, ArchiveError> {
         if !Self::exists(&store)? {
+            check_new_password(password)?;
             store.put_new(KEY, Key::generate(genesis, password))?;
         }
         let archive = Self::open(store, password)?;
@@ -139,11 +143,16 @@ impl Archive {
         name: &str,
         fill: impl FnOnce(&mut dyn Write) -> Result<T, E>,
     ) -> Result<Result<T, E>, ArchiveError> {
-        let mut upload = self.store.upload(name);
-        let written = self.key.writer(&mut upload).and_then(|mut writer| {
+        let mut upload = self.store.upload(name)?;
+        let encrypt = |object: &mut dyn Write| {
+            let mut writer = self.key.writer(object)?;
             let filled = fill(&mut writer);
             writer.finish()?.finish().map(|_| filled)
-        });
+        };
+        let written = match name.ends_with(Base::SNAPSHOT) {
+            true => relay(&mut upload, encrypt),
+            false => encrypt(&mut upload),
+        };
         if let Some(failure) = upload.failure.take() {
             return Err(failure);
         }
@@ -162,7 +171,7 @@ impl Archive {
     /// Reads an object. What `take` returns counts only if the object was intact as far as it read.
     fn read<T>(
         &self,
-        mut download: Download,
+        mut download: Download<'_>,
         take: impl FnOnce(&mut dyn Read) -> T,
     ) -> Result<T, ArchiveError> {
         let taken = self.key.reader(&mut download).ok().and_then(|reader| {
@@ -180,7 +189,7 @@ impl Archive {
         })
     }
 
-    fn read_all(&self, download: Download) -> Result<Vec<u8>, ArchiveError> {
+    fn read_all(&self, download: Download<'_>) -> Result<Vec<u8>, ArchiveError> {
         let mut bytes = Vec::new();
         self.read(download, |object| object.read_to_end(&mut bytes))?
             .map_err(ArchiveError::storage)?;
@@ -204,6 +213,7 @@ impl Archive {
         })
     }
 
+    /// Lists the newest backups of the registry. A bucket that forbids deletion has all that were ever written.
     fn registries(&self) -> Result<BTreeMap<(TimelineId, u64), String>, ArchiveError> {
         let parse = |name: &str| {
             let mut parts = name.strip_suffix(".age")?.split('/');
@@ -216,8 +226,12 @@ impl Archive {
             ))
         };
         let mut found = BTreeMap::new();
-        self.store
-            .list(REGISTRY, None, &mut |name| found.extend(parse(name)))?;
+        for name in self.store.list(REGISTRY, None) {
+            found.extend(parse(&name?));
+            if found.len() > BATCH {
+                found.pop_first();
+            }
+        }
         Ok(found)
     }
 
@@ -305,7 +319,7 @@ impl Archive {
 
     fn read_segment(
         &self,
-        download: Download,
+        download: Download<'_>,
     ) -> Result<(Position, Vec<ServedBlock>), ArchiveError> {
         let name = download.name.clone();
         let bytes = self.read_all(download)?;
@@ -346,9 +360,8 @@ impl Archive {
 
     /// Lists the bases. Those that cannot be used go to `lost`.
     fn bases(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
-        let (mut names, mut catalog) = (BTreeSet::new(), Catalog::default());
-        self.store
-            .list(BASES, None, &mut |name| names.extend([name.to_owned()]))?;
+        let names: BTreeSet<String> = self.store.list(BASES, None).collect::<Result<_, _>>()?;
+        let mut catalog = Catalog::default();
         for name in names.iter().filter(|name| name.ends_with(Base::MANIFEST)) {
             let bytes = self
                 .store
@@ -371,12 +384,35 @@ impl Archive {
         Ok(catalog)
     }
 
+    /// Streams the segments whose names sort after `after`: by timeline, and then by their last block.
+    fn segments(&self, after: Option<&str>) -> impl Iterator<Item = Result<Segment, ArchiveError>> {
+        let names = self.store.list(BLOCKS, after);
+        names.filter_map(|name| name.map(|name| Segment::parse(&name)).transpose())
+    }
+
+    /// Visits a timeline's segments that end at `from` or above, in batches, while `visit` returns true.
+    fn batches(
+        &self,
+        timeline: TimelineId,
+        from: Height,
+        mut visit: impl FnMut(Vec<Segment>) -> Result<bool, ArchiveError>,
+    ) -> Result<(), ArchiveError> {
+        let stem = timeline.stem(from);
+        let mut segments = self.segments(Some(&stem));
+        loop {
+            let mut batch: Vec<Segment> =
+                segments.by_ref().take(BATCH).collect::<Result<_, _>>()?;
+            batch.retain(|segment| segment.timeline == timeline);
+            if batch.is_empty() || !visit(batch)? {
+                return Ok(());
+            }
+        }
+    }
+
     /// Lists the archive. Bases that cannot be used go to `lost`.
     pub fn catalog(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
         let mut catalog = self.bases(lost)?;
-        self.store.list(BLOCKS, None, &mut |name| {
-            catalog.segments.extend(Segment::parse(name));
-        })?;
+        catalog.segments = self.segments(None).collect::<Result<_, _>>()?;
         Ok(catalog)
     }
 
@@ -385,9 +421,7 @@ impl Archive {
         let mut catalog = self.bases(&mut Vec::new())?;
         if let Some(from) = catalog.recent_bases(line).first().map(|base| base.height()) {
             let stem = TimelineId::from(line.at(from)).stem(from);
-            self.store.list(BLOCKS, Some(&stem), &mut |name| {
-                catalog.segments.extend(Segment::parse(name));
-            })?;
+            catalog.segments = self.segments(Some(&stem)).collect::<Result<_, _>>()?;
         }
         Ok(catalog)
     }
@@ -511,9 +545,45 @@ impl Archive {
         Ok(base.map(|base| base.holdings.position.clone()))
     }
 
-    /// Deletes what has [expired](Expired::of).
+    /// Reads a base, and the segments that lead from it to a block of its timeline.
+    fn read_through(
+        &self,
+        base: &Base,
+        line: &Timelines,
+        target: Height,
+    ) -> Result<(), ArchiveError> {
+        self.read_base(base, |snapshot| io::copy(snapshot, &mut io::sink()))?
+            .map_err(ArchiveError::storage)?;
+        let mut end = base.height();
+        self.batches(base.timeline(), end, |segments| {
+            let batch = Catalog {
+                bases: Vec::new(),
+                segments,
+            };
+            let legs = batch.legs(line, end, target);
+            for download in self
+                .store
+                .downloads(legs.iter().map(|(segment, _)| segment.name()))
+            {
+                self.read_segment(download?)?;
+            }
+            end = legs.last().map_or(end, |(_, last)| *last);
+            Ok(end < target)
+        })?;
+        match end < target {
+            true => Err(ArchiveError::Missing {
+                name: format!("the segment with block {}", end.next()),
+            }),
+            false => Ok(()),
+        }
+    }
+
+    /// Deletes what has [expired](Expired::of). Its memory does not grow with the number of segments.
     pub fn retain(&self, line: &Timelines, keep: NonZeroUsize) -> Result<(), ArchiveError> {
-        let mut catalog = self.catalog(&mut Vec::new())?;
+        let mut catalog = self.bases(&mut Vec::new())?;
+        for segment in self.segments(None) {
+            catalog.merge(segment?);
+        }
         let expired = Expired::of(&catalog, line, keep);
         // What is about to be the only copy of some blocks is read once more.
         catalog.bases.retain(|base| !expired.bases.contains(base));
@@ -533,10 +603,7 @@ impl Archive {
                 .filter(|height| *height <= next && (index == 0 || *height > base.height()))
                 .max();
             if let Some(height) = replaced {
-                self.read_base(base, |snapshot| io::copy(snapshot, &mut io::sink()))?
-                    .map_err(ArchiveError::storage)?;
-                self.blocks(&catalog.route_from(base, line, height))
-                    .try_for_each(|blocks| blocks.map(drop))?;
+                self.read_through(base, line, catalog.route_from(base, line, height).end())?;
             }
         }
         // In this order, an interruption leaves no base that lacks a part.
@@ -544,8 +611,15 @@ impl Archive {
             .delete(expired.bases.iter().map(Base::manifest_name).collect())?;
         self.store
             .delete(expired.bases.iter().map(Base::name).collect())?;
-        self.store
-            .delete(expired.segments.iter().map(Segment::name).collect())
+        let Some(highest) = expired.segments.iter().max_by_key(|run| run.last) else {
+            return Ok(());
+        };
+        self.batches(highest.timeline, Height(0), |mut batch| {
+            batch.retain(|segment| segment.last <= highest.last);
+            self.store
+                .delete(batch.iter().map(Segment::name).collect())?;
+            Ok(batch.len() == BATCH)
+        })
     }
 }
 

@@ -285,6 +285,23 @@ impl Catalog {
         bases.split_off(bases.len().saturating_sub(2))
     }
 
+    /// Adds a segment, joined to the previous one if it continues that and no base lies between their ends. The result names no
+    /// objects, but has the same reach and the same expired heights as a full catalog, in an entry for each base and gap.
+    pub fn merge(&mut self, segment: Segment) {
+        let is_continued = |run: &mut Segment| {
+            run.timeline == segment.timeline
+                && segment.first <= run.last.next()
+                && run.last <= segment.last
+                && !self
+                    .bases
+                    .iter()
+                    .any(|base| (run.last..segment.last).contains(&base.height()))
+        };
+        let run = self.segments.pop_if(is_continued);
+        let first = run.map_or(segment.first, |run| run.first.min(segment.first));
+        self.segments.push(Segment { first, ..segment });
+    }
+
     /// Forgets an object; returns whether it was known.
     pub fn remove(&mut self, name: &str) -> bool {
         let (count, segment) = (self.bases.len() + self.segments.len(), Segment::parse(name));

@@ -1,5 +1,9 @@
 //! Access to a bucket, under the names of AWS's tools: from a file, or else from variables.
 
+mod file;
+#[cfg(test)]
+mod tests;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -15,9 +19,10 @@ use axolotl_service::{
 };
 use object_store::{
     ClientOptions, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder},
+    aws::AmazonS3Builder,
     client::{HttpClient, HttpConnector},
 };
+use reqwest::{NoProxy, Proxy};
 use zeroize::Zeroizing;
 
 use crate::ArchiveError;
@@ -28,13 +33,23 @@ const TOKEN: &str = "AWS_SESSION_TOKEN";
 const CA: &str = "AWS_CA_BUNDLE";
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 const REGIONS: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+const PROFILE: &str = "AWS_PROFILE";
+const HTTPS_PROXY: &str = "HTTPS_PROXY";
+const NO_PROXY: &str = "NO_PROXY";
+const HTTP_PROXIES: [&str; 4] = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
+/// Variables that are taken together: from the file if it has any of them. The first group is the key.
+const GROUPS: [&[&str]; 7] = [
+    &[KEY_ID, SECRET, TOKEN],
+    &ENDPOINTS,
+    &REGIONS,
+    &[CA],
+    &[PROFILE],
+    &[HTTPS_PROXY, NO_PROXY],
+    &HTTP_PROXIES,
+];
 
 const MAX_FILE_BYTES: u64 = 64 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest silence of the server, which includes the upload of one part.
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// The library repeats a failed call for this long. After that the failure is reported.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why there are no credentials. No message quotes a value.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +71,28 @@ pub enum CredentialsError {
         /// Its variable.
         name: &'static str,
     },
+    /// The file is of a kind that has no access key.
+    #[error(
+        "the credentials lack {KEY_ID}: their file is {form}. Use the lines {KEY_ID}=… and {SECRET}=…, the console's CSV file \
+         with an access key, or the output of `aws configure export-credentials`"
+    )]
+    Form {
+        /// What the file is.
+        form: &'static str,
+    },
+    /// The file has profiles, but not the wanted one.
+    #[error("the credentials file has no profile {wanted:?}; set {PROFILE} to one of {found:?}")]
+    Profile {
+        /// The wanted profile.
+        wanted: String,
+        /// Those in the file.
+        found: Vec<String>,
+    },
+    /// A table does not have exactly one key.
+    #[error(
+        "the credentials file is CSV, and must have exactly one row below its header, with as many columns"
+    )]
+    Rows,
     /// A value cannot be sent.
     #[error("{name} is invalid; check it for typing errors")]
     Invalid {
@@ -68,8 +105,16 @@ pub enum CredentialsError {
 }
 
 /// Values by the names of AWS's variables.
-#[derive(Default)]
-pub struct Credentials(BTreeMap<String, Zeroizing<String>>);
+type Values = BTreeMap<String, Zeroizing<String>>;
+
+/// The key, address, CA and proxy of a bucket, and where they came from.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Credentials {
+    values: Values,
+    variables: Values,
+    /// The file, and a description of its form.
+    file: Option<(PathBuf, &'static str)>,
+}
 
 impl Credentials {
     /// Reads the file, if there is one, and takes what it lacks from variables. A key never mixes the two.
@@ -80,68 +125,61 @@ impl Credentials {
         file: Option<&Path>,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, CredentialsError> {
-        let read = |path: &Path| match user_file::read_up_to(path, MAX_FILE_BYTES) {
-            Ok(text) => Ok(Self::parse(&Zeroizing::new(text))),
-            Err(cause) => Err(CredentialsError::File {
-                path: path.to_owned(),
-                cause,
-            }),
+        let names = GROUPS.into_iter().flatten();
+        let variables = names.filter_map(|name| Some((name.to_string(), variable(name)?.into())));
+        let mut found = Self {
+            variables: variables.collect(),
+            ..Self::default()
         };
-        let mut found = file.map(read).transpose()?.unwrap_or_default();
-        let key = [KEY_ID, SECRET, TOKEN];
-        for group in [&ENDPOINTS[..], &REGIONS, &[CA]]
-            .into_iter()
-            .chain(file.is_none().then_some(&key[..]))
-        {
+        if let Some(path) = file {
+            let text = user_file::read_up_to(path, MAX_FILE_BYTES).map_err(|cause| {
+                CredentialsError::File {
+                    path: path.to_owned(),
+                    cause,
+                }
+            })?;
+            let profile = variable(PROFILE).filter(|name| !name.is_empty());
+            let (values, form) = file::parse(&Zeroizing::new(text), profile.as_deref())?;
+            (found.values, found.file) = (values, Some((path.to_owned(), form)));
+        }
+        for group in GROUPS.into_iter().skip(file.is_some().into()) {
             if found.first(group).is_none() {
-                found.0.extend(
-                    group
-                        .iter()
-                        .filter_map(|name| Some((name.to_string(), variable(name)?.into()))),
-                );
+                let given = group.iter().filter_map(|name| {
+                    Some((name.to_string(), found.variables.get(*name)?.clone()))
+                });
+                found.values.extend(given);
             }
         }
         Ok(found)
     }
 
-    /// Parses an env file, or AWS's own: its default profile, or else its only one.
-    fn parse(text: &str) -> Self {
-        let lines = || text.lines().map(str::trim);
-        let has_one_profile = lines().filter(|line| line.starts_with('[')).count() == 1;
-        let (mut found, mut applies) = (Self::default(), true);
-        for line in lines() {
-            if line.starts_with('[') {
-                applies = has_one_profile || line == "[default]";
-            } else if let Some((name, value)) = line
-                .trim_start_matches("export ")
-                .split_once('=')
-                .filter(|_| applies)
-            {
-                let name = name.trim().to_uppercase();
-                // No value has a space, so a comment may follow.
-                let value = value
-                    .split_whitespace()
-                    .next()
-                    .unwrap_or_default()
-                    .trim_matches(['"', '\'']);
-                found.0.insert(
-                    format!("AWS_{}", name.trim_start_matches("AWS_")),
-                    value.to_owned().into(),
-                );
-            }
+    /// Reads the file again, unless it is a pipe.
+    pub(crate) fn read_again(&self) -> Result<Self, CredentialsError> {
+        match &self.file {
+            Some((path, _)) if path.is_file() => Self::read(Some(path), &|name| {
+                Some(self.variables.get(name)?.to_string())
+            }),
+            _ => Ok(self.clone()),
         }
-        found
+    }
+
+    /// Checks that requests to a bucket could be signed. Sends none.
+    ///
+    /// # Errors
+    /// When the key is incomplete, or a value is invalid.
+    pub fn check(&self, bucket: &Bucket) -> Result<(), CredentialsError> {
+        self.builder(bucket).map(drop)
     }
 
     fn first(&self, names: &[&str]) -> Option<&str> {
         names
             .iter()
-            .filter_map(|name| Some(self.0.get(*name)?.trim()))
+            .filter_map(|name| Some(self.values.get(*name)?.trim()))
             .find(|value| !value.is_empty())
     }
 
-    /// Returns a client of a bucket.
-    pub(crate) fn client(&self, bucket: &Bucket) -> Result<AmazonS3, ArchiveError> {
+    /// Returns the builder of a client that sends each request once.
+    pub(crate) fn client(&self, bucket: &Bucket) -> Result<AmazonS3Builder, ArchiveError> {
         let ca = self
             .first(&[CA])
             .map(|file| Trust::from_file(file.as_ref(), |_| None));
@@ -149,21 +187,28 @@ impl Credentials {
             .transpose()
             .map_err(CredentialsError::from)?
             .unwrap_or_default();
-        let http = trusting(trust)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT)
-            .build();
-        let builder = self
-            .builder(bucket)?
-            .with_http_connector(Connector(http.map_err(ArchiveError::storage)?));
+        let mut http = trusting(trust).connect_timeout(CONNECT_TIMEOUT);
+        // It may come from a settings file. Once a proxy is set, the client no longer reads any from the environment.
+        if let Some(url) = self.first(&[HTTPS_PROXY]) {
+            let secure =
+                Proxy::https(url).map_err(|_| CredentialsError::Invalid { name: HTTPS_PROXY })?;
+            let plain = self
+                .first(&HTTP_PROXIES)
+                .and_then(|url| Proxy::http(url).ok());
+            for proxy in plain.into_iter().chain([secure]) {
+                http = http
+                    .proxy(proxy.no_proxy(self.first(&[NO_PROXY]).and_then(NoProxy::from_string)));
+            }
+        }
+        let connector = Connector(http.build().map_err(ArchiveError::storage)?);
         let retry = RetryConfig {
-            retry_timeout: RETRY_TIMEOUT,
+            max_retries: 0,
             ..RetryConfig::default()
         };
-        builder
-            .with_retry(retry)
-            .build()
-            .map_err(ArchiveError::storage)
+        Ok(self
+            .builder(bucket)?
+            .with_http_connector(connector)
+            .with_retry(retry))
     }
 
     fn builder(&self, bucket: &Bucket) -> Result<AmazonS3Builder, CredentialsError> {
@@ -172,12 +217,10 @@ impl Credentials {
             true => Ok(value.to_owned()),
             false => Err(CredentialsError::Invalid { name }),
         };
-        let required = |name| {
-            checked(
-                name,
-                self.first(&[name])
-                    .ok_or(CredentialsError::Lacking { name })?,
-            )
+        let required = |name| match (self.first(&[name]), &self.file) {
+            (Some(value), _) => checked(name, value),
+            (None, Some((_, form))) if name == KEY_ID => Err(CredentialsError::Form { form }),
+            (None, _) => Err(CredentialsError::Lacking { name }),
         };
         // Without a key, the library asks the metadata service.
         let mut builder = match bucket.uses_instance_role {
@@ -209,38 +252,5 @@ struct Connector(reqwest::Client);
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.0.clone()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn credentials_are_read_as_people_write_them() {
-        for text in [
-            "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=",
-            "# AWS_ACCESS_KEY_ID=old\r\nexport AWS_ACCESS_KEY_ID=\"id\" # ours\r\nAWS_SECRET_ACCESS_KEY='a/b='\r\n",
-            "[backup]\naws_access_key_id = id\naws_secret_access_key = a/b=\n",
-            "[default]\naws_access_key_id = id\naws_secret_access_key = a/b=\n[other]\naws_access_key_id = x",
-        ] {
-            let found = Credentials::parse(text);
-            assert_eq!(
-                [KEY_ID, SECRET].map(|name| found.first(&[name])),
-                [Some("id"), Some("a/b=")],
-                "{text}"
-            );
-        }
-    }
-
-    #[test]
-    fn without_a_whole_key_no_client_is_built() {
-        for (text, lacking) in [
-            ("", KEY_ID),
-            ("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=", SECRET),
-        ] {
-            let built = Credentials::parse(text).builder(&Bucket::default());
-            assert!(matches!(built, Err(CredentialsError::Lacking { name }) if name == lacking));
-        }
     }
 }

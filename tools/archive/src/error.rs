@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-use axolotl_common::{Hash, error_chain};
+use axolotl_common::Hash;
+use axolotl_storage::files::FileError;
 
 use crate::{CredentialsError, SpaceError};
 
@@ -14,11 +15,13 @@ pub enum ArchiveError {
     Credentials(#[from] CredentialsError),
     /// The server refuses them.
     #[error(
-        "access is denied ({code}); check the credentials, their rights on the bucket, and this machine's clock"
+        "access is denied to {name} ({answer}); check the credentials, their rights on the bucket, and this machine's clock"
     )]
     Denied {
-        /// The server's code.
-        code: String,
+        /// The object.
+        name: String,
+        /// The server's status, code and message.
+        answer: String,
     },
     /// The server does not know the bucket.
     #[error("the bucket does not exist; check its name, or create it")]
@@ -29,6 +32,14 @@ pub enum ArchiveError {
     /// The password does not open the key.
     #[error("the password is wrong; use the one with which this archive was started")]
     Password,
+    /// The password for a new archive is a line that anyone could guess.
+    #[error(
+        "the password is the first line of its file, and that line is {form}; put the secret itself on the first line"
+    )]
+    NotAPassword {
+        /// What the line is.
+        form: &'static str,
+    },
     /// A later release wrote it.
     #[error("the archive has a newer format; use the release that wrote it")]
     Version,
@@ -56,6 +67,9 @@ pub enum ArchiveError {
         /// How that showed.
         cause: String,
     },
+    /// A base has run out of parts. The next one in this store has larger parts.
+    #[error("the base snapshot is too large for the part size of its upload")]
+    PartsTooSmall,
     /// The directory's disk takes no more.
     #[error(transparent)]
     Space(#[from] SpaceError),
@@ -65,6 +79,12 @@ pub enum ArchiveError {
         /// Its error.
         cause: String,
     },
+}
+
+impl From<FileError> for ArchiveError {
+    fn from(error: FileError) -> Self {
+        Self::storage(error)
+    }
 }
 
 impl ArchiveError {
@@ -78,36 +98,6 @@ impl ArchiveError {
     pub(crate) fn storage(cause: impl Display) -> Self {
         Self::Storage {
             cause: cause.to_string(),
-        }
-    }
-
-    /// Classifies a failed call about an object.
-    pub(crate) fn of(name: &str, error: &object_store::Error) -> Self {
-        use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
-        // The library passes the server's XML on as text only.
-        let text = error_chain(error);
-        let code = text
-            .split_once("<Code>")
-            .and_then(|(_, rest)| Some(rest.split_once('<')?.0));
-        match (error, code) {
-            (_, Some("NoSuchBucket")) => Self::NoBucket,
-            (PermissionDenied { .. } | Unauthenticated { .. }, _)
-            | (_, Some("AccessDenied" | "InvalidAccessKeyId" | "SignatureDoesNotMatch")) => {
-                Self::Denied {
-                    code: code.unwrap_or("Forbidden").to_owned(),
-                }
-            }
-            (NotFound { .. }, _) => Self::Missing {
-                name: name.to_owned(),
-            },
-            (_, Some(code)) => Self::storage(format!("the server answers {code}")),
-            _ => {
-                let causes =
-                    std::iter::successors(Some(error as &dyn std::error::Error), |cause| {
-                        cause.source()
-                    });
-                Self::storage(causes.last().unwrap_or(error))
-            }
         }
     }
 

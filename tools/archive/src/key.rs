@@ -28,6 +28,21 @@ const WORK_FACTOR: u8 = 16;
 /// What the `age` program uses, with which users may change the password.
 const MAX_WORK_FACTOR: u8 = 18;
 
+/// Refuses a line that only precedes the secret in its file. A generated password may start with `#`, but has no spaces.
+pub(crate) fn check_new_password(password: &str) -> Result<(), ArchiveError> {
+    let line = password.trim();
+    let is_marked = line.starts_with(['#', ';']) || line.starts_with("//");
+    let is_rule = line.chars().all(|c| "#;/-=*".contains(c));
+    let form = if line.starts_with("-----BEGIN ") {
+        "a PEM heading"
+    } else if is_marked && (is_rule || line.contains(char::is_whitespace)) {
+        "a comment"
+    } else {
+        return Ok(());
+    };
+    Err(ArchiveError::NotAPassword { form })
+}
+
 /// The key of one chain's archive.
 pub(crate) struct Key {
     identity: Identity,
@@ -99,5 +114,41 @@ impl<R: Read> Read for Whole<R> {
         self.0
             .read(buffer)
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it was cut or altered"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axolotl_service::backup_url::BackupUrl;
+
+    use super::*;
+    use crate::{Archive, Credentials, Store};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn only_a_new_archive_refuses_a_comment_as_its_password() {
+        let (directory, genesis) = (tempfile::tempdir().unwrap(), Hash([1; 32]));
+        let url = BackupUrl::Directory(directory.path().to_owned());
+        let store = || Store::create(&url, &Credentials::default()).unwrap();
+        for line in [
+            "# backup",
+            "#of the backup",
+            "####",
+            "; x",
+            "// x",
+            "-----BEGIN PRIVATE KEY-----",
+        ] {
+            let created = Archive::create(store(), line, genesis);
+            assert!(
+                matches!(created, Err(ArchiveError::NotAPassword { .. })),
+                "{line}"
+            );
+        }
+        for line in ["#k8$Lq2", "//8Zq+A=", "correct horse # 1"] {
+            check_new_password(line).unwrap();
+        }
+        store()
+            .put_new(KEY, Key::generate(genesis, "# backup"))
+            .unwrap();
+        Archive::create(store(), "# backup", genesis).unwrap();
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use axolotl_archive::{Archive, Base, Store};
+use axolotl_archive::{Archive, ArchiveError, Base, Store};
 use axolotl_chain::{SnapshotContents, Timeline};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
@@ -91,6 +91,18 @@ impl Session {
 
     /// Stores a base.
     pub(super) async fn take_base(&self) -> anyhow::Result<NewBase> {
+        match Box::pin(self.upload_base()).await {
+            Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::PartsTooSmall)) => {
+                output::note(&format!(
+                    "warning: {error}; starting again with larger parts"
+                ));
+                Box::pin(self.upload_base()).await
+            }
+            taken => taken,
+        }
+    }
+
+    async fn upload_base(&self) -> anyhow::Result<NewBase> {
         let options = &self.options;
         let keep = async |snapshot| {
             let mut snapshot = Transfer::new(snapshot, CHAIN, options);

@@ -9,7 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_archive::{Archive, ArchiveError, Branch, Catalog, Credentials, Store, Verifier};
+use axolotl_archive::{
+    Archive, ArchiveError, Branch, Catalog, Credentials, CredentialsError, Store, Verifier,
+};
 use axolotl_client::{
     output::{self, Usage},
     password::PasswordArgs,
@@ -17,7 +19,7 @@ use axolotl_client::{
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
-use axolotl_settings::Sources;
+use axolotl_settings::{Role, Sources, Values};
 use axolotl_storage::files::At;
 use clap::Args;
 
@@ -61,10 +63,32 @@ impl AccessArgs {
             .credentials_file
             .as_deref()
             .filter(|_| matches!(url, BackupUrl::Bucket(_)));
-        Ok(Credentials::read(file, &|name| {
-            sources.variable(name).map(str::to_owned)
-        })?)
+        Ok(read_credentials(file, sources)?)
     }
+}
+
+/// Reads credentials with the settings that the registry gives its archiver.
+fn read_credentials(
+    file: Option<&Path>,
+    sources: &Sources,
+) -> Result<Credentials, CredentialsError> {
+    Credentials::read(file, &|name| Some(sources.get(Role::Registry, name)?.text))
+}
+
+/// Returns why the archiver of a registry with these values could not use its credentials file.
+pub fn credentials_fault(values: &Values, sources: &Sources) -> Option<String> {
+    const FILE: &str = "BACKUP_CREDENTIALS_FILE";
+    let BackupUrl::Bucket(bucket) = values.get("BACKUP_URL")?.text.parse().ok()? else {
+        return None;
+    };
+    // The registry reports a pipe or a missing file itself.
+    let file = Some(Path::new(&values.get(FILE)?.text)).filter(|file| file.is_file())?;
+    let checked = read_credentials(Some(file), sources).and_then(|found| found.check(&bucket));
+    Some(format!("{FILE}={}: {}", file.display(), checked.err()?))
+}
+
+pub(super) fn note_retry(error: &ArchiveError) {
+    output::note(&format!("warning: {error}; retrying"));
 }
 
 pub(super) const NEEDS_PASSWORD: &str =
@@ -133,7 +157,7 @@ impl Listed {
     ) -> anyhow::Result<Self> {
         let open = || {
             let archive = Archive::open(
-                Store::open(url, &access.credentials(url, sources)?)?,
+                Store::open(url, &access.credentials(url, sources)?)?.on_retry(note_retry),
                 password,
             )?;
             let mut lost = Vec::new();

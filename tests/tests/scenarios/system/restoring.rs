@@ -1,12 +1,14 @@
 //! `axolotl restore` on real processes, from the archive that `BACKUP_URL` keeps.
 
 mod bad_archives;
+mod bad_buckets;
 mod bad_disks;
 mod buckets;
 mod interruptions;
 mod lost_site;
 mod observers;
 mod procedures;
+mod shares;
 
 use std::fs;
 

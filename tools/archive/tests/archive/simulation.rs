@@ -254,6 +254,23 @@ impl World {
             _ => {}
         }
         let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap());
+        // The archiver decides on merged segments, which must come to the same.
+        let mut merged = seen.clone();
+        let mut listed = std::mem::take(&mut merged.segments);
+        listed.sort_by_key(|segment| (segment.timeline, segment.last, segment.first));
+        listed.into_iter().for_each(|segment| merged.merge(segment));
+        let of_merged = Expired::of(&merged, line, NonZeroUsize::new(keep).unwrap());
+        let highest = |expired: &Expired| {
+            expired
+                .segments
+                .iter()
+                .map(|one| (one.timeline, one.last))
+                .max()
+        };
+        assert_eq!(
+            (&of_merged.bases, highest(&of_merged)),
+            (&expired.bases, highest(&expired))
+        );
         if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.segments.is_empty() {
             seen.segments
                 .retain(|segment| site_of(segment.hash) == site && segment.first.0 <= floor);

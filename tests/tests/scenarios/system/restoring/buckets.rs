@@ -21,7 +21,7 @@ const BALLAST_BYTES: u64 = 9 << 20;
 const CALL_DATA_BYTES: u64 = 120 << 10;
 
 /// Fills blocks with call data that does not compress.
-async fn add_ballast(gateway: &JsonRpc) -> anyhow::Result<()> {
+pub(super) async fn add_ballast(gateway: &JsonRpc) -> anyhow::Result<()> {
     let (app, mut dice) = (Application::funded(gateway).await?, Dice::new("ballast"));
     for _ in 0..BALLAST_BYTES.div_ceil(CALL_DATA_BYTES) {
         let words = (0..CALL_DATA_BYTES / 8).map(|_| dice.below(u64::MAX));

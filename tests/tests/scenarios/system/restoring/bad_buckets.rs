@@ -1,0 +1,178 @@
+//! Backup and restore through a bucket that fails, or has other rules than SeaweedFS.
+
+mod proxy;
+
+use std::{
+    fs,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use anyhow::ensure;
+use axolotl_tests::{
+    Dice,
+    s3::{KEY_IDS, S3Server},
+};
+
+use self::proxy::{Fault, MESSAGE, Proxy};
+use super::{
+    CONSENTS, Shell, buckets::add_ballast, check_history, client, history, lose_site, voters,
+};
+
+const SECRETS: &str = "--password-file pass --credentials-file s3.env";
+const INTERNAL: Fault = Fault::Error(500, "InternalError");
+const THROTTLED: Fault = Fault::Error(503, "SlowDown");
+const EXPIRED: Fault = Fault::Error(400, "ExpiredToken");
+
+/// Random faults, and scripted ones for the requests that chance would rarely hit.
+struct Weather {
+    dice: Dice,
+    /// Each entry strikes once, at the next request with this method and this text in its head.
+    script: Vec<(&'static str, &'static str, Fault)>,
+    /// The valid key, and the expired one.
+    keys: [&'static str; 2],
+    credentials: String,
+    file: PathBuf,
+}
+
+impl Weather {
+    fn fault(&mut self, head: &str) -> Option<Fault> {
+        if head.contains(&format!("Credential={}/", self.keys[1])) {
+            return Some(EXPIRED);
+        }
+        let due = self
+            .script
+            .iter()
+            .position(|(method, part, _)| head.starts_with(method) && head.contains(part));
+        let fault = match due {
+            Some(index) => self.script.remove(index).2,
+            None if self.dice.one_in(8) => {
+                self.dice
+                    .pick(&[Fault::Reset, INTERNAL, THROTTLED, EXPIRED])
+            }
+            None => return None,
+        };
+        if fault == EXPIRED {
+            self.keys.reverse();
+            let new = self.file.with_extension("new");
+            let written = fs::write(&new, self.credentials.replace(KEY_IDS[0], self.keys[0]));
+            written
+                .and_then(|()| fs::rename(new, &self.file))
+                .expect("the test's directory is writable");
+        }
+        Some(fault)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> anyhow::Result<()> {
+    let (s3, shell) = (S3Server::start().await?, Shell::new()?);
+    fs::write(shell.path("s3.env"), s3.credentials())?;
+    let script = vec![
+        ("PUT", "/blocks/", EXPIRED),
+        ("HEAD", "/bases/", Fault::Stall),
+        ("PUT", "partNumber=1", Fault::Reset),
+        ("PUT", "partNumber=2", EXPIRED),
+        ("POST", "uploadId=", Fault::Reset),
+        ("GET", ".snapshot.age", Fault::Stall),
+        ("GET", "range: bytes=", EXPIRED),
+        ("GET", "range: bytes=", Fault::Reset),
+    ];
+    let weather = Arc::new(Mutex::new(Weather {
+        dice: Dice::new("bad buckets"),
+        script,
+        keys: KEY_IDS,
+        credentials: s3.credentials(),
+        file: shell.path("s3.env"),
+    }));
+    let (proxy, shared) = (Proxy::start(&s3).await?, Arc::clone(&weather));
+    proxy.set(move |head| shared.lock().unwrap().fault(head));
+    let url = &proxy.url;
+
+    let gateway = shell
+        .up(
+            &format!("BACKUP_URL={url} BACKUP_CREDENTIALS_FILE=s3.env"),
+            "--nodes 1",
+        )
+        .await?;
+    add_ballast(&gateway).await?;
+    shell.run(&format!("backup {url} {SECRETS}")).await?;
+    let last = shell.archive_transfer(&gateway).await?.block_number;
+    let expected = history(&gateway, shell.archived(last).await?).await?;
+    lose_site(&shell).await?;
+
+    shell
+        .run(&format!("restore {url} {SECRETS} {CONSENTS}"))
+        .await?;
+    check_history(&client(&voters(&shell, 1, &[]).await?[0])?, &expected).await?;
+    let unused = weather.lock().unwrap().script.clone();
+    ensure!(unused.is_empty(), "no request met {unused:?}");
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checksums_are_sent_where_they_are_taken_and_refusals_are_quoted() -> anyhow::Result<()> {
+    let (s3, shell) = (S3Server::start().await?, Shell::new()?);
+    fs::write(shell.path("s3.env"), s3.credentials())?;
+    let proxy = Proxy::start(&s3).await?;
+    add_ballast(&shell.up("", "--nodes 1").await?).await?;
+    let archive = format!("{} {SECRETS}", proxy.url);
+    let backup = format!("backup {archive} --cpu-percent 100 --keep 1");
+    // Object Lock, and then a server without checksums.
+    for (is_required, refusal) in [
+        (true, Fault::Error(400, "InvalidRequest")),
+        (false, Fault::Error(501, "NotImplemented")),
+    ] {
+        proxy.set(move |head| {
+            let is_upload = head.starts_with("PUT") || head.contains("?uploads");
+            (is_upload && head.contains("x-amz-checksum-") != is_required).then_some(refusal)
+        });
+        shell.run(&backup).await?;
+        shell.run(&format!("backup verify {archive}")).await?;
+        let objects = s3.listing().await?;
+        ensure!(
+            objects.matches(".snapshot.age</Key>").count() == 1,
+            "{objects}"
+        );
+    }
+    proxy.set(|head| {
+        head.starts_with("PUT")
+            .then_some(Fault::Error(400, "QuotaExceeded"))
+    });
+    let reason = format!(".snapshot.age: the server answers 400 QuotaExceeded: \"{MESSAGE}\"");
+    shell.refuses(&backup, &reason).await?;
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_base_outlasts_an_outage_at_which_its_node_would_close_an_unread_stream()
+-> anyhow::Result<()> {
+    const OUTAGE: Duration = Duration::from_secs(35);
+    let (s3, shell) = (S3Server::start().await?, Shell::new()?);
+    fs::write(shell.path("s3.env"), s3.credentials())?;
+    let gateway = shell.up("", "--nodes 1").await?;
+    // More than a part and the buffers of the sockets hold.
+    for _ in 0..5 {
+        add_ballast(&gateway).await?;
+    }
+    let (proxy, mut started) = (Proxy::start(&s3).await?, None);
+    proxy.set(move |head| {
+        (head.contains("partNumber=")
+            && started.get_or_insert_with(Instant::now).elapsed() < OUTAGE)
+            .then_some(THROTTLED)
+    });
+    let archive = format!("{} {SECRETS}", proxy.url);
+    let (succeeded, _, notes) = shell
+        .output(&format!("backup {archive} --cpu-percent 100"))
+        .await?;
+    ensure!(
+        succeeded && notes.matches("; retrying").count() == 1,
+        "{notes}"
+    );
+    shell.run(&format!("backup verify {archive}")).await?;
+    shell.run("down").await?;
+    shell.0.finish().await
+}

@@ -1,0 +1,76 @@
+use super::*;
+
+fn read(content: &str, profile: Option<&str>) -> Result<[String; 2], CredentialsError> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, content).unwrap();
+    let variable = |name: &str| match name {
+        PROFILE => profile.map(str::to_owned),
+        KEY_ID | SECRET => Some("of-the-environment".to_owned()),
+        _ => None,
+    };
+    let found = Credentials::read(Some(file.path()), &variable)?;
+    found.check(&Bucket::default())?;
+    Ok([KEY_ID, SECRET].map(|name| found.first(&[name]).unwrap().to_owned()))
+}
+
+#[test]
+fn credentials_are_read_as_people_write_them() {
+    for text in [
+        "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=",
+        "# AWS_ACCESS_KEY_ID=old\r\nexport AWS_ACCESS_KEY_ID=\"id\" # ours\r\nAWS_SECRET_ACCESS_KEY='a/b='\r\n",
+        "[backup]\naws_access_key_id = id\naws_secret_access_key = a/b=\n",
+        "[default]\naws_access_key_id = id\naws_secret_access_key = a/b=\n[other]\naws_access_key_id = x",
+        "[default] # ours\naws_access_key_id: id\naws_secret_access_key: a/b=\n; aws_access_key_id = x\n[other]",
+        "$Env:AWS_ACCESS_KEY_ID=\"id\"\n$env:AWS_SECRET_ACCESS_KEY = 'a/b='",
+        "set AWS_ACCESS_KEY_ID=id\nSET \"AWS_SECRET_ACCESS_KEY=a/b=\"",
+        "set -gx AWS_ACCESS_KEY_ID \"id\"\nset -gx AWS_SECRET_ACCESS_KEY \"a/b=\"",
+        "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=\n// AWS_ACCESS_KEY_ID=x\nAWS_ACCESS_KEY_ID_2=x",
+        r#"{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "a/b="}"#,
+        r#"{"Credentials": {"AccessKeyId": "id", "SecretAccessKey": "a\/b="}}"#,
+        "\u{feff}Access key ID,Secret access key\r\nid,a/b=\r\n",
+        "User name;Password;Access key ID;Secret access key\nann;;\"id\";\"a/b=\"\n;;;",
+    ] {
+        assert_eq!(read(text, None).unwrap(), ["id", "a/b="], "{text}");
+    }
+}
+
+#[test]
+fn the_named_profile_is_used_and_no_other() {
+    for section in ["backup", "profile backup"] {
+        let text = format!(
+            "[default]\naws_access_key_id=x\naws_secret_access_key=y\n[{section}]\naws_access_key_id=id\naws_secret_access_key=s"
+        );
+        assert_eq!(read(&text, Some("backup")).unwrap(), ["id", "s"]);
+        let error = read(&text, Some("typo")).unwrap_err();
+        assert!(
+            matches!(error, CredentialsError::Profile { wanted, found } if wanted == "typo" && found.len() == 2)
+        );
+    }
+}
+
+#[test]
+fn a_file_without_a_whole_key_is_described_and_not_quoted() {
+    for (text, form) in [
+        ("", "empty"),
+        (
+            "AWS_ACCESS_KEY_ID=hidden\nAWS_SECRET_ACCESS_KEY=",
+            "lack AWS_SECRET_ACCESS_KEY",
+        ),
+        ("[default]\nsso_session = hidden", "SSO"),
+        (
+            "[default]\ncredential_process = hidden",
+            "credential_process",
+        ),
+        ("-----BEGIN PRIVATE KEY-----\nhidden", "PEM"),
+        ("{\"AccessKeyId\": \"hidden", "invalid JSON"),
+        ("User name,Password\nann,hidden", "sign-in password"),
+        (
+            "Access key ID,Secret access key\na,hidden\nb,hidden",
+            "one row",
+        ),
+        ("Access key ID,Secret access key", "one row"),
+    ] {
+        let shown = read(text, None).unwrap_err().to_string();
+        assert!(shown.contains(form) && !shown.contains("hidden"), "{shown}");
+    }
+}

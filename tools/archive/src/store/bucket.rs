@@ -1,0 +1,384 @@
+//! Objects in an S3 bucket: paged listings, downloads that resume, and uploads in parts.
+
+use std::{
+    iter,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use axolotl_service::backup_url::Bucket;
+use bytes::{Buf, Bytes};
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use object_store::{
+    GetOptions, GetRange, MultipartId, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+    list::{PaginatedListOptions, PaginatedListStore},
+    multipart::{MultipartStore, PartId},
+    path::Path,
+};
+use tokio::time::timeout;
+
+use super::{
+    connection::{Connection, Request, Retry},
+    failure::Failure,
+    wait,
+};
+use crate::{ArchiveError, Base, Credentials, catalog::BASES};
+
+/// Most parts that S3 takes for one object.
+const MAX_PARTS: usize = 10_000;
+/// Parts are as small as they can be: each is held in memory, and the node's stream waits while it is sent.
+pub(super) const MIN_PART_BYTES: usize = 8 << 20;
+const MAX_PART_BYTES: usize = 48 << 20;
+/// Time for a request besides its upload, and the longest silence within a download.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Lowest rate of an upload, in bytes a second.
+const MIN_RATE: usize = 64 << 10;
+/// Time for a page of a listing, or for a batch of deletions.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
+const DELETED_AT_ONCE: usize = 200;
+/// Time for joining the parts of an object, for each of them.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) struct S3 {
+    pub(super) connection: Connection,
+    prefix: Path,
+    /// For all but the transfers of bases.
+    retry: Retry,
+    /// Whether an upload has run out of parts.
+    needs_largest_parts: AtomicBool,
+}
+
+impl S3 {
+    pub(super) fn open(
+        bucket: &Bucket,
+        credentials: &Credentials,
+        retry: Retry,
+    ) -> Result<Self, ArchiveError> {
+        Ok(Self {
+            prefix: Path::parse(&bucket.prefix).map_err(ArchiveError::storage)?,
+            connection: Connection::new(bucket, credentials)?,
+            retry,
+            needs_largest_parts: false.into(),
+        })
+    }
+
+    fn path(&self, name: &str) -> Path {
+        let name = Path::from(name);
+        self.prefix.parts().chain(name.parts()).collect()
+    }
+
+    fn request<'a>(&self, name: &'a str) -> Request<'a> {
+        Request {
+            name,
+            limit: REQUEST_TIMEOUT,
+            retry: self.retry,
+        }
+    }
+
+    pub(super) fn has(&self, name: &str) -> Result<bool, ArchiveError> {
+        let path = self.path(name);
+        match wait(
+            self.connection
+                .send(self.request(name), async |s3| s3.head(&path).await),
+        ) {
+            Ok(_) => Ok(true),
+            Err(failure) if failure.status() == Some(404) => Ok(false),
+            Err(failure) => Err(failure.about(name)),
+        }
+    }
+
+    /// Lists names and sizes, with one page in memory.
+    pub(super) fn list<'a>(
+        &'a self,
+        directory: &str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = Result<(String, u64), ArchiveError>> + use<'a> {
+        let (prefix, directory) = (
+            format!("{}/", self.path(directory)),
+            format!("{directory}/"),
+        );
+        let mut next = Some(PaginatedListOptions {
+            offset: after.map(|name| self.path(name).to_string()),
+            ..Default::default()
+        });
+        let pages = iter::from_fn(move || {
+            let options = next.take()?;
+            let request = Request {
+                limit: BATCH_TIMEOUT,
+                ..self.request(&directory)
+            };
+            let page = wait(self.connection.send(request, async |s3| {
+                s3.list_paginated(Some(&prefix), options.clone()).await
+            }));
+            let page = match page {
+                Ok(page) => page,
+                Err(failure) => return Some(vec![Err(failure.about(&directory))]),
+            };
+            let token = page.page_token.filter(|token| !token.is_empty());
+            next = token.map(|token| PaginatedListOptions {
+                page_token: Some(token),
+                ..options
+            });
+            let objects = page.result.objects.iter().filter_map(|object| {
+                let rest = object.location.as_ref().strip_prefix(&prefix)?;
+                Some(Ok((format!("{directory}{rest}"), object.size)))
+            });
+            Some(objects.collect())
+        });
+        pages.flatten()
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<Body<'_>, ArchiveError> {
+        self.get_from(name, 0, None).await
+    }
+
+    /// Requests the rest of an object. An attempt includes the first bytes, so only progress extends the time for retries.
+    async fn get_from(
+        &self,
+        name: &str,
+        offset: u64,
+        e_tag: Option<String>,
+    ) -> Result<Body<'_>, ArchiveError> {
+        let (path, mut request) = (self.path(name), self.request(name));
+        if name.ends_with(Base::SNAPSHOT) {
+            request.retry = Retry::Long;
+        }
+        // A second writer may replace a segment, with other ciphertext.
+        let options = GetOptions::default()
+            .with_if_match(e_tag)
+            .with_range((offset > 0).then_some(GetRange::Offset(offset)));
+        let body = self.connection.send(request, async |s3| {
+            let object = s3.get_opts(&path, options.clone()).await?;
+            let (size, e_tag) = (object.meta.size, object.meta.e_tag.clone());
+            let mut chunks = object.into_stream().fuse().boxed();
+            let chunk = chunks.try_next().await?.unwrap_or_default();
+            Ok(Body {
+                bucket: self,
+                chunks,
+                chunk,
+                offset,
+                size,
+                e_tag,
+            })
+        });
+        body.await.map_err(|failure| failure.about(name))
+    }
+
+    /// Returns the size of all parts of a new object but its last. R2 refuses parts of different sizes.
+    pub(super) fn part_bytes(&self, name: &str) -> Result<usize, ArchiveError> {
+        if !name.ends_with(Base::SNAPSHOT) {
+            return Ok(MIN_PART_BYTES);
+        } else if self.needs_largest_parts.load(Relaxed) {
+            return Ok(MAX_PART_BYTES);
+        }
+        self.list(BASES, None)
+            .try_fold(MIN_PART_BYTES, |bytes, base| {
+                Ok(bytes.max(part_bytes_after(base?.1)))
+            })
+    }
+
+    pub(super) fn upload<'a>(&'a self, name: &'a str) -> Multipart<'a> {
+        Multipart {
+            bucket: self,
+            name,
+            path: self.path(name),
+            id: None,
+            parts: Vec::new(),
+        }
+    }
+
+    pub(super) fn put_new(&self, name: &str, bytes: Vec<u8>) -> Result<(), ArchiveError> {
+        let (path, payload) = (self.path(name), PutPayload::from(bytes));
+        let sent = self.connection.upload(self.request(name), async |s3| {
+            s3.put_opts(&path, payload.clone(), PutMode::Create.into())
+                .await
+        });
+        match wait(sent) {
+            Err(failure) if !matches!(failure.status(), Some(304 | 409 | 412)) => {
+                Err(failure.about(name))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn delete(&self, names: &[String]) -> Result<(), ArchiveError> {
+        for batch in names.chunks(DELETED_AT_ONCE) {
+            let request = Request {
+                limit: BATCH_TIMEOUT,
+                ..self.request(&batch[0])
+            };
+            let deleted = self.connection.send(request, async |s3| {
+                let paths: Vec<_> = batch.iter().map(|name| Ok(self.path(name))).collect();
+                let mut outcomes = s3.delete_stream(stream::iter(paths).boxed());
+                while let Some(outcome) = outcomes.next().await {
+                    if !matches!(outcome, Err(object_store::Error::NotFound { .. })) {
+                        outcome?;
+                    }
+                }
+                Ok(())
+            });
+            wait(deleted).map_err(|failure| failure.about(request.name))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a part size with room for twice an earlier base. The size of a new one is unknown until its stream ends.
+fn part_bytes_after(base_bytes: u64) -> usize {
+    let bytes = base_bytes.div_ceil(MAX_PARTS as u64 / 2);
+    bytes.clamp(MIN_PART_BYTES as u64, MAX_PART_BYTES as u64) as usize
+}
+
+/// A download, which resumes where its connection broke or stalled.
+pub(super) struct Body<'a> {
+    bucket: &'a S3,
+    chunks: BoxStream<'static, object_store::Result<Bytes>>,
+    chunk: Bytes,
+    /// Bytes that the reader has got.
+    offset: u64,
+    size: u64,
+    e_tag: Option<String>,
+}
+
+impl Body<'_> {
+    pub(super) fn read(&mut self, name: &str, buffer: &mut [u8]) -> Result<usize, ArchiveError> {
+        while self.chunk.is_empty() && self.offset < self.size {
+            match wait(timeout(REQUEST_TIMEOUT, self.chunks.try_next())) {
+                Ok(Ok(Some(chunk))) => self.chunk = chunk,
+                Ok(Ok(None)) => {
+                    return Err(ArchiveError::storage(format!(
+                        "{name}: the server sent only a part of it"
+                    )));
+                }
+                _ => *self = wait(self.bucket.get_from(name, self.offset, self.e_tag.clone()))?,
+            }
+        }
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
+        self.offset += length as u64;
+        Ok(length)
+    }
+}
+
+/// An upload, which is aborted on drop. An object of one part takes a single request.
+pub(super) struct Multipart<'a> {
+    bucket: &'a S3,
+    name: &'a str,
+    path: Path,
+    id: Option<MultipartId>,
+    parts: Vec<PartId>,
+}
+
+impl<'a> Multipart<'a> {
+    fn request(&self, bytes: usize) -> Request<'a> {
+        let mut request = self.bucket.request(self.name);
+        request.limit += Duration::from_secs((bytes / MIN_RATE) as u64);
+        // That includes the manifest, without which the snapshot is lost.
+        if self.name.starts_with(BASES) {
+            request.retry = Retry::Long;
+        }
+        request
+    }
+
+    pub(super) fn append(&mut self, part: Vec<u8>) -> Result<(), ArchiveError> {
+        // The last number is for the part that `finish` sends.
+        if self.parts.len() + 1 == MAX_PARTS {
+            self.bucket.needs_largest_parts.store(true, Relaxed);
+            return Err(match part.len() < MAX_PART_BYTES {
+                true => ArchiveError::PartsTooSmall,
+                false => ArchiveError::storage(format!(
+                    "{}: it exceeds 500 GB; back up to a directory",
+                    self.name
+                )),
+            });
+        }
+        wait(self.put_part(part))
+            .map(drop)
+            .map_err(|failure| failure.about(self.name))
+    }
+
+    async fn put_part(&mut self, part: Vec<u8>) -> Result<MultipartId, Failure> {
+        let (connection, path) = (&self.bucket.connection, &self.path);
+        let id = match self.id.clone() {
+            Some(id) => id,
+            None => {
+                connection
+                    .upload(self.request(0), async |s3| s3.create_multipart(path).await)
+                    .await?
+            }
+        };
+        self.id = Some(id.clone());
+        let (request, index, payload) = (
+            self.request(part.len()),
+            self.parts.len(),
+            PutPayload::from(part),
+        );
+        let sent = connection.upload(request, async |s3| {
+            s3.put_part(path, &id, index, payload.clone()).await
+        });
+        self.parts.push(sent.await?);
+        Ok(id)
+    }
+
+    pub(super) fn finish(mut self, last: Vec<u8>) -> Result<(), ArchiveError> {
+        let (connection, name) = (&self.bucket.connection, self.name);
+        if self.id.is_none() {
+            let (request, payload) = (self.request(last.len()), PutPayload::from(last));
+            let sent = wait(connection.upload(request, async |s3| {
+                s3.put(&self.path, payload.clone()).await
+            }));
+            return sent.map(drop).map_err(|failure| failure.about(name));
+        }
+        let id = wait(self.put_part(last)).map_err(|failure| failure.about(name))?;
+        let mut request = self.request(0);
+        request.limit += JOIN_TIMEOUT * self.parts.len() as u32;
+        let joined = wait(connection.send(request, async |s3| {
+            s3.complete_multipart(&self.path, &id, self.parts.clone())
+                .await
+        }));
+        match joined {
+            Ok(_) => {}
+            // An earlier attempt succeeded, and its response was lost.
+            Err(failure) if failure.status() == Some(404) && self.bucket.has(name)? => {}
+            Err(failure) => {
+                // A server may refuse the checksums of parts only now. The next upload then goes without.
+                if failure.may_concern_checksum() {
+                    connection.sends_checksums.store(false, Relaxed);
+                }
+                return Err(failure.about(name));
+            }
+        }
+        self.id = None;
+        Ok(())
+    }
+}
+
+impl Drop for Multipart<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = &self.id {
+            let request = self.bucket.request(self.name);
+            // The caller already has an error to report.
+            let _ = wait(
+                self.bucket
+                    .connection
+                    .send(request, async |s3| s3.abort_multipart(&self.path, id).await),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_have_room_for_twice_the_last_base_up_to_500_gb() {
+        const GB: u64 = 1_000_000_000;
+        for (last, room) in [(0, 83), (40, 83), (100, 200), (250, 500), (499, 503)] {
+            assert_eq!((part_bytes_after(last * GB) * MAX_PARTS) as u64 / GB, room);
+        }
+    }
+}
