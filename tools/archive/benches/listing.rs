@@ -96,7 +96,7 @@ async fn main() {
     thread::spawn(move || {
         listener
             .incoming()
-            .for_each(|stream| answer(&stream.unwrap(), &key))
+            .for_each(|stream| answer(&stream.unwrap(), &key));
     });
 
     let archive = Archive::open(store(&url), "password").unwrap();

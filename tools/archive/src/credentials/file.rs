@@ -120,7 +120,7 @@ fn of_profile(lines: &[&str], wanted: Option<&str>) -> Result<Values, Credential
             Some(name) => {
                 section = profiles
                     .entry(unquoted(name.trim().trim_start_matches("profile ")))
-                    .or_default()
+                    .or_default();
             }
             None => section.extend(
                 assignment(line).map(|(name, value)| (variable(name), value.to_owned().into())),
