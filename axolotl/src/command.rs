@@ -12,12 +12,13 @@ use axolotl_tools::{
     backup::BackupArgs,
     balance::BalanceArgs,
     block::BlockArgs,
-    config::{ConfigCommand, Settings},
+    config::ConfigCommand,
     conflict::ConflictArgs,
     contract::ContractArgs,
     doctor::DoctorArgs,
     health::HealthArgs,
     keys::KeysArgs,
+    local::SiteArgs,
     locate,
     log_level::LogLevelArgs,
     logs::LogsArgs,
@@ -28,13 +29,13 @@ use axolotl_tools::{
     },
     owner::OwnerArgs,
     registry::RegistryCommand,
+    restore::RestoreArgs,
     send::SendArgs,
+    settings::Settings,
     snapshot::SnapshotArgs,
     status::StatusArgs,
     tx::TxArgs,
-    up::{
-        BuildImagesArgs, DownArgs, PruneArgs, SiteArgs, SuperviseArgs, UpArgs, restore::RestoreArgs,
-    },
+    up::{BuildImagesArgs, DownArgs, PruneArgs, SuperviseArgs, UpArgs},
 };
 use clap::Subcommand;
 
@@ -216,6 +217,7 @@ With --every, --json prints one line for each backup.")]
   axolotl restore s3://backups/chain --password-file backup.pass --credentials-file s3.env
   axolotl restore backups --password-file backup.pass --disk /mnt/observer
   axolotl restore backups --password-file backup.pass --height 1200 --docker
+  axolotl restore chain.snapshot --genesis genesis.json --authority-key key --config chain.toml
 
 It asks before it takes over or drops a block, and overwrites no data.")]
     #[command(display_order = RECOVER)]
@@ -276,7 +278,7 @@ impl Command {
         let sources = &settings.sources;
         match self {
             Self::Up(args) => block_on(tools::up::run(*args, settings, settings::environment())),
-            Self::Restore(args) => block_on(tools::up::restore::run(
+            Self::Restore(args) => block_on(tools::restore::run(
                 *args,
                 settings,
                 settings::environment(),
@@ -306,11 +308,11 @@ impl Command {
             Self::Authority(args) => block_on(tools::authority::run(args, sources)),
             Self::Owner(args) => block_on(tools::owner::run(args, sources)),
             Self::Health(args) => block_on(tools::health::run(args)),
-            Self::Bench(args) => {
-                block_on(axolotl_bench::run(*args, tools::up::gateway_at, &|args| {
-                    locate::registry(args, sources)
-                }))
-            }
+            Self::Bench(args) => block_on(axolotl_bench::run(
+                *args,
+                tools::local::gateway_at,
+                &|args| locate::registry(args, sources),
+            )),
             Self::Wallet(args) => axolotl_client::wallet::run(args),
             Self::Keys(args) => tools::keys::run(args),
             Self::Genesis(args) => axolotl_genesis::run(args),

@@ -18,7 +18,7 @@ use axolotl_allocator as _;
 use axolotl_client::output::{self, Closed, Usage};
 use axolotl_common::error_chain;
 use axolotl_settings::{Faults, Line, Role, Sources, marks::Input};
-use axolotl_tools::config::report;
+use axolotl_tools::settings::report;
 use clap::FromArgMatches;
 
 use crate::{command::Command, services::ServiceKind};

@@ -8,7 +8,7 @@ use std::{
     os::unix::fs::{FileTypeExt, MetadataExt},
 };
 
-use axolotl_tools::up::IMAGE_USER;
+use axolotl_tools::local::IMAGE_USER;
 use rustix::{
     process::{Gid, Uid, geteuid, getgroups},
     thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid},

@@ -10,7 +10,7 @@ use axolotl_gateway::GatewayArgs;
 use axolotl_node::config::NodeArgs;
 use axolotl_registry_server::config::ServeArgs;
 use axolotl_settings::{Line, Service, catalogue::command_of, plan};
-use axolotl_tools::config::report;
+use axolotl_tools::settings::report;
 
 use crate::{EXIT_USAGE, settings};
 

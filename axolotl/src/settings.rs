@@ -13,10 +13,8 @@ use axolotl_settings::{
     Catalogue, Line, Role, Service, SettingsFile, Sources, Values, catalogue::command_of, value,
 };
 use axolotl_tools::{
-    backup::credentials_fault,
-    config::Settings,
-    locate::ChainArgs,
-    up::{Environment, UpArgs},
+    backup::credentials_fault, local::Environment, locate::ChainArgs, settings::Settings,
+    up::UpArgs,
 };
 use clap::{Arg, Args};
 

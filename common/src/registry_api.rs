@@ -11,8 +11,8 @@ pub use self::{
     backups::{
         ArchiveEnd, ArchiveProgress, ArchiveReceipt, ArchiveStatus, ArchivedBlock, BLOCKS_PATH,
         BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENTS,
-        DEFAULT_CPU_PERCENT, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
-        SnapshotTicket,
+        DEFAULT_CPU_PERCENT, KnownArchive, RegistryBackupRequest, SNAPSHOT_PATH,
+        SNAPSHOT_TICKET_HEADER, SnapshotTicket, VerifiedBlock,
     },
     catch_up::CatchUp,
     changes::{ChangeReport, Review, SeatReport},

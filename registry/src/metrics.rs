@@ -585,7 +585,7 @@ impl Metrics {
         let now = SystemTime::now();
         self.series.set(status, now);
         self.series.set_backup_ages(backups, now);
-        if let Some(archive) = status.archive {
+        if let Some(archive) = &status.archive {
             let declare = || declare_backup_lag(&mut Catalog::new(&mut registry));
             self.backup_lag
                 .get_or_init(declare)

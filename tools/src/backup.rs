@@ -9,6 +9,9 @@
 
 pub(crate) mod follow;
 pub(crate) mod inspect;
+mod known;
+mod repair;
+mod scrub;
 mod session;
 pub(crate) mod single;
 mod source;
@@ -29,14 +32,13 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_archive::Store;
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
     registry::RegistryClient,
     table,
 };
-use axolotl_common::{NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
+use axolotl_common::{Hash, NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
 use axolotl_service::{
     backup_url::BackupUrl,
     password::{self, Password},
@@ -60,8 +62,8 @@ use self::{
     stored::{AccessArgs, NEEDS_PASSWORD, plain_directory, url_of},
 };
 use crate::{
+    local::SiteArgs,
     locate::{ChainArgs, Purpose, Target},
-    up::SiteArgs,
 };
 
 /// A schedule repeats a failed backup after this time, unless its own interval is shorter.
@@ -86,6 +88,9 @@ pub struct BackupArgs {
     /// For the registry: exit when standard input closes, and on no error.
     #[arg(long, hide = true, requires = "follow")]
     supervised: bool,
+    /// For the registry: the host's directory that is mounted at TARGET.
+    #[arg(long, hide = true, requires = "supervised", value_name = "DIR")]
+    mounted_from: Option<PathBuf>,
     /// Keep running, and take a backup at this interval; with --follow, a base snapshot [default there: 24h].
     #[arg(long, value_name = "TIME", value_parser = interval)]
     every: Option<Duration>,
@@ -133,6 +138,11 @@ enum BackupCommand {
     #[command(after_help = "Example:
   axolotl backup verify backups/axolotl-20260101T030000Z --password-file backup.pass")]
     Verify(InspectArgs),
+    /// Let the running chain start a new archive in place of one that is lost. Deletes nothing.
+    #[command(after_help = "Example:
+  axolotl backup start-over
+If the archive's share is merely not mounted, mount it instead: the new archive would be on the local disk.")]
+    StartOver(known::StartOverArgs),
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
@@ -156,10 +166,13 @@ fn read_password(file: Option<&Path>) -> anyhow::Result<Option<Password>> {
 impl BackupArgs {
     /// Returns the chain whose saved settings apply, unless the command is about files or another machine.
     pub fn site(&self) -> Option<SiteArgs> {
-        let (registry, local) = (&self.chain.registry, &self.chain.registry.local);
-        let is_site = self.command.is_none()
-            && self.chain.data_dir.is_none()
-            && (local.docker || registry.named().is_none());
+        let chain = match &self.command {
+            None => &self.chain,
+            Some(BackupCommand::StartOver(args)) => &args.chain,
+            Some(_) => return None,
+        };
+        let (registry, local) = (&chain.registry, &chain.registry.local);
+        let is_site = chain.data_dir.is_none() && (local.docker || registry.named().is_none());
         is_site.then(|| SiteArgs {
             home: local.home.clone(),
             docker: local.docker,
@@ -227,6 +240,7 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
     match &args.command {
         Some(BackupCommand::List(args)) => return inspect::list(args, sources),
         Some(BackupCommand::Verify(args)) => return inspect::verify(args, sources).await,
+        Some(BackupCommand::StartOver(args)) => return known::start_over(args, sources).await,
         None => {}
     }
     let url = url_of(args.directory.as_deref().unwrap_or(Path::new("")))?;
@@ -296,6 +310,10 @@ impl Job {
             .with_timeout(RESPONSE_TIMEOUT))
     }
 
+    fn place(&self) -> Hash {
+        known::place(&self.url, self.args.mounted_from.as_deref())
+    }
+
     /// Opens the archive, with the secrets as their files have them now.
     async fn session(&self) -> anyhow::Result<Session> {
         let (access, registry) = (&self.args.access, self.registry()?);
@@ -308,10 +326,16 @@ impl Job {
         let password = password
             .or_else(|| self.password.clone())
             .context(NEEDS_PASSWORD)?;
-        let store = Store::create(&self.url, &access.credentials(&self.url, &self.sources)?)?;
+        let known = known::key_at(&registry, self.place()).await?;
+        let store = known::store(
+            &self.url,
+            &access.credentials(&self.url, &self.sources)?,
+            known,
+        )?;
         Box::pin(Session::open(
             registry,
             store.on_retry(stored::note_retry),
+            known,
             password,
             self.args.options.clone(),
         ))
@@ -351,7 +375,7 @@ impl Job {
         let has_key = session
             .save_registry(new.base.holdings.position.timelines.current())
             .await?;
-        session.retain(&new.base);
+        session.retain(&new.base.holdings.position.timelines);
         Ok(Outcome {
             path: self.url.to_string().into(),
             manifest: Manifest {

@@ -8,7 +8,7 @@ use axolotl_storage::{DataDir, data_dir::CONFLICT_RECORD};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::keys::{KeyPasswordArgs, check_data_dir};
+use crate::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Arguments of `axolotl conflict`.
 #[derive(Args, Clone, Debug)]

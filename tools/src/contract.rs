@@ -20,10 +20,10 @@ use axolotl_settings::Sources;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::transact::{Act, Sender, TransactArgs, transact};
 use crate::{
     abi::{explain, shown, to_json},
     locate,
+    transact::{Act, Sender, TransactArgs, transact},
 };
 
 /// Largest file with an ABI or code: compilers write some hundred kilobytes.

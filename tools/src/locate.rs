@@ -20,7 +20,7 @@ use axolotl_settings::{Role, Source, Sources, Value};
 use clap::Args;
 
 use self::search::Search;
-use crate::up::local::LocalChain;
+use crate::local::LocalChain;
 
 /// The refusal of flags that may name different chains.
 pub(crate) const NAMED_TWICE: &str =

@@ -19,8 +19,8 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::{
+    local::Log,
     locate::{ChainArgs, Purpose, Target},
-    up::local::Log,
 };
 
 /// The stream of events has no end. After the newest decision and this much silence, the stored ones count as read.

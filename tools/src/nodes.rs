@@ -19,10 +19,10 @@ use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::status;
 use crate::{
     locate::{self, ChainArgs, Purpose, Target},
     operate::{VerbArgs, nodes::NodesCommand},
+    status,
 };
 
 /// Arguments of `axolotl nodes`.

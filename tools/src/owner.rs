@@ -21,14 +21,14 @@ use clap::{Args, Subcommand};
 
 use serde_json::json;
 
-use super::{
+use crate::{
     approvals::{
         Approver, ChangesArgs, KeyArgs, NewKeyArgs, Nomination, PendingArgs, RecordsArgs,
         history::{self, HistoryArgs},
         new_key, pending, read_restart,
     },
     locate,
-    snapshot::restart::read_json,
+    snapshot::restart::read_signed,
 };
 
 /// Arguments of `axolotl owner`.
@@ -295,12 +295,6 @@ fn is_list(file: &Path) -> bool {
     file.is_file()
         && axolotl_service::user_file::read(file)
             .is_ok_and(|text| text.trim_start().starts_with('['))
-}
-
-/// Reads a file that `endorse` or `revoke` wrote.
-pub(crate) fn read_signed(file: &Path) -> anyhow::Result<EndorsementRequest> {
-    read_json(file)
-        .context("expected a file that `axolotl owner endorse --out` or `revoke --out` wrote")
 }
 
 async fn deliver(

@@ -8,8 +8,10 @@ use axolotl_ledger::amount::{Amount, UNITS};
 use axolotl_settings::Sources;
 use clap::Args;
 
-use super::transact::{Act, Sender, TransactArgs, transact};
-use crate::locate;
+use crate::{
+    locate,
+    transact::{Act, Sender, TransactArgs, transact},
+};
 
 /// Arguments of `axolotl send`.
 #[derive(Args, Clone, Debug)]

@@ -2,8 +2,10 @@
 //!
 //! The file is made and read by [`axolotl_chain`]; this module finds the chain, and leaves nothing half done.
 
+pub(crate) mod disk;
 mod dump;
 pub(crate) mod restart;
+pub(crate) mod volume;
 
 use std::{
     env,
@@ -43,8 +45,9 @@ use serde_json::{Value, json};
 pub use self::{
     dump::DumpArgs,
     restart::{ApplyArgs, RestartCommand, SignArgs},
+    volume::VolumeArgs,
 };
-use super::keys::{KeyPasswordArgs, check_data_dir};
+use crate::keys::{KeyPasswordArgs, check_data_dir};
 
 /// Arguments of `axolotl snapshot`.
 #[derive(Args, Clone, Debug)]
@@ -81,7 +84,7 @@ All blocks are replayed to find addresses and storage slots, so none may be prun
     Restart(RestartCommand),
     /// Inspect a mounted volume, for `axolotl restore --docker`.
     #[command(hide = true)]
-    Volume(crate::up::VolumeArgs),
+    Volume(VolumeArgs),
 }
 
 /// Arguments of `axolotl snapshot export`.

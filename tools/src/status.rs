@@ -121,7 +121,7 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
 /// Adds what only this machine can see: nothing would restart the registry.
 fn note_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
     let known = registry::read_status(status.clone()).ok();
-    if let Some(home) = known.as_ref().and_then(crate::up::unsupervised_home)
+    if let Some(home) = known.as_ref().and_then(crate::local::unsupervised_home)
         && let Some(serde_json::Value::Array(blocked)) = status.pointer_mut("/readiness/blocked")
     {
         let text = format!(
@@ -320,10 +320,23 @@ pub(crate) fn render(
             &format!("Last backup: {age}, {kind}up to block {}", summary.height),
         );
     }
-    if let Some(archive) = status.archive {
+    if let Some(archive) = &status.archive {
+        let verified = archive
+            .verified
+            .as_ref()
+            .map_or("not verified yet".to_owned(), |block| {
+                format!(
+                    "verified up to block {} {}",
+                    block.height,
+                    seen(&block.time, now)
+                )
+            });
         let progress = match archive.height {
-            Some(height) => format!("up to block {height}, {} s behind", archive.lag_seconds),
-            None => "no restorable block reported yet".to_owned(),
+            Some(height) => format!(
+                "up to block {height}, {} s behind; {verified}",
+                archive.lag_seconds
+            ),
+            None => "no block is known to be restorable".to_owned(),
         };
         line(&mut text, &format!("Continuous backup: {progress}"));
     }

@@ -31,7 +31,7 @@ use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{abi::explain, tx};
+use crate::{abi::explain, tx};
 
 /// Interval at which the receipt is requested.
 const POLL: Duration = Duration::from_millis(50);

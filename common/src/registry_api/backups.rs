@@ -138,6 +138,36 @@ pub struct ArchiveProgress {
     /// What the archive held when the archiver started; sent once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<ArchiveEnd>,
+    /// The archive that holds `archived`. The registry remembers it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<KnownArchive>,
+    /// Set while archived blocks cannot be restored: the first of them, or 0 for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_from: Option<Height>,
+    /// The last scrub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified: Option<VerifiedBlock>,
+}
+
+/// An archive that has worked for this chain, in `GET /backup/archives`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KnownArchive {
+    /// Hash of its directory, or of its bucket and prefix.
+    pub place: Hash,
+    /// Fingerprint of its encryption key.
+    pub key: Hash,
+    /// Whether it is that of BACKUP_URL.
+    pub supervised: bool,
+}
+
+/// A block for which the archiver has read back everything that a restore needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VerifiedBlock {
+    /// Its height.
+    pub height: Height,
+    /// When that reading began, RFC 3339.
+    #[serde(deserialize_with = "crate::text::read")]
+    pub time: String,
 }
 
 /// The end of one timeline in an archive.
@@ -157,10 +187,20 @@ pub struct ArchiveReceipt {
 }
 
 /// The continuous backup, in `GET /status`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArchiveStatus {
     /// The newest block that can be restored; null until the archiver reports one.
     pub height: Option<Height>,
     /// Time since the archive was last known to hold every block.
     pub lag_seconds: u64,
+    /// The last scrub; absent before the first, and after a loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified: Option<VerifiedBlock>,
+    /// What fails at present, for people.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "crate::text::read_option"
+    )]
+    pub failure: Option<String>,
 }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fmt};
 
 use axolotl_common::{
     Height,
-    registry_api::{BackupStatus, BackupSuccess},
+    registry_api::{BackupStatus, BackupSuccess, KnownArchive},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -20,6 +20,9 @@ use crate::{
         text::rfc3339,
     },
 };
+
+/// Most archives that are remembered. Each has an archiver of its own, and a site has one or two.
+const MAX_ARCHIVES: usize = 8;
 
 /// A warning about backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
@@ -133,6 +136,29 @@ impl Backups {
             });
             out.persist(Write::Backup(self.newest.clone()));
         }
+    }
+
+    /// Returns the archives that must not be started again without the operator.
+    pub(crate) fn archives(&self) -> &[KnownArchive] {
+        &self.newest.archives
+    }
+
+    /// Records an archive that works. That of `BACKUP_URL` replaces the one of an earlier value.
+    pub(crate) fn remember(&mut self, archive: KnownArchive, out: &mut Output) {
+        let known = &mut self.newest.archives;
+        if known.contains(&archive) {
+            return;
+        }
+        known.retain(|other| !(other.supervised && archive.supervised));
+        known.push(archive);
+        known.drain(..known.len().saturating_sub(MAX_ARCHIVES));
+        out.persist(Write::Backup(self.newest.clone()));
+    }
+
+    /// Lets archivers start new archives. Those that work report theirs again within seconds.
+    pub(crate) fn forget_archives(&mut self, out: &mut Output) {
+        self.newest.archives.clear();
+        out.persist(Write::Backup(self.newest.clone()));
     }
 
     /// Records a failed attempt.

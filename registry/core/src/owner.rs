@@ -9,9 +9,10 @@ use axolotl_common::{
     registry_api::{
         ArchiveProgress, BackupSource, BackupSuccess, BeginMaintenance, Coded, ConsensusFailure,
         ControlAnswer, DiscoverResponse, EndMaintenance, EndorsementRequest, Event, HealthResponse,
-        Heartbeat, IncidentsResponse, MembershipResponse, Notice, OwnerChange, PlanResponse,
-        RecoverRequest, RegisterRequest, RegisterResponse, SampleRange, SamplesResponse,
-        SignedDirective, StatusResponse, TokensResponse, UpgradeRequest, refusal_sign_bytes,
+        Heartbeat, IncidentsResponse, KnownArchive, MembershipResponse, Notice, OwnerChange,
+        PlanResponse, RecoverRequest, RegisterRequest, RegisterResponse, SampleRange,
+        SamplesResponse, SignedDirective, StatusResponse, TokensResponse, UpgradeRequest,
+        refusal_sign_bytes,
     },
     tokens::TokenId,
 };
@@ -1132,12 +1133,25 @@ impl Core {
             match (state.membership.chain(), progress.found.clone()) {
                 (Some(chain), Some(end)) => state.finality.archived(chain, end, out),
                 (Some(_), None) => {
+                    if let Some(archive) = progress.archived.and(progress.archive) {
+                        state.backups.remember(archive, out);
+                    }
                     let head = state.head(at.now);
                     state.archive_lag.report(at, head, progress);
                 }
                 (None, _) => {}
             }
         })
+    }
+
+    /// `GET /backup/archives`.
+    pub fn archives(&self) -> Vec<KnownArchive> {
+        self.state.backups.archives().to_vec()
+    }
+
+    /// `DELETE /backup/archives`.
+    pub fn forget_archives(&mut self, at: Moment) -> Outcome<()> {
+        self.turn(at, |core, out| core.state.backups.forget_archives(out))
     }
 
     /// Returns the newest backup of each kind.

@@ -72,9 +72,8 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
         }
         tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
         let progress = ArchiveProgress {
-            found: None,
-            archived: None,
             failure: Some(cause),
+            ..Default::default()
         };
         // It fails only when the registry is ending.
         let _ = registry.archive_progressed(progress).await;

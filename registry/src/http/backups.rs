@@ -10,8 +10,8 @@ use axolotl_common::{
     error_chain,
     registry_api::{
         ArchiveProgress, ArchiveReceipt, BLOCKS_PATH, BackupFailure, BackupSource, BackupSuccess,
-        CPU_PERCENTS, DEFAULT_CPU_PERCENT, Notice, Problem, RegistryBackupRequest, SNAPSHOT_PATH,
-        SNAPSHOT_TICKET_HEADER, SnapshotTicket,
+        CPU_PERCENTS, DEFAULT_CPU_PERCENT, KnownArchive, Notice, Problem, RegistryBackupRequest,
+        SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER, SnapshotTicket,
     },
     tokens::ca_hash_in,
 };
@@ -420,6 +420,45 @@ pub(super) async fn progress(
     let json = Zeroizing::new(json.expect("plain data of ours is always JSON"));
     let revision = Hash::sha256(&json);
     Ok(Json(ArchiveReceipt { revision }))
+}
+
+/// List the archives that have worked
+///
+/// An archiver that finds one of them gone or replaced reports a failure, and starts no new one there.
+#[utoipa::path(
+    get, path = "/backup/archives", operation_id = "backup_archives", tag = "operator", security(("admin" = [])),
+    responses(
+        (status = 200, body = Vec<KnownArchive>),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+    )
+)]
+pub(super) async fn archives(
+    State(api): State<Api>,
+    _call: OperatorCall,
+) -> Result<Json<Vec<KnownArchive>>, ApiError> {
+    Ok(Json(
+        api.registry.with_core(|core, _| core.archives()).await?,
+    ))
+}
+
+/// Allow a new archive in place of a lost one
+///
+/// Nothing is deleted from the storage, and an archive that works continues.
+#[utoipa::path(
+    delete, path = "/backup/archives", operation_id = "forget_archives", tag = "operator", security(("admin" = [])),
+    responses(
+        (status = 204, description = "the registry has forgotten its archives"),
+        (status = 401, body = Problem, description = "the admin token is missing or wrong"),
+    )
+)]
+pub(super) async fn forget_archives(
+    State(api): State<Api>,
+    _call: OperatorCall,
+) -> Result<StatusCode, ApiError> {
+    api.registry
+        .input(|core, at| core.forget_archives(at))
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// Report a verified backup

@@ -65,6 +65,7 @@ fn table() -> OpenApiRouter<Api> {
         .routes(routes!(backups::snapshot))
         .routes(routes!(backups::blocks))
         .routes(routes!(backups::progress))
+        .routes(routes!(backups::archives, backups::forget_archives))
         .routes(routes!(backups::success))
         .routes(routes!(backups::failure))
         .routes(routes!(operator::shutdown))

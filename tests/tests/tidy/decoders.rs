@@ -39,7 +39,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "the operator's own file, of at most 64 KiB",
     ),
     (
-        "tools/src/up/restore/backup.rs",
+        "tools/src/restore/backup.rs",
         "read only after its password authenticated it",
     ),
     (
@@ -212,7 +212,7 @@ const EXCEPT: &[(&str, &str)] = &[
         "a file or an answer that the user of a command names",
     ),
     (
-        "tools/src/up/home.rs",
+        "tools/src/local/home.rs",
         "a file of the same command; one that cannot be read counts as none",
     ),
 ];

@@ -455,6 +455,13 @@ fn layers_of_the_gateway_import_downwards() {
     check_layers("gateway/src/", &layers.split(' ').collect::<Vec<_>>());
 }
 
+#[test]
+fn layers_of_the_tools_import_downwards() {
+    let layers = "settings local locate abi keys health conflict balance block logs log_level tx transact send contract approvals \
+                  authority snapshot owner operate registry status nodes doctor backup up config restore";
+    check_layers("tools/src/", &layers.split(' ').collect::<Vec<_>>());
+}
+
 /// Checks that the modules under `root` import only those before them in `layers`.
 fn check_layers(root: &str, layers: &[&str]) {
     let level = |module: &str| layers.iter().position(|layer| *layer == module);

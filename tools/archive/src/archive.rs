@@ -5,7 +5,10 @@ use std::{
     io::{self, Read, Write},
     num::NonZeroUsize,
     path::Path,
-    sync::Arc,
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -21,7 +24,7 @@ use axolotl_ledger::ChainSpec;
 use crate::{
     ArchiveError, Base, Catalog, Expired, Route, Segment, Store, TimelineId,
     catalog::{BASES, BLOCKS},
-    key::{KEY, Key, check_new_password},
+    key::{KEY, Key, check_new_password, is_damaged_copy},
     store::{Download, relay},
 };
 
@@ -48,10 +51,13 @@ pub struct Branch {
 
 /// An archive whose key is unlocked. Every call may fail with an [`ArchiveError`].
 pub struct Archive {
-    store: Store,
+    pub(crate) store: Store,
     key: Key,
     /// The key's object, to notice when the archive is replaced.
     locked_key: Vec<u8>,
+    /// IDs of the bases that a scrub found damaged. They are left out of listings, so retention does not count them.
+    damaged_bases: Mutex<BTreeSet<String>>,
+    has_refused_write: AtomicBool,
 }
 
 fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
@@ -100,6 +106,8 @@ impl Archive {
             key: Key::unlock(&locked_key, password)?,
             store,
             locked_key,
+            damaged_bases: Mutex::default(),
+            has_refused_write: false.into(),
         })
     }
 
@@ -124,6 +132,37 @@ impl Archive {
         self.key.genesis
     }
 
+    /// Returns a value that tells it from other archives of its chain. Copies share it.
+    pub fn fingerprint(&self) -> Hash {
+        self.key.fingerprint()
+    }
+
+    /// Whether a write has failed since the last call. Storage has many ways to say that it is full.
+    pub fn has_refused_write(&self) -> bool {
+        self.has_refused_write.swap(false, Relaxed)
+    }
+
+    pub(crate) fn damaged_bases(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.damaged_bases.lock().expect("no holder panics")
+    }
+
+    /// Writes the key's object again if it is damaged; returns whether it was. This process may have the only good copy.
+    pub fn repair_key(&self) -> Result<bool, ArchiveError> {
+        let found = locked_key(&self.store)?;
+        // A manifest that this key opens shows that the archive is still the same.
+        if found == self.locked_key
+            || !is_damaged_copy(&found, &self.locked_key)
+            || self.bases(&mut Vec::new())?.bases.is_empty()
+        {
+            return Ok(false);
+        }
+        let mut upload = self.store.upload(KEY)?;
+        upload
+            .write_all(&self.locked_key)
+            .map_err(ArchiveError::storage)?;
+        upload.finish().map(|()| true)
+    }
+
     /// Checks that the objects without which segments are useless are still there.
     pub fn check_foundation(&self, base: &Base) -> Result<(), ArchiveError> {
         if locked_key(&self.store)? != self.locked_key {
@@ -139,6 +178,15 @@ impl Archive {
 
     /// Writes an object, unless `fill` fails. The inner result is that of `fill`.
     fn write<T, E>(
+        &self,
+        name: &str,
+        fill: impl FnOnce(&mut dyn Write) -> Result<T, E>,
+    ) -> Result<Result<T, E>, ArchiveError> {
+        self.upload(name, fill)
+            .inspect_err(|_| self.has_refused_write.store(true, Relaxed))
+    }
+
+    fn upload<T, E>(
         &self,
         name: &str,
         fill: impl FnOnce(&mut dyn Write) -> Result<T, E>,
@@ -169,7 +217,7 @@ impl Archive {
     }
 
     /// Reads an object. What `take` returns counts only if the object was intact as far as it read.
-    fn read<T>(
+    pub(crate) fn read<T>(
         &self,
         mut download: Download<'_>,
         take: impl FnOnce(&mut dyn Read) -> T,
@@ -293,8 +341,22 @@ impl Archive {
             taken,
             holdings,
         };
-        self.write_all(&base.manifest_name(), &json(&base))?;
+        self.put_manifest(&base)?;
         Ok(Ok((base, contents)))
+    }
+
+    pub(crate) fn put_manifest(&self, base: &Base) -> Result<(), ArchiveError> {
+        self.write_all(&base.manifest_name(), &json(base))
+    }
+
+    pub(crate) fn manifest(&self, name: &str) -> Result<Base, ArchiveError> {
+        let bytes = self.read_all(self.store.download(name)?)?;
+        let base: Base =
+            serde_json::from_slice(&bytes).map_err(|error| ArchiveError::damaged(name, error))?;
+        match base.manifest_name() == name {
+            true => Ok(base),
+            false => Err(ArchiveError::damaged(name, "it was renamed")),
+        }
     }
 
     /// Reads the snapshot of a base.
@@ -317,7 +379,7 @@ impl Archive {
         self.write_all(&segment_of(position, blocks).name(), &bytes)
     }
 
-    fn read_segment(
+    pub(crate) fn read_segment(
         &self,
         download: Download<'_>,
     ) -> Result<(Position, Vec<ServedBlock>), ArchiveError> {
@@ -359,22 +421,12 @@ impl Archive {
     }
 
     /// Lists the bases. Those that cannot be used go to `lost`.
-    fn bases(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
+    pub(crate) fn bases(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
         let names: BTreeSet<String> = self.store.list(BASES, None).collect::<Result<_, _>>()?;
         let mut catalog = Catalog::default();
         for name in names.iter().filter(|name| name.ends_with(Base::MANIFEST)) {
-            let bytes = self
-                .store
-                .download(name)
-                .and_then(|download| self.read_all(download));
-            let parse = |bytes: Vec<u8>| {
-                serde_json::from_slice::<Base>(&bytes)
-                    .map_err(|error| ArchiveError::damaged(name, error))
-            };
-            match bytes.and_then(parse) {
-                Ok(base) if base.manifest_name() != *name => {
-                    lost.push(ArchiveError::damaged(name, "it was renamed"));
-                }
+            match self.manifest(name) {
+                Ok(base) if self.damaged_bases().contains(&base.id) => {}
                 Ok(base) if names.contains(&base.name()) => catalog.bases.push(base),
                 Ok(base) => lost.push(ArchiveError::Missing { name: base.name() }),
                 Err(error) if error.lost_object().is_some() => lost.push(error),
@@ -391,7 +443,7 @@ impl Archive {
     }
 
     /// Visits a timeline's segments that end at `from` or above, in batches, while `visit` returns true.
-    fn batches(
+    pub(crate) fn batches(
         &self,
         timeline: TimelineId,
         from: Height,
@@ -413,6 +465,15 @@ impl Archive {
     pub fn catalog(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
         let mut catalog = self.bases(lost)?;
         catalog.segments = self.segments(None).collect::<Result<_, _>>()?;
+        Ok(catalog)
+    }
+
+    /// Lists the archive with its segments [merged](Catalog::merge).
+    pub(crate) fn outline(&self) -> Result<Catalog, ArchiveError> {
+        let mut catalog = self.bases(&mut Vec::new())?;
+        for segment in self.segments(None) {
+            catalog.merge(segment?);
+        }
         Ok(catalog)
     }
 
@@ -580,10 +641,8 @@ impl Archive {
 
     /// Deletes what has [expired](Expired::of). Its memory does not grow with the number of segments.
     pub fn retain(&self, line: &Timelines, keep: NonZeroUsize) -> Result<(), ArchiveError> {
-        let mut catalog = self.bases(&mut Vec::new())?;
-        for segment in self.segments(None) {
-            catalog.merge(segment?);
-        }
+        self.store.remove_unfinished(BASES, ABANDONED);
+        let mut catalog = self.outline()?;
         let expired = Expired::of(&catalog, line, keep);
         // What is about to be the only copy of some blocks is read once more.
         catalog.bases.retain(|base| !expired.bases.contains(base));

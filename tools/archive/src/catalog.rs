@@ -127,6 +127,17 @@ impl Base {
         format!("{BASES}/{}{}", self.id, Self::MANIFEST)
     }
 
+    /// Returns the ID in a manifest's name. Other tools leave files such as `._NAME` beside ours.
+    pub(crate) fn id_of_manifest(name: &str) -> Option<&str> {
+        let id = name
+            .strip_prefix(BASES)?
+            .strip_prefix('/')?
+            .strip_suffix(Self::MANIFEST)?;
+        id.chars()
+            .all(|c| c == '-' || c.is_ascii_hexdigit())
+            .then_some(id)
+    }
+
     /// Returns the height of its state.
     pub fn height(&self) -> Height {
         self.holdings.position.height
@@ -263,6 +274,29 @@ impl Catalog {
             }
         }
         ranges
+    }
+
+    /// Returns the heights above `end`, and up to `target`, that no segment of a timeline holds.
+    pub(crate) fn gaps(
+        &self,
+        timeline: TimelineId,
+        mut end: Height,
+        target: Height,
+    ) -> Vec<RangeInclusive<Height>> {
+        let own = self
+            .segments
+            .iter()
+            .filter(|segment| segment.timeline == timeline && segment.first <= target);
+        let mut spans: Vec<_> = own.map(|segment| (segment.first, segment.last)).collect();
+        spans.sort_unstable();
+        let mut gaps = Vec::new();
+        for (first, last) in spans.into_iter().chain([(target.next(), target)]) {
+            if first > end.next() {
+                gaps.push(end.next()..=Height(first.0 - 1));
+            }
+            end = end.max(last);
+        }
+        gaps
     }
 
     /// Returns the route that a writer continues from nodes that hold the blocks from `oldest` on; `None` if it needs a new base.

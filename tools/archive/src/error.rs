@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axolotl_common::Hash;
 use axolotl_storage::files::FileError;
 
-use crate::{CredentialsError, SpaceError};
+use crate::{CredentialsError, SpaceError, key::KEY};
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +29,16 @@ pub enum ArchiveError {
     /// Nothing was archived there.
     #[error("there is no backup; check the path")]
     NoArchive,
+    /// The chain had an archive there.
+    #[error(
+        "this chain's archive was here, and is gone; mount its share, or bring it back. If it is lost, run `axolotl backup start-over`"
+    )]
+    Vanished,
+    /// The chain had another archive there.
+    #[error(
+        "this is not the archive that this chain had here; mount its share, or bring it back. To use this one, run `axolotl backup start-over`"
+    )]
+    Replaced,
     /// The password does not open the key.
     #[error("the password is wrong; use the one with which this archive was started")]
     Password,
@@ -71,8 +81,17 @@ pub enum ArchiveError {
     #[error("the base snapshot is too large for the part size of its upload")]
     PartsTooSmall,
     /// The directory's disk takes no more.
-    #[error(transparent)]
-    Space(#[from] SpaceError),
+    #[error(
+        "the disk is nearly full: {:.1} MB are left, and a backup leaves {:.1} MB free. Add space, or lower BACKUP_KEEP (--keep) and \
+         restart; do not delete files of the archive",
+        *free as f64 / 1e6, *reserved as f64 / 1e6
+    )]
+    Full {
+        /// Bytes that are left.
+        free: u64,
+        /// Bytes that must stay free.
+        reserved: u64,
+    },
     /// The storage failed, or cannot be reached.
     #[error("the storage failed: {cause}")]
     Storage {
@@ -84,6 +103,15 @@ pub enum ArchiveError {
 impl From<FileError> for ArchiveError {
     fn from(error: FileError) -> Self {
         Self::storage(error)
+    }
+}
+
+impl From<SpaceError> for ArchiveError {
+    fn from(error: SpaceError) -> Self {
+        match error {
+            SpaceError::File(error) => error.into(),
+            SpaceError::NoSpace { free, reserved, .. } => Self::Full { free, reserved },
+        }
     }
 }
 
@@ -109,8 +137,20 @@ impl ArchiveError {
         }
     }
 
+    /// Whether it shows that no block of the chain can be restored from there.
+    pub fn is_total_loss(&self) -> bool {
+        matches!(
+            self,
+            Self::NoBucket
+                | Self::NoArchive
+                | Self::Vanished
+                | Self::Replaced
+                | Self::OtherChain { .. }
+        ) || self.lost_object() == Some(KEY)
+    }
+
     /// Whether it may pass without a person.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::Space(_) | Self::Storage { .. })
+        matches!(self, Self::Full { .. } | Self::Storage { .. })
     }
 }

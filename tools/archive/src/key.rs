@@ -43,6 +43,14 @@ pub(crate) fn check_new_password(password: &str) -> Result<(), ArchiveError> {
     Err(ArchiveError::NotAPassword { form })
 }
 
+/// Whether `found` is a damaged copy of a key's object. Encrypting the key again changes both its salt and its last tag.
+pub(crate) fn is_damaged_copy(found: &[u8], intact: &[u8]) -> bool {
+    const SALT_END: usize = "age-encryption.org/v1\n-> scrypt ".len() + 22;
+    !Decryptor::new(found).is_ok_and(|file| file.is_scrypt())
+        || found.first_chunk::<SALT_END>() == intact.first_chunk()
+        || found.last_chunk::<16>() == intact.last_chunk()
+}
+
 /// The key of one chain's archive.
 pub(crate) struct Key {
     identity: Identity,
@@ -87,6 +95,11 @@ impl Key {
             })
         };
         parse().ok_or(ArchiveError::Version)
+    }
+
+    /// Returns a value that tells this key from others, and outlasts a change of the password.
+    pub(crate) fn fingerprint(&self) -> Hash {
+        Hash::sha256(format!("{HEADING}\n{}", self.identity.to_public()).as_bytes())
     }
 
     pub(crate) fn writer<W: Write>(&self, object: W) -> io::Result<FrameEncoder<StreamWriter<W>>> {

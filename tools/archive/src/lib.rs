@@ -9,7 +9,7 @@
 //! | `blocks/TIMELINE/GROUP/LAST-FIRST-HASH.age` | a [`Segment`]: borsh of its position (JSON) and its blocks |
 //! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
 //!
-//! Each but the key is an LZ4 frame in an age file. Objects appear whole and never change, so writers need no lock.
+//! Each but the key is an LZ4 frame in an age file. Objects appear whole, and a name always has the same meaning, so writers need no lock.
 //! All calls block, and need a multi-threaded tokio runtime.
 
 mod archive;
@@ -18,6 +18,7 @@ mod credentials;
 mod error;
 mod key;
 mod retention;
+mod scrub;
 mod space;
 mod store;
 mod verify;
@@ -28,6 +29,7 @@ pub use catalog::{Base, Catalog, Route, Segment, TimelineId};
 pub use credentials::{Credentials, CredentialsError};
 pub use error::ArchiveError;
 pub use retention::Expired;
+pub use scrub::{Damage, Finding, Hole, Scrub};
 pub use space::{SpaceError, check_space};
 pub use store::Store;
 pub use verify::Verifier;

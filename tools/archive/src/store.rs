@@ -24,7 +24,7 @@ use self::{
     connection::Retry,
     directory::{Directory, Staged},
 };
-use crate::{ArchiveError, Credentials, SpaceError};
+use crate::{ArchiveError, Credentials};
 
 /// Small objects that are fetched at a time.
 const READ_AHEAD: usize = 8;
@@ -53,16 +53,24 @@ impl Store {
         Self::new(url, credentials, Retry::Long)
     }
 
-    /// Opens a place for a writer, and creates its directory. A writer must report an outage promptly, so only the transfers of
-    /// bases are repeated for minutes.
+    /// Opens a place that exists, for a writer. A writer must report an outage promptly, so only the transfers of bases are
+    /// repeated for minutes.
+    ///
+    /// # Errors
+    /// When the directory does not exist, or the credentials are incomplete.
+    pub fn append(url: &BackupUrl, credentials: &Credentials) -> Result<Self, ArchiveError> {
+        Self::new(url, credentials, Retry::Brief)
+    }
+
+    /// As [`Self::append`], and creates the directory.
     ///
     /// # Errors
     /// When the directory cannot be created, or the credentials are incomplete.
     pub fn create(url: &BackupUrl, credentials: &Credentials) -> Result<Self, ArchiveError> {
         if let BackupUrl::Directory(path) = url {
-            create_private_dir(path).map_err(SpaceError::from)?;
+            create_private_dir(path)?;
         }
-        Self::new(url, credentials, Retry::Brief)
+        Self::append(url, credentials)
     }
 
     fn new(url: &BackupUrl, credentials: &Credentials, retry: Retry) -> Result<Self, ArchiveError> {

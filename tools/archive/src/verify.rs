@@ -1,12 +1,12 @@
 //! Checks an archive against the validators' certificates, and finds ways around lost objects.
 
-use std::sync::Arc;
+use std::{io::Read, sync::Arc};
 
-use axolotl_chain::{Position, Timelines, verify_history};
+use axolotl_chain::{History, Position, Timelines, verify_history};
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Catalog, Route};
+use crate::{Archive, ArchiveError, Base, Catalog, Route};
 
 /// Verifies objects, and moves those that fail from the catalog to `lost`.
 pub struct Verifier<'a> {
@@ -79,19 +79,9 @@ impl Verifier<'_> {
     fn follow(&self, route: &Route) -> Result<Position, ArchiveError> {
         let base = &route.base;
         (self.progress)(base.height());
-        let verified = self
+        let mut history = self
             .archive
-            .read_base(base, |snapshot| verify_history(self.spec, snapshot))?;
-        let (contents, mut history) =
-            verified.map_err(|error| ArchiveError::damaged(&base.name(), error))?;
-        if (history.position().hash, contents.oldest_block())
-            != (base.holdings.position.hash, base.holdings.oldest_block)
-        {
-            return Err(ArchiveError::damaged(
-                &base.name(),
-                "it is another snapshot than its manifest says",
-            ));
-        }
+            .read_base(base, |snapshot| verify_base(self.spec, base, snapshot))??;
         for (blocks, (segment, last)) in self.archive.blocks(route).zip(&route.legs) {
             (self.progress)(*last);
             for block in blocks? {
@@ -102,4 +92,23 @@ impl Verifier<'_> {
         }
         Ok(history.position())
     }
+}
+
+/// Verifies the snapshot of a base, and compares it with the manifest.
+pub(crate) fn verify_base(
+    spec: &Arc<ChainSpec>,
+    base: &Base,
+    snapshot: &mut dyn Read,
+) -> Result<History, ArchiveError> {
+    let (contents, history) = verify_history(spec, snapshot)
+        .map_err(|error| ArchiveError::damaged(&base.name(), error))?;
+    if (history.position().hash, contents.oldest_block())
+        != (base.holdings.position.hash, base.holdings.oldest_block)
+    {
+        return Err(ArchiveError::damaged(
+            &base.name(),
+            "it is another snapshot than its manifest says",
+        ));
+    }
+    Ok(history)
 }

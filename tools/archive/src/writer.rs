@@ -6,7 +6,7 @@ use axolotl_chain::{FollowFault, History, Position, RawBlock, ServedBlock, Timel
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Route};
+use crate::{Archive, ArchiveError, Hole, Route, Segment};
 
 /// A segment is stored when it has so many bytes, however young it is.
 const SEGMENT_BYTES: usize = 4 << 20;
@@ -45,6 +45,8 @@ pub struct SegmentWriter {
     position: Option<Position>,
     pending: Vec<ServedBlock>,
     pending_bytes: usize,
+    /// The damaged segment that it writes again, under the same name.
+    replaces: Option<Segment>,
 }
 
 impl SegmentWriter {
@@ -55,7 +57,30 @@ impl SegmentWriter {
         line: Timelines,
         route: &Route,
     ) -> Self {
-        let (history, end) = (History::new(spec.clone()), (route.end(), route.hash()));
+        Self::above(archive, spec, line, (route.end(), route.hash()))
+    }
+
+    /// Returns a writer for a hole. It must be flushed at the hole's last block.
+    pub fn filling(
+        archive: Arc<Archive>,
+        spec: Arc<ChainSpec>,
+        line: Timelines,
+        hole: &Hole,
+    ) -> Self {
+        let end = Height(hole.heights.start().0.saturating_sub(1));
+        Self {
+            replaces: hole.segment,
+            ..Self::above(archive, spec, line, (end, None))
+        }
+    }
+
+    fn above(
+        archive: Arc<Archive>,
+        spec: Arc<ChainSpec>,
+        line: Timelines,
+        end: (Height, Option<Hash>),
+    ) -> Self {
+        let history = History::new(spec.clone());
         Self {
             archive,
             spec,
@@ -65,6 +90,7 @@ impl SegmentWriter {
             position: None,
             pending: Vec::new(),
             pending_bytes: 0,
+            replaces: None,
         }
     }
 
@@ -96,8 +122,14 @@ impl SegmentWriter {
             return Err(WriteError::Gap(end.next()));
         } else if height > end {
             let begins_timeline = self.line.at(height) != self.line.at(end);
-            if begins_timeline || self.pending_bytes >= SEGMENT_BYTES {
-                self.flush()?;
+            match self.replaces {
+                Some(segment) if segment.last == height && segment.hash != position.hash => {
+                    return Err(WriteError::Diverges(height));
+                }
+                None if begins_timeline || self.pending_bytes >= SEGMENT_BYTES => {
+                    self.flush()?;
+                }
+                _ => {}
             }
             self.pending_bytes += block.size();
             self.pending.push(block.into());

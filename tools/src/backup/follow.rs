@@ -1,6 +1,6 @@
 //! `axolotl backup --follow`: the archiver (decision 57).
 //!
-//! Blocks, bases and reports each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
+//! Blocks, bases with repairs, the scrub and reports each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
 //! restart, the archive shows where to continue.
 
 use std::{
@@ -14,26 +14,21 @@ use axolotl_chain::{Frame, History, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     Hash, Height, NodeId, error_chain,
-    registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock},
+    registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, KnownArchive},
 };
 use serde_json::json;
 use tokio::{
     runtime::Handle,
     sync::watch,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
-use super::{
-    Job, RETRY_INTERVAL,
-    session::Session,
-    single::detached,
-    source::{self, Transfer},
-};
+use super::{Job, RETRY_INTERVAL, repair, scrub, session::Session, single::detached, source};
 
-/// Interval of segments and reports. With [`SILENCE`], it bounds what the loss of a site costs.
+/// Interval of segments and reports. With the timeout of a stream, it bounds what the loss of a site costs.
 pub(crate) const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
-/// A node that sends no frame for this long is left for another.
-const SILENCE: Duration = Duration::from_secs(4);
+/// For this long after its start, only faults of the archive are reported: the nodes may be starting too.
+const STARTUP: Duration = Duration::from_secs(8);
 /// Interval at which the archive is checked for its key, genesis and newest base, and for a later timeline.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The segments are listed again, which finds gaps, after this long for each of them, and at least hourly.
@@ -62,6 +57,12 @@ struct State {
     archived: Option<ArchivedBlock>,
     /// Why no blocks are archived.
     failure: Option<String>,
+    /// Whether that failure leaves nothing to restore.
+    is_lost: bool,
+    /// Whether the registry's backup should be stored by now, so that the scrub may expect it.
+    has_tried_registry: bool,
+    /// When retention last ran because of a refused write.
+    made_room: Option<Instant>,
 }
 
 struct Archiver {
@@ -78,10 +79,11 @@ pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
         job,
         state: watch::Sender::default(),
     });
-    let [blocks, bases, reports] = [(); 3].map(|()| Arc::clone(&archiver));
+    let [blocks, bases, scrubs, reports] = [(); 4].map(|()| Arc::clone(&archiver));
     tokio::select! {
         ended = detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
         ended = detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
+        ended = detached(move || Handle::current().block_on(scrubs.keep_scrubbing())) => ended,
         ended = detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
     }
 }
@@ -103,7 +105,7 @@ struct Tail {
 
 impl Archiver {
     async fn keep_blocks(&self) -> anyhow::Result<()> {
-        let mut tail = Tail::default();
+        let (mut tail, started) = (Tail::default(), Instant::now());
         if !self.job.args.supervised {
             match self.job.session().await {
                 Err(error) if error.downcast_ref().is_some_and(ArchiveError::is_transient) => {}
@@ -121,14 +123,27 @@ impl Archiver {
                 Some(WriteError::Archive(error)) => Some(error),
                 _ => error.downcast_ref(),
             };
+            let is_lost = of_archive.is_some_and(ArchiveError::is_total_loss);
+            if is_lost
+                && tail
+                    .session
+                    .as_ref()
+                    .is_some_and(|session| session.archive.repair_key().is_ok_and(|done| done))
+            {
+                output::note("warning: key.age was damaged; it has been replaced");
+                sleep(MAX_BACKOFF).await;
+                continue;
+            }
             if of_archive.is_some_and(|error| !error.is_transient()) {
                 // The credentials may have been renewed, or the archive replaced.
                 (tail.session, tail.writer, tail.last_base) = (None, None, None);
                 self.state.send_modify(|state| state.footing = None);
             }
             let failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
-            self.state
-                .send_modify(|state| state.failure = Some(failure));
+            if of_archive.is_some() || started.elapsed() > STARTUP {
+                self.state
+                    .send_modify(|state| (state.failure, state.is_lost) = (Some(failure), is_lost));
+            }
             tail.failures += 1;
             sleep(MAX_BACKOFF.min(MIN_BACKOFF * (1 << tail.failures.min(8)))).await;
         }
@@ -211,15 +226,25 @@ impl Archiver {
             .with_context(|| format!("while reading from {node}"))?;
         let mut catalog = session.archive.recent(&line)?;
         if catalog.resume(&line, oldest).is_none() {
-            ensure!(
-                last_base.is_none_or(|time| time.elapsed() > RETRY_INTERVAL),
-                "the nodes prune blocks faster than they are archived; keep more history on one of them (FULL_COPIES)"
-            );
+            if last_base.is_some_and(|time| time.elapsed() <= RETRY_INTERVAL) {
+                ensure!(
+                    !catalog.bases_of(&line).is_empty(),
+                    ArchiveError::Missing {
+                        name: "the new base snapshot".to_owned()
+                    }
+                );
+                bail!(
+                    "the nodes prune blocks faster than they are archived; keep more history on one of them (FULL_COPIES)"
+                );
+            }
             self.state
                 .send_modify(|state| (state.footing, state.failure) = (None, None));
-            let base = self.take_base(session).await?;
+            let base = self
+                .take_base(session)
+                .await
+                .inspect_err(|_| self.make_room(session, &line))?;
             *last_base = Some(Instant::now());
-            session.retain(&base);
+            session.retain(&base.holdings.position.timelines);
             // Unlike a stream, it shows a record that no block carries yet.
             line.clone_from(&base.holdings.position.timelines);
             catalog.bases.push(base);
@@ -251,7 +276,7 @@ impl Archiver {
         writer: &mut SegmentWriter,
         failures: &mut usize,
     ) -> anyhow::Result<()> {
-        let mut transfer = blocks(session, node, from).await?;
+        let mut transfer = session.blocks(node, from).await?;
         let mut stream = transfer.reader(100);
         let (mut due, mut is_idle) = (Instant::now() + SEGMENT_INTERVAL / 4, true);
         let mut checked = None::<Instant>;
@@ -303,6 +328,41 @@ impl Archiver {
         Ok(())
     }
 
+    /// Applies retention early if the storage refuses writes: the next base, after which it is due, may never fit.
+    fn make_room(&self, session: &Session, line: &Timelines) {
+        let is_due = self
+            .state
+            .borrow()
+            .made_room
+            .is_none_or(|time| time.elapsed() > RETRY_INTERVAL);
+        if is_due && session.archive.has_refused_write() {
+            self.state
+                .send_modify(|state| state.made_room = Some(Instant::now()));
+            session.retain(line);
+        }
+    }
+
+    async fn keep_scrubbing(&self) -> anyhow::Result<()> {
+        let mut states = self.state.subscribe();
+        loop {
+            let state = states
+                .wait_for(|state| state.footing.is_some() && state.has_tried_registry)
+                .await?
+                .clone();
+            let Footing { session, line, .. } = state.footing.expect("it was awaited");
+            let pause = scrub::pass(&session, &line, state.stored);
+            sleep(SEGMENT_INTERVAL).await;
+            // Nothing is known about an archive that was opened again.
+            let reopened = states.wait_for(|state| {
+                state
+                    .footing
+                    .as_ref()
+                    .is_some_and(|now| !Arc::ptr_eq(&now.session, &session))
+            });
+            drop(timeout(pause, reopened).await);
+        }
+    }
+
     /// Takes a base, and reports it. After a failure it pauses for longer than it took, so that retries cannot load a node.
     async fn take_base(&self, session: &Session) -> anyhow::Result<Base> {
         let started = Instant::now();
@@ -328,7 +388,7 @@ impl Archiver {
     async fn keep_bases(&self) -> anyhow::Result<()> {
         let interval = self.job.args.every.unwrap_or(DEFAULT_BASE_INTERVAL);
         let (mut backoff, mut next_listing) = (SEGMENT_INTERVAL, Instant::now());
-        let mut segments = 0;
+        let (mut segments, mut next_repair) = (0, Instant::now());
         loop {
             sleep(backoff.min(interval)).await;
             let State {
@@ -338,12 +398,23 @@ impl Archiver {
                         line,
                         base,
                     }),
-                failure: None,
+                failure,
                 ..
             } = self.state.borrow().clone()
             else {
                 continue;
             };
+            self.make_room(&session, &line);
+            let mut needs_base = false;
+            if Instant::now() >= next_repair {
+                let started = Instant::now();
+                needs_base = Box::pin(repair::all(&session, &line, &base)).await;
+                // Repairs that keep failing must not load the nodes.
+                next_repair = Instant::now() + RETRY_INTERVAL.min(20 * started.elapsed());
+            }
+            if failure.is_some() {
+                continue;
+            }
             if Instant::now() >= next_listing {
                 let stored = self.state.borrow().stored;
                 if stored > base.height()
@@ -359,7 +430,9 @@ impl Archiver {
             }
             // A timeline with its own base no longer depends on its parent.
             let age = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
-            if age < interval.as_secs() && base.holdings.position.timelines.0.len() >= line.0.len()
+            if !needs_base
+                && age < interval.as_secs()
+                && base.holdings.position.timelines.0.len() >= line.0.len()
             {
                 continue;
             }
@@ -371,7 +444,7 @@ impl Archiver {
                             .iter_mut()
                             .for_each(|footing| footing.base = base.clone());
                     });
-                    session.retain(&base);
+                    session.retain(&base.holdings.position.timelines);
                     SEGMENT_INTERVAL
                 }
                 Err(error) => {
@@ -396,30 +469,40 @@ impl Archiver {
                     ..shared.clone()
                 }
             });
-            let failure = state.failure.or(own_failure.take());
-            if let Some(failure) = failure.as_ref().filter(|_| failure != shown) {
+            let footing = state.footing;
+            let mut progress = ArchiveProgress {
+                archived: state.archived.filter(|_| footing.is_some()),
+                lost_from: (state.is_lost && state.failure.is_some()).then_some(Height(0)),
+                failure: state.failure.or(own_failure.take()),
+                ..Default::default()
+            };
+            if let Some(Footing { session, .. }) = &footing {
+                progress.archive = Some(KnownArchive {
+                    place: self.job.place(),
+                    key: session.archive.fingerprint(),
+                    supervised: self.job.args.supervised,
+                });
+                session
+                    .findings
+                    .amend(&mut progress, &self.job.url.to_string());
+            }
+            if let Some(failure) = progress
+                .failure
+                .as_ref()
+                .filter(|_| progress.failure != shown)
+            {
                 output::note(&format!("warning: {failure}"));
                 is_announced = false;
             }
-            shown.clone_from(&failure);
-            let footing = state.footing;
-            let archived = state.archived.filter(|_| footing.is_some());
+            shown.clone_from(&progress.failure);
+            let (archived, has_footing) = (progress.archived, footing.is_some());
             let save = async |revision: Hash| match footing {
                 Some(footing) => Box::pin(keep_registry(footing, revision, &mut saved)).await,
                 None => Ok(()),
             };
             let reported = async {
                 let client = registry.take().map_or_else(|| self.job.registry(), Ok)?;
-                Box::pin(report(
-                    &client,
-                    ArchiveProgress {
-                        found: None,
-                        archived,
-                        failure,
-                    },
-                    save,
-                ))
-                .await?;
+                Box::pin(report(&client, progress, save)).await?;
                 registry = Some(client);
                 anyhow::Ok(())
             };
@@ -427,6 +510,8 @@ impl Archiver {
                 .await
                 .err()
                 .map(|error| format!("{}: {}", self.job.url, error_chain(error.as_ref())));
+            self.state
+                .send_modify(|state| state.has_tried_registry = has_footing);
             let is_news = !is_announced && shown.is_none() && own_failure.is_none();
             if let Some(block) = archived.filter(|block| block.at_head && is_news) {
                 self.announce(
@@ -525,22 +610,9 @@ async fn keep_registry(
     Ok(())
 }
 
-async fn blocks(session: &Session, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
-    let response = session
-        .registry
-        .get(&format!(
-            "/nodes/{node}/blocks?from={from}&cpu_percent={}",
-            session.options.cpu_percent
-        ))
-        .await?;
-    let mut transfer = Transfer::new(response, "the blocks", &session.options);
-    transfer.stall_timeout = SILENCE;
-    Ok(transfer)
-}
-
 /// Returns the timelines up to a node's head.
 async fn timelines(session: &Session, node: &NodeId) -> anyhow::Result<Timelines> {
-    let mut transfer = blocks(session, node, Height(u64::MAX)).await?;
+    let mut transfer = session.blocks(node, Height(u64::MAX)).await?;
     let (mut stream, mut history) = (transfer.reader(100), History::new(session.spec.clone()));
     loop {
         let frame = Frame::read(&mut stream)?.context("its stream ended early")?;

@@ -1,13 +1,13 @@
 //! Copies the whole parts of a running chain into its archive: genesis, registry and bases.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_archive::{Archive, ArchiveError, Base, Store};
-use axolotl_chain::{SnapshotContents, Timeline};
+use axolotl_chain::{SnapshotContents, Timeline, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
-    Hash,
+    Hash, Height, NodeId,
     registry_api::{ArchiveProgress, BackupSummary, MembershipResponse},
     registry_backup,
 };
@@ -16,9 +16,13 @@ use axolotl_service::password::Password;
 
 use super::{
     TakeArgs,
+    scrub::Findings,
     single::{CHAIN, GENESIS},
     source::{self, OTHER_PASSWORD, Transfer},
 };
+
+/// A node that sends no frame for this long is left for another.
+const SILENCE: Duration = Duration::from_secs(4);
 
 /// An open archive and its chain. Its calls block their thread.
 pub(super) struct Session {
@@ -26,6 +30,7 @@ pub(super) struct Session {
     pub(super) spec: Arc<ChainSpec>,
     pub(super) registry: RegistryClient,
     pub(super) options: TakeArgs,
+    pub(super) findings: Findings,
     password: Password,
 }
 
@@ -37,30 +42,65 @@ pub(super) struct NewBase {
 }
 
 impl Session {
-    /// Opens the chain's archive, or starts one.
+    /// Opens the chain's archive, which must be the `known` one if there is any, or starts one.
     pub(super) async fn open(
         registry: RegistryClient,
         store: Store,
+        known: Option<Hash>,
         password: Password,
         options: TakeArgs,
     ) -> anyhow::Result<Self> {
         let spec = source::spec(&registry).await?;
-        if !Archive::exists(&store)? {
+        if known.is_none() && !Archive::exists(&store)? {
             // A mistyped password must not become that of the archive.
             registry_backup(&registry, &password).await?;
         }
         let archive = Archive::create(store, &password, spec.chain.genesis)?;
-        if !archive.has_genesis()? {
-            let mut document = Transfer::new(registry.get("/genesis").await?, GENESIS, &options);
-            archive.put_genesis(&mut document.reader(100))??;
-        }
-        Ok(Self {
+        ensure!(
+            known.is_none_or(|key| key == archive.fingerprint()),
+            ArchiveError::Replaced
+        );
+        let session = Self {
             archive: archive.into(),
             spec,
             registry,
             options,
             password,
-        })
+            findings: Findings::default(),
+        };
+        if !session.archive.has_genesis()? {
+            session.save_genesis().await?;
+        }
+        Ok(session)
+    }
+
+    pub(super) async fn save_genesis(&self) -> anyhow::Result<()> {
+        self.check_chain().await?;
+        let mut document =
+            Transfer::new(self.registry.get("/genesis").await?, GENESIS, &self.options);
+        self.archive.put_genesis(&mut document.reader(100))??;
+        Ok(())
+    }
+
+    async fn check_chain(&self) -> anyhow::Result<()> {
+        let chain: MembershipResponse = self.registry.read("/membership").await?;
+        ensure!(
+            chain.genesis_hash == Some(self.archive.genesis()),
+            "the registry now runs another chain"
+        );
+        Ok(())
+    }
+
+    /// Opens a node's stream of blocks.
+    pub(super) async fn blocks(&self, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
+        let path = format!(
+            "/nodes/{node}/blocks?from={from}&cpu_percent={}",
+            self.options.cpu_percent
+        );
+        let mut transfer =
+            Transfer::new(self.registry.get(&path).await?, "the blocks", &self.options);
+        transfer.stall_timeout = SILENCE;
+        Ok(transfer)
     }
 
     /// Reports how far the archive reaches. If the whole site is an old copy, this is the only evidence against it.
@@ -80,11 +120,7 @@ impl Session {
     /// Stores the registry's backup; returns whether it has the authority key.
     pub(super) async fn save_registry(&self, timeline: Timeline) -> anyhow::Result<bool> {
         let (backup, has_key) = registry_backup(&self.registry, &self.password).await?;
-        let chain: MembershipResponse = self.registry.read("/membership").await?;
-        ensure!(
-            chain.genesis_hash == Some(self.archive.genesis()),
-            "the registry now runs another chain"
-        );
+        self.check_chain().await?;
         self.archive.put_registry(timeline, &backup)?;
         Ok(has_key)
     }
@@ -127,9 +163,8 @@ impl Session {
         })
     }
 
-    /// Applies `--keep` after a new base. A failure is a warning, since the backup is done.
-    pub(super) fn retain(&self, new: &Base) {
-        let line = &new.holdings.position.timelines;
+    /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
+    pub(super) fn retain(&self, line: &Timelines) {
         if let Some(Err(error)) = self
             .options
             .keep

@@ -122,13 +122,15 @@ impl Read for Blocking<'_> {
     }
 }
 
+/// Whether the registry does not know the path.
+pub(super) fn is_absent(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<Refusal>()
+        .is_some_and(|refusal| refusal.code == StatusCode::NOT_FOUND)
+}
+
 /// Returns the chain's parameters, without the accounts of a large genesis.
 pub(super) async fn spec(registry: &RegistryClient) -> anyhow::Result<Arc<ChainSpec>> {
-    let is_absent = |error: &anyhow::Error| {
-        error
-            .downcast_ref::<Refusal>()
-            .is_some_and(|refusal| refusal.code == StatusCode::NOT_FOUND)
-    };
     let text = match registry.fetch("/genesis/summary").await {
         Err(error) if is_absent(&error) => registry.fetch("/genesis").await?,
         summary => summary?,

@@ -362,13 +362,12 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
     for (is_saved, calls) in [(false, 1), (true, 2)] {
         site.asked.lock().unwrap().clear();
         let progress = ArchiveProgress {
-            found: None,
             archived: Some(ArchivedBlock {
                 height: Height(5),
                 timestamp: 0,
                 at_head: true,
             }),
-            failure: None,
+            ..Default::default()
         };
         let save = async |current: Hash| {
             assert_eq!((current, site.asked.lock().unwrap().len()), (revision, 1));

@@ -24,8 +24,11 @@ use axolotl_storage::{
 };
 use clap::Args;
 
-use super::{Settings, report};
-use crate::up::{IMAGE_USER, check::check_methods};
+use crate::{
+    local::IMAGE_USER,
+    settings::{Settings, report},
+    up::check::check_methods,
+};
 
 /// Arguments of `axolotl config stage`.
 #[derive(Args, Clone, Debug)]

@@ -27,7 +27,7 @@ use axolotl_service::control_socket;
 use axolotl_settings::{Role, Source, Sources, Value};
 
 use super::{NAMED_TWICE, Purpose, Target, is_in_file};
-use crate::up::local::{LocalChain, SERVICE_DIRECTORY};
+use crate::local::{LocalChain, SERVICE_DIRECTORY};
 
 /// Time for a connection to a default port of this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

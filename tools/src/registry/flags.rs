@@ -18,8 +18,8 @@ use axolotl_settings::{Role, Source, Sources};
 use clap::Args;
 
 use crate::{
+    local::LocalChain,
     locate::{ChainArgs, NAMED_TWICE, Purpose, Target, is_flag},
-    up::local::LocalChain,
 };
 
 /// The defaults of [`HealthArgs`].

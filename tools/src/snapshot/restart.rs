@@ -31,7 +31,6 @@ use super::{open_chain, parameters_of};
 use crate::{
     approvals::read_key,
     keys::{KeyPasswordArgs, check_data_dir},
-    owner::read_signed,
 };
 
 /// Steps of a restart.
@@ -141,6 +140,12 @@ pub(crate) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::
     let name = || path.display().to_string();
     let text = user_file::read(path).with_context(name)?.into_bytes();
     serde_json::from_slice(&text).with_context(name)
+}
+
+/// Reads a file that `owner endorse` or `revoke` wrote.
+pub(crate) fn read_signed(file: &Path) -> anyhow::Result<EndorsementRequest> {
+    read_json(file)
+        .context("expected a file that `axolotl owner endorse --out` or `revoke --out` wrote")
 }
 
 /// Opens the chain of a stopped node for reading.

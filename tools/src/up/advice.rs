@@ -2,7 +2,7 @@
 
 use axolotl_common::registry_api::Notice;
 
-use super::home::Home;
+use crate::local::home::Home;
 
 /// Returns the remedy for a warning that waiting will not resolve.
 pub(super) fn for_obstacle(home: &Home, warning: &Notice) -> Option<String> {

@@ -6,8 +6,8 @@ use axolotl_genesis::read_template;
 use axolotl_service::rpc_access::AllowedMethods;
 use axolotl_settings::{Faults, Plan, Role, Source, Value, marks::Input};
 
-use super::{SiteArgs, docker, services, start::DEFAULT_NODES};
-use crate::config::Settings;
+use super::{docker, services, start::DEFAULT_NODES};
+use crate::{local::SiteArgs, settings::Settings};
 
 /// The setting that names the genesis template.
 pub(super) const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";

@@ -13,14 +13,16 @@ use clap::Args;
 
 use super::{
     UpArgs,
-    home::Home,
-    members::{self, Role},
     new_site::{self, NewSite, Signer},
     old_site, services,
     staging::Staging,
 };
 use crate::{
     backup::single::{self, Single},
+    local::{
+        home::Home,
+        members::{self, Role},
+    },
     snapshot::{
         self,
         restart::{self, read_json},
@@ -28,7 +30,7 @@ use crate::{
 };
 
 /// What a restart leaves behind, and how to get it back.
-const NOT_RESTORED: &str = "warning: a snapshot holds the chain, but not the rest of the old site. `axolotl restore` brings more back. Or set again:
+const NOT_RESTORED: &str = "warning: a snapshot holds the chain, but not the rest of the old site. `axolotl restore` brings more back from a backup. Or set again:
   settings, TLS and access tokens          --config FILE; without it, the ports are open to this machine's users
   spares                                   axolotl up --spares N
   observers                                axolotl scale --observers N
@@ -101,11 +103,7 @@ pub(super) async fn prepare(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
     let verified = snapshot::verify(&genesis, &snapshot)?;
     verified.check_authority(signer.key.public(), signer.appointment.as_ref())?;
     old_site::ensure_gone(verified.spec.chain.genesis, &options.old_node).await?;
-    if options.old_node.is_empty() {
-        output::note(
-            "warning: only this machine's processes were checked for old validators; name others with --old-node",
-        );
-    }
+    old_site::warn_if_unnamed(&options.old_node);
     restart::confirm_loss(options.accept_data_loss, verified.contents.height)?;
     for role in Role::SERVICES {
         services::check_port(args, role)?;
@@ -121,10 +119,8 @@ pub(super) async fn prepare(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
         validators: verified.validators(),
         epoch: options.epoch,
     };
-    let signed = site.sign().await?;
-    // The imports may have taken hours.
-    old_site::ensure_gone(verified.spec.chain.genesis, &options.old_node).await?;
-    site.activate(&signed)?;
+    let ensure_alone = old_site::ensure_gone(verified.spec.chain.genesis, &options.old_node);
+    let signed = site.build(ensure_alone).await?;
     staging.mark_ready()?;
     staging.publish(home, args)?;
     output::note(&format!(

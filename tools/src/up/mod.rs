@@ -7,23 +7,17 @@
 mod advice;
 mod chain;
 pub(crate) mod check;
-mod docker;
+pub(crate) mod docker;
 mod from_snapshot;
-mod home;
-mod launch;
 mod liveness;
-pub(crate) mod local;
-mod members;
-mod new_site;
-mod old_site;
+pub(crate) mod new_site;
+pub(crate) mod old_site;
 mod prune;
-mod ready;
-pub mod restore;
-mod services;
-mod site;
-mod staging;
+pub(crate) mod ready;
+pub(crate) mod services;
+pub(crate) mod staging;
 mod start;
-mod stop;
+pub(crate) mod stop;
 mod supervisor;
 mod table;
 mod template;
@@ -48,20 +42,17 @@ use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-pub use self::docker::in_volume::VolumeArgs;
-pub use self::members::gateway_at;
-use self::{
-    check::TEMPLATE, from_snapshot::FromSnapshotArgs, home::Home, members::Role, start::Started,
+pub use self::docker::images::{BuildImagesArgs, run as build_images};
+use self::{check::TEMPLATE, from_snapshot::FromSnapshotArgs, start::Started};
+use crate::{
+    local::{
+        Environment, SiteArgs,
+        home::{Home, PIPED_TEMPLATE},
+        launch,
+        members::{self, Role},
+    },
+    settings::{Settings, report},
 };
-pub use self::{
-    docker::images::{BuildImagesArgs, run as build_images},
-    launch::Environment,
-    site::SiteArgs,
-};
-use crate::config::{Settings, report};
-
-/// User and group of the images.
-pub const IMAGE_USER: u32 = 65_532;
 
 /// Arguments of `axolotl up`.
 #[derive(Args, Clone, Debug)]
@@ -71,10 +62,10 @@ pub struct UpArgs {
     pub site: SiteArgs,
     /// Validators of a new chain, 1 to 10 [default: 4, or as many as in the snapshot]. Four tolerate one failure.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
-    nodes: Option<u8>,
+    pub(crate) nodes: Option<u8>,
     /// Spares: synced nodes that replace a validator at once, 0 to 16. Saved for later starts [default: SPARE_NODES, or 0].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=i64::from(MAX_SPARES)))]
-    spares: Option<u8>,
+    pub(crate) spares: Option<u8>,
     /// Genesis template of a custom chain, from `axolotl genesis template`; without one, a new chain is a development
     /// chain.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = value::optional_path())]
@@ -88,7 +79,7 @@ pub struct UpArgs {
     detach: bool,
     /// Print no progress and no table.
     #[arg(long)]
-    silent: bool,
+    pub(crate) silent: bool,
     /// JSON-RPC port for clients. Saved for later starts.
     #[arg(
         long,
@@ -97,7 +88,7 @@ pub struct UpArgs {
         value_name = "PORT"
     )]
     #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
-    port: u16,
+    pub(crate) port: u16,
     /// Port of the registry. Saved for later starts.
     #[arg(
         long,
@@ -106,13 +97,13 @@ pub struct UpArgs {
         value_name = "PORT"
     )]
     #[arg(value_parser = value::within("a port", 1..=u16::MAX))]
-    registry_port: u16,
+    pub(crate) registry_port: u16,
     /// Minimum number of nodes when scaling; passed to the registry.
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
     /// Startup timeout. A template above 2 MiB adds 4 s for each MiB.
     #[arg(long, default_value = "60s", value_parser = axolotl_client::options::time, value_name = "TIME")]
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     #[command(flatten)]
     liveness: LivenessArgs,
     #[command(flatten)]
@@ -126,7 +117,7 @@ pub struct UpArgs {
     environment: Environment,
     /// The settings of each role.
     #[arg(skip)]
-    plan: Plan,
+    pub(crate) plan: Plan,
     /// Whether a template was named, but no longer exists.
     #[arg(skip)]
     lost_template: bool,
@@ -136,6 +127,21 @@ pub struct UpArgs {
 }
 
 impl UpArgs {
+    /// Returns the arguments with which `axolotl restore` starts a site.
+    pub(crate) fn for_restore(site: &SiteArgs, sources: &Sources) -> anyhow::Result<Self> {
+        let mut values = sources.of(settings::Role::Launcher);
+        values.remove(TEMPLATE);
+        let given = Self::read(&values, sources)
+            .map_err(|faults| anyhow::anyhow!(faults.lines.join("\n")))?;
+        Ok(Self {
+            site: site.clone(),
+            genesis: None,
+            detach: true,
+            is_restore: true,
+            ..given
+        })
+    }
+
     /// Returns the genesis template, if one was named.
     fn template(&self) -> Option<&Path> {
         let file = self
@@ -151,7 +157,7 @@ impl UpArgs {
     }
 
     /// Distributes the settings, with the flags that outrank them.
-    fn resolve(
+    pub(crate) fn resolve(
         &mut self,
         settings: &mut Settings,
         mut environment: Environment,
@@ -220,7 +226,7 @@ impl UpArgs {
     }
 
     /// Prints progress, unless that is turned off.
-    fn note(&self, text: &str) {
+    pub(crate) fn note(&self, text: &str) {
         if !self.silent && !self.output.json {
             output::note(text);
         }
@@ -343,7 +349,7 @@ pub async fn run(
         () = signalled() => None,
     };
     // Only a pipe leaves one.
-    let _ = std::fs::remove_file(home.join(template::PIPED));
+    let _ = std::fs::remove_file(home.join(PIPED_TEMPLATE));
     let Some(started) = begun.transpose()? else {
         if home.description().is_some_and(|found| found.detached) {
             output::note(
@@ -416,23 +422,6 @@ pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
         outcome = supervisor::run(&home, args.liveness.liveness_timeout) => outcome?,
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the home of this chain, if `up` runs it on this machine and its supervisor is gone.
-pub(crate) fn unsupervised_home(
-    status: &axolotl_common::registry_api::StatusResponse,
-) -> Option<String> {
-    let registries = members::all()
-        .into_iter()
-        .filter(|member| member.role == Role::Registry);
-    let paths =
-        registries.filter_map(|registry| registry.launch.option("--home", members::HOME_VARIABLE));
-    let mut homes = paths.filter_map(|path| Home::new(Some(path.as_ref())).ok());
-    let home = homes.find(|home| {
-        home.genesis()
-            .is_some_and(|genesis| Some(genesis.hash()) == status.genesis_hash)
-    })?;
-    (home.is_marked() && members::find(&home, Role::Supervisor).is_none()).then(|| home.quoted())
 }
 
 /// Stops a chain.

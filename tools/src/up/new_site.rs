@@ -21,10 +21,11 @@ use axolotl_storage::files::{
 };
 use zeroize::Zeroizing;
 
-use super::{UpArgs, home::quoted, staging::Staging};
+use super::{UpArgs, staging::Staging};
 use crate::{
     backup::single::GENESIS,
     keys::KeyPasswordArgs,
+    local::home::quoted,
     snapshot::{
         self,
         restart::{self, Restart, read_json},
@@ -32,13 +33,13 @@ use crate::{
 };
 
 /// The key that signs the restart.
-pub(super) struct Signer {
-    pub(super) key: KeyPair,
-    pub(super) appointment: Option<Appointment>,
+pub(crate) struct Signer {
+    pub(crate) key: KeyPair,
+    pub(crate) appointment: Option<Appointment>,
 }
 
 /// Returns what the registry encrypts the authority key with.
-pub(super) fn key_password(args: &UpArgs) -> anyhow::Result<Option<Password>> {
+pub(crate) fn key_password(args: &UpArgs) -> anyhow::Result<Option<Password>> {
     Ok(of_keys(
         args.plan
             .text(Role::Registry, "KEY_PASSWORD_FILE")
@@ -47,7 +48,7 @@ pub(super) fn key_password(args: &UpArgs) -> anyhow::Result<Option<Password>> {
 }
 
 /// Returns the password that the registry passes to its nodes.
-pub(super) fn node_password(args: &UpArgs) -> KeyPasswordArgs {
+pub(crate) fn node_password(args: &UpArgs) -> KeyPasswordArgs {
     KeyPasswordArgs {
         key_password_file: args
             .plan
@@ -57,7 +58,7 @@ pub(super) fn node_password(args: &UpArgs) -> KeyPasswordArgs {
 }
 
 /// Returns the file in which the staged registry will look for the authority key.
-pub(super) fn key_path(args: &UpArgs, staging: &Staging) -> anyhow::Result<PathBuf> {
+pub(crate) fn key_path(args: &UpArgs, staging: &Staging) -> anyhow::Result<PathBuf> {
     let (named, home) = (
         args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE"),
         args.site.home()?,
@@ -68,31 +69,34 @@ pub(super) fn key_path(args: &UpArgs, staging: &Staging) -> anyhow::Result<PathB
     ))
 }
 
-pub(super) fn read_authority_key(args: &UpArgs, file: &Path) -> anyhow::Result<KeyPair> {
+pub(crate) fn read_authority_key(args: &UpArgs, file: &Path) -> anyhow::Result<KeyPair> {
     let name = || file.display().to_string();
     let text = Zeroizing::new(user_file::read(file).with_context(name)?);
     key_file::read(&text, key_password(args)?.as_deref().map(String::as_str)).with_context(name)
 }
 
 /// A restart that the operator has accepted.
-pub(super) struct NewSite<'a> {
-    pub(super) args: &'a UpArgs,
-    pub(super) staging: &'a Staging,
-    pub(super) spec: &'a ChainSpec,
-    pub(super) genesis: &'a Path,
+pub(crate) struct NewSite<'a> {
+    pub(crate) args: &'a UpArgs,
+    pub(crate) staging: &'a Staging,
+    pub(crate) spec: &'a ChainSpec,
+    pub(crate) genesis: &'a Path,
     /// It is not read once the record is signed.
-    pub(super) snapshot: &'a Path,
+    pub(crate) snapshot: &'a Path,
     /// Hash of the snapshot's block.
-    pub(super) base: Hash,
+    pub(crate) base: Hash,
     /// Their number without `--nodes`.
-    pub(super) validators: usize,
-    pub(super) epoch: Option<u64>,
-    pub(super) signer: &'a Signer,
+    pub(crate) validators: usize,
+    pub(crate) epoch: Option<u64>,
+    pub(crate) signer: &'a Signer,
 }
 
 impl NewSite<'_> {
-    /// Returns the restart record once it has its approvals.
-    pub(super) async fn sign(&self) -> anyhow::Result<SignedRecord> {
+    /// Stages the site, and returns its restart record once that has its approvals. `ensure_alone` fails if the old chain runs.
+    pub(crate) async fn build(
+        &self,
+        ensure_alone: impl Future<Output = anyhow::Result<()>>,
+    ) -> anyhow::Result<SignedRecord> {
         if !self.staging.record().exists() {
             // Nothing is signed yet. The next run removes whatever stays.
             self.stage()
@@ -101,6 +105,9 @@ impl NewSite<'_> {
         }
         let signed = read_json(&self.staging.record())?;
         self.check_record(&signed)?;
+        // The imports may have taken hours.
+        ensure_alone.await?;
+        self.activate(&signed)?;
         Ok(signed)
     }
 
@@ -175,7 +182,7 @@ impl NewSite<'_> {
     }
 
     /// Creates the registry's store, and puts the record into force on the validators. It can be repeated.
-    pub(super) fn activate(&self, signed: &SignedRecord) -> anyhow::Result<()> {
+    fn activate(&self, signed: &SignedRecord) -> anyhow::Result<()> {
         self.adopt().context("creating the registry")?;
         for validator in &signed.record.members {
             restart::activate(

@@ -7,6 +7,7 @@ use axolotl_client::{
     http::client_of,
     json_rpc::{JsonRpc, RpcError},
     options::check_url,
+    output,
 };
 use axolotl_common::Hash;
 use axolotl_service::http_client::{Trust, is_loopback};
@@ -14,7 +15,7 @@ use axolotl_storage::DataDir;
 use futures::future::try_join_all;
 use serde_json::json;
 
-use super::{
+use crate::local::{
     home::Home,
     members::{self, Role},
 };
@@ -23,13 +24,13 @@ use super::{
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fails if a node of the chain runs on this machine, or may be answering at one of `urls`.
-pub(super) async fn ensure_gone(genesis: Hash, urls: &[String]) -> anyhow::Result<()> {
+pub(crate) async fn ensure_gone(genesis: Hash, urls: &[String]) -> anyhow::Result<()> {
     ensure_only(genesis, urls, &[], None).await
 }
 
 /// As [`ensure_gone`], but for the processes of a home that the caller will stop or start. `known` are the
 /// addresses that its nodes once had.
-pub(super) async fn ensure_only(
+pub(crate) async fn ensure_only(
     genesis: Hash,
     urls: &[String],
     known: &[String],
@@ -58,8 +59,17 @@ pub(super) async fn ensure_only(
     Ok(())
 }
 
+/// Warns if no old node was named. Only a registry's store has their addresses.
+pub(crate) fn warn_if_unnamed(urls: &[String]) {
+    if urls.is_empty() {
+        output::note(
+            "warning: only this machine's processes were checked for old validators; name others with --old-node",
+        );
+    }
+}
+
 /// Asks an address for its chain. With `suspects_all`, any server that does not name another chain counts.
-pub(super) async fn sign_of_life(
+pub(crate) async fn sign_of_life(
     genesis: Hash,
     url: &str,
     suspects_all: bool,

@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use axolotl_service::log_files;
 use serde::Serialize;
 
-use super::{
+use crate::local::{
     home::Home,
     members::{self, Role},
 };

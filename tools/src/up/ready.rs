@@ -6,21 +6,25 @@ use std::{
 };
 
 use anyhow::bail;
-use axolotl_client::output;
+use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     NodeId,
     registry_api::{NodeState, RecoveryPhase, Role as NodeRole, StatusResponse},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
     UpArgs, advice,
-    home::Home,
-    local,
-    members::{self, Member},
     services::{Services, exit_error, log_tail},
 };
-use crate::status::{gateway::GatewayStatus, has_target_nodes, too_few};
+use crate::{
+    local::{
+        self,
+        home::Home,
+        members::{self, Member},
+    },
+    status::{gateway::GatewayStatus, has_target_nodes, too_few},
+};
 
 /// Interval at which a starting chain is checked.
 const POLL: Duration = Duration::from_millis(25);
@@ -32,6 +36,10 @@ const QUIET_PERIOD: Duration = Duration::from_secs(3);
 const UNFIT_GRACE: Duration = Duration::from_secs(20);
 /// Exits of services after which waiting is pointless. One may be the supervisor's cure for a hang.
 const MAX_EXITS: usize = 3;
+/// Longest wait for the archiver's first report. A first base snapshot may take hours.
+const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Code of the warning that the continuous backup fails or is behind.
+const BACKUP_LAGGING: &str = "backup_lagging";
 /// Code of the warning that a restored registry does not heal yet.
 const TAKE_OVER_NEEDED: &str = "take_over_needed";
 
@@ -159,7 +167,7 @@ async fn revive(
     }
 }
 
-pub(super) fn needs_take_over(status: &StatusResponse) -> bool {
+pub(crate) fn needs_take_over(status: &StatusResponse) -> bool {
     let mut warnings = status.warnings.iter();
     warnings.any(|warning| warning.code == TAKE_OVER_NEEDED)
 }
@@ -171,6 +179,28 @@ fn warn(home: &Home, status: &StatusResponse, gateway: &GatewayStatus) {
     }
     if needs_take_over(status) {
         output::note(&advice::take_over(home));
+    }
+}
+
+/// Waits briefly for the archiver's first block or failure, and prints a failure. The warnings of `shown` are already printed.
+pub(super) async fn await_archiver(registry: &RegistryClient, shown: &StatusResponse) {
+    let failure = async {
+        let mut archive = shown.archive.clone()?;
+        while archive.height.is_none() && archive.failure.is_none() {
+            sleep(POLL).await;
+            if let Ok(status) = registry.status().await {
+                archive = status.archive?;
+            }
+        }
+        archive.failure
+    };
+    let mut warnings = shown.warnings.iter();
+    if warnings.all(|warning| warning.code != BACKUP_LAGGING)
+        && let Ok(Some(cause)) = timeout(ARCHIVER_TIMEOUT, failure).await
+    {
+        output::note(&format!(
+            "warning: the continuous backup is failing: {cause}"
+        ));
     }
 }
 

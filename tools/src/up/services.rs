@@ -20,12 +20,11 @@ use axolotl_settings::{
 use axolotl_storage::files::{create_private_dir, remove_if_there, write_atomic};
 use tokio::{net::TcpStream, time::sleep};
 
-use super::{
-    UpArgs,
-    home::{Description, Home},
+use super::{UpArgs, stop, supervisor};
+use crate::local::{
+    home::{Description, FORMING_TEMPLATE, Home},
     launch::{Environment, Launch},
     members::{self, HOME_VARIABLE, Member, Role},
-    stop, supervisor, template,
 };
 
 /// Interval at which a starting service is checked.
@@ -238,7 +237,7 @@ fn registry(home: &Home, args: &UpArgs, description: &Description) -> anyhow::Re
     if let (None, Some(spares)) = (given, description.spares) {
         launch.set("SPARE_NODES", spares.to_string());
     }
-    match Some(home.join(template::COPY)).filter(|copy| copy.exists()) {
+    match Some(home.join(FORMING_TEMPLATE)).filter(|copy| copy.exists()) {
         Some(copy) => launch.set("GENESIS_TEMPLATE_FILE", copy),
         None => launch.unset("GENESIS_TEMPLATE_FILE"),
     }
@@ -296,7 +295,7 @@ fn host(args: &UpArgs, role: Role) -> IpAddr {
 }
 
 /// Checks that the port for a new service is free; else says which chain has it.
-pub(super) fn check_port(args: &UpArgs, role: Role) -> anyhow::Result<()> {
+pub(crate) fn check_port(args: &UpArgs, role: Role) -> anyhow::Result<()> {
     let (port, setting) = match role {
         Role::Registry => (args.registry_port, "--registry-port or REGISTRY_PORT"),
         _ => (args.port, "--port or GATEWAY_PORT"),

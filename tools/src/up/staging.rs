@@ -18,43 +18,43 @@ use axolotl_client::output;
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_storage::files::{At, create_private_dir, sync_dir, write_atomic};
 
-use super::{
-    SiteArgs, UpArgs,
-    home::{Description, Home, STAGING, quoted},
-    restore::WORK,
+use super::UpArgs;
+use crate::{
+    local::{
+        SiteArgs,
+        home::{Description, Home, STAGING, SUPERSEDED, WORK, quoted},
+    },
+    snapshot::restart::read_json,
 };
-use crate::snapshot::restart::read_json;
 
-/// Directory that keeps what a restore has replaced.
-pub(super) const SUPERSEDED: &str = "superseded";
 const READY: &str = "ready";
 
 /// The staging directory of a site, which need not exist.
-pub(super) struct Staging(PathBuf);
+pub(crate) struct Staging(PathBuf);
 
 impl Staging {
-    pub(super) fn of(site: &SiteArgs) -> anyhow::Result<Self> {
+    pub(crate) fn of(site: &SiteArgs) -> anyhow::Result<Self> {
         Ok(Self(site.directory()?.join(STAGING)))
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 
-    pub(super) fn record(&self) -> PathBuf {
+    pub(crate) fn record(&self) -> PathBuf {
         self.0.join("restart.json")
     }
 
-    pub(super) fn registry(&self) -> PathBuf {
+    pub(crate) fn registry(&self) -> PathBuf {
         self.0.join("registry")
     }
 
-    pub(super) fn node(&self, node: &NodeId) -> PathBuf {
+    pub(crate) fn node(&self, node: &NodeId) -> PathBuf {
         self.0.join(format!("nodes/{node}/data"))
     }
 
     /// Returns the record of the restart, if one is staged.
-    pub(super) fn restart(&self) -> anyhow::Result<Option<SignedRecord>> {
+    pub(crate) fn restart(&self) -> anyhow::Result<Option<SignedRecord>> {
         self.record()
             .exists()
             .then(|| read_json(&self.record()))
@@ -62,23 +62,23 @@ impl Staging {
     }
 
     /// Returns the command that gives up a restart which is not ready.
-    pub(super) fn discard(&self) -> String {
+    pub(crate) fn discard(&self) -> String {
         format!("rm -r {}", quoted(&self.0.to_string_lossy()))
     }
 
-    pub(super) fn remove(&self) -> anyhow::Result<()> {
+    pub(crate) fn remove(&self) -> anyhow::Result<()> {
         if self.0.exists() {
             fs::remove_dir_all(&self.0).at("remove", &self.0)?;
         }
         Ok(())
     }
 
-    pub(super) fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.0.join(READY).exists()
     }
 
     /// Commits to the move. The mark holds the time, which names the directory of what is replaced.
-    pub(super) fn mark_ready(&self) -> anyhow::Result<()> {
+    pub(crate) fn mark_ready(&self) -> anyhow::Result<()> {
         let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
         Ok(write_atomic(
             &self.0.join(READY),
@@ -87,7 +87,7 @@ impl Staging {
     }
 
     /// Creates and returns the directory for what is replaced.
-    pub(super) fn superseded(&self) -> anyhow::Result<PathBuf> {
+    pub(crate) fn superseded(&self) -> anyhow::Result<PathBuf> {
         let mark = self.0.join(READY);
         let path = self
             .0
@@ -98,7 +98,7 @@ impl Staging {
     }
 
     /// Refuses an ordinary start that would form a new chain, or run half of the old site.
-    pub(super) fn check_absent(&self, has_registry: bool) -> anyhow::Result<()> {
+    pub(crate) fn check_absent(&self, has_registry: bool) -> anyhow::Result<()> {
         let path = self.0.display();
         ensure!(
             !self.is_ready(),
@@ -115,7 +115,7 @@ impl Staging {
     }
 
     /// Moves what is ready into a home, the registry last. Each step can be repeated.
-    pub(super) fn publish(&self, home: &Home, args: &UpArgs) -> anyhow::Result<()> {
+    pub(crate) fn publish(&self, home: &Home, args: &UpArgs) -> anyhow::Result<()> {
         if let Some(signed) = self.restart()? {
             home.describe(&Description {
                 nodes: signed.record.members.len(),

@@ -10,14 +10,18 @@ use axolotl_storage::files::{copy_text, remove_if_there};
 use super::{
     UpArgs, advice,
     chain::Chain,
-    from_snapshot,
-    home::{Description, Home},
-    members::{self, Role},
-    ready,
+    from_snapshot, ready,
     services::{self, Services},
     stop, template,
 };
-use crate::config::report;
+use crate::{
+    local::{
+        self,
+        home::{Description, FORMING_TEMPLATE, Home},
+        members::{self, Role},
+    },
+    settings::report,
+};
 
 /// Validators of a new chain, unless another number is asked for.
 pub(super) const DEFAULT_NODES: usize = 4;
@@ -125,7 +129,7 @@ pub(super) async fn start(
         }
     }
     home.describe(&description)?;
-    let copy = home.join(template::COPY);
+    let copy = home.join(FORMING_TEMPLATE);
     if let Some(file) = args
         .template()
         .filter(|_| genesis.is_none() && registry.is_none())
@@ -175,6 +179,9 @@ pub(super) async fn start(
         status,
         took: begun.elapsed(),
     };
+    if let Ok(registry) = local::client(&services.registry) {
+        ready::await_archiver(&registry, &chain.status).await;
+    }
     Ok(Started {
         description,
         services,

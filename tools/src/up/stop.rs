@@ -13,9 +13,9 @@ use axolotl_settings::Sources;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
-use super::{
+use crate::local::{
+    self,
     home::{Home, Lock},
-    local,
     members::{self, Member, Role},
     site,
 };
@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// When something uses the home that cannot be stopped from here.
-pub(super) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
+pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
     home.check_readable()?;
     end(home, &[Role::Supervisor]).await;
     let running = members::of(home);

@@ -20,10 +20,10 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{
+use super::liveness::{Liveness, PROBES, Probe};
+use crate::local::{
     home::Home,
     launch::{Environment, Launch},
-    liveness::{Liveness, PROBES, Probe},
     members::{self, HOME_VARIABLE, Member, Role},
 };
 

@@ -11,8 +11,11 @@ use axolotl_common::registry_api::Event;
 use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
 use serde_json::json;
 
-use super::{local, start::Started};
-use crate::status::{self, gateway::GatewayStatus};
+use super::start::Started;
+use crate::{
+    local,
+    status::{self, gateway::GatewayStatus},
+};
 
 /// Interval at which the table is drawn.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

@@ -18,11 +18,7 @@ use axolotl_storage::{
 };
 
 use super::{UpArgs, docker};
-
-/// The template of a chain of processes, from its start until the registry has the genesis.
-pub(super) const COPY: &str = "genesis.forming";
-/// What was read from a pipe.
-pub(super) const PIPED: &str = "genesis.piped";
+use crate::local::home::PIPED_TEMPLATE;
 
 /// Bytes of a large template that registry and validators read and store in a second, on two shared cores and with a margin.
 const BYTES_PER_SECOND: u64 = 256 << 10;
@@ -46,7 +42,7 @@ pub(super) fn locate(args: &mut UpArgs, sources: &mut Sources) -> anyhow::Result
         {
             let directory = args.site.directory()?;
             create_private_dir(&directory)?;
-            let copy = directory.join(PIPED);
+            let copy = directory.join(PIPED_TEMPLATE);
             copy_text(file, &copy)?;
             if fs::metadata(&copy)?.len() == 0 {
                 fs::remove_file(&copy)?;

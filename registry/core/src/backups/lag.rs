@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     Height,
-    registry_api::{ArchiveProgress, ArchiveStatus},
+    registry_api::{ArchiveProgress, ArchiveStatus, VerifiedBlock},
 };
 
 use super::BackupWarning;
@@ -18,6 +18,9 @@ pub(crate) struct ArchiveLag {
     /// A time, and the lag at that time; `None` without a continuous backup.
     measured: Option<(Now, Duration)>,
     height: Option<Height>,
+    verified: Option<VerifiedBlock>,
+    /// Whether blocks that were archived cannot be restored.
+    has_loss: bool,
     /// Since when every report has named a failure, and the newest cause.
     failure: Option<(Now, String)>,
 }
@@ -48,6 +51,12 @@ impl ArchiveLag {
             let lag = known.map_or(age, |known| known.min(age));
             self.measured = Some((at.now, lag));
             self.height = Some(block.height);
+            self.verified = progress.verified;
+        }
+        self.has_loss = progress.lost_from.is_some();
+        if let Some(Height(first)) = progress.lost_from {
+            self.height = self.height.min(first.checked_sub(1).map(Height));
+            self.verified = None;
         }
         self.start(at.now);
         let since = self.failure.as_ref().map_or(at.now, |(since, _)| *since);
@@ -62,14 +71,18 @@ impl ArchiveLag {
         Some(ArchiveStatus {
             height: self.height,
             lag_seconds: self.lag(now)?.as_secs(),
+            verified: self.verified.clone(),
+            failure: self.failure.as_ref().map(|(_, cause)| cause.clone()),
         })
     }
 
-    /// Returns a warning if the archive has been behind, or failing, for more than `max_lag`.
+    /// Returns a warning if the archive has been behind, or failing, for more than `max_lag`. One that has lost blocks, or fails
+    /// before it has shown any, gets no grace period.
     pub(crate) fn warning(&self, max_lag: Duration, now: Now) -> Option<BackupWarning> {
         let (lag, failure) = (self.lag(now)?, self.failure.as_ref());
         let keeps_failing = failure.is_some_and(|(since, _)| now.saturating_sub(*since) > max_lag);
-        (lag > max_lag || keeps_failing).then(|| BackupWarning::BackupLagging {
+        let is_broken = self.has_loss || (failure.is_some() && self.height.is_none());
+        (lag > max_lag || keeps_failing || is_broken).then(|| BackupWarning::BackupLagging {
             height: self.height,
             lag_seconds: lag.as_secs(),
             cause: failure.map(|(_, cause)| cause.clone()),

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use axolotl_common::registry_api::BackupSummary;
+use axolotl_common::registry_api::{BackupSummary, KnownArchive};
 use serde::{Deserialize, Serialize};
 
-/// The newest verified backup of each kind.
+/// The newest verified backup of each kind, and the archives in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewestBackups {
     /// With the older blocks.
     pub full: Option<StoredBackup>,
     /// Without them.
     pub state_only: Option<StoredBackup>,
+    /// The archives that have worked, the newest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<KnownArchive>,
 }
 
 /// A verified backup.

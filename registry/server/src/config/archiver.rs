@@ -137,6 +137,9 @@ impl ArchiverArgs {
             "--keep".into(),
             self.backup_keep.to_string().into(),
         ];
+        if sources.is_in_compose {
+            arguments.push(format!("--mounted-from={text}").into());
+        }
         if let Some(file) = credentials {
             arguments.push("--credentials-file".into());
             arguments.push(absolute(file).into());

@@ -141,6 +141,65 @@ async fn a_lost_site_restarts_from_a_snapshot_and_heals() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_takes_a_bare_snapshot() -> anyhow::Result<()> {
+    let mut machine = machine()?;
+    let (_, client) = machine.up(&["--nodes", "1"]).await?;
+    let kept = load::transact(&client, 0, START).await?;
+    let old = voters(&machine, 1, None).await?;
+    back_up(&machine).await?;
+    let restore = "restore chain.snapshot --genesis genesis.json --authority-key authority_key --config /dev/null \
+                   --old-site-is-off --accept-data-loss";
+
+    // Surviving disks outrank the snapshot.
+    let plan = machine
+        .run(&[
+            "restore",
+            "chain.snapshot",
+            "--genesis",
+            "genesis.json",
+            "--dry-run",
+            "--json",
+        ])
+        .await?;
+    ensure!(
+        serde_json::from_str::<Value>(&plan)?["procedure"] == "start",
+        "{plan}"
+    );
+
+    machine.up(&[]).await?;
+    let lost = load::transact(&client, 1, START).await?;
+    machine.home.set_file_name("new");
+    machine.refuses(restore, "a node with its data in").await?;
+    machine.type_in("down --wipe --home chain").await?;
+    machine.type_in("authority new-key other.key").await?;
+    for (right, wrong, refusal) in [
+        (" --genesis genesis.json", "", "--genesis"),
+        (" --authority-key authority_key", "", "--authority-key"),
+        (" --config /dev/null", "", "--config"),
+        (" --old-site-is-off", "", "--old-site-is-off"),
+        (" --accept-data-loss", "", "--accept-data-loss"),
+        ("authority_key", "other.key", "not the authority key"),
+        ("chain.snapshot", ".", "not a regular file"),
+    ] {
+        machine
+            .refuses(&restore.replace(right, wrong), refusal)
+            .await?;
+    }
+    ensure!(machine.left().is_empty(), "something was started");
+
+    machine.type_in(restore).await?;
+    ensure!(
+        voters(&machine, 1, None).await?.is_disjoint(&old),
+        "an old key votes"
+    );
+    ensure!(client.receipt(lost.hash).await?.is_none());
+    let new = load::transact(&client, 0, START).await?;
+    checks::all_present(&[client], &[kept, new]).await?;
+    machine.type_in("down").await?;
+    machine.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restart_waits_for_the_offline_keys() -> anyhow::Result<()> {
     let machine = machine()?;
     let funded = Account::dev(0).address();

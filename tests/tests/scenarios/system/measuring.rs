@@ -18,7 +18,7 @@ use axolotl_tests::{
     Cluster, FilledChain, Options, binaries, cluster::START, filled::CONTRACT, hostile::Honest,
     load, processes, rounds, wait,
 };
-use axolotl_tools::up::gateway_at;
+use axolotl_tools::local::gateway_at;
 use clap::Parser;
 use futures::future::join_all;
 use serde_json::{Value, json};

@@ -277,6 +277,23 @@ async fn the_archive_of_70c86ae8_restores_to_its_last_block() -> anyhow::Result<
 }
 
 #[tokio::test]
+async fn the_archive_of_70c86ae8_continues_without_an_alarm() -> anyhow::Result<()> {
+    isolated("70c86ae8", async |home| {
+        home.shell("BACKUP_URL=archive BACKUP_PASSWORD_FILE=backup.pass axolotl up --detach --home .").await?;
+        let sent = load::transact(&JsonRpc::new(GATEWAY, CALL)?, 2, START).await?;
+        wait::until("the scrub", START, async || {
+            let archive = status().await?.archive.context("no archive")?;
+            ensure!(archive.verified.is_some() && archive.height.is_some_and(|end| end.0 >= sent.block_number), "{archive:?}");
+            Ok(())
+        })
+        .await?;
+        home.shell("axolotl logs registry --home . >log; grep 'archiver: Following' log && ! grep 'archiver: warning' log").await?;
+        home.shell("axolotl backup verify archive --password-file backup.pass").await.map(drop)
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_backup_of_70c86ae8_restores() -> anyhow::Result<()> {
     restores_and_continues("backups", None).await
 }

@@ -5,9 +5,11 @@ mod bad_buckets;
 mod bad_disks;
 mod buckets;
 mod interruptions;
+mod known_archives;
 mod lost_site;
 mod observers;
 mod procedures;
+mod repairs;
 mod shares;
 
 use std::fs;

@@ -18,7 +18,7 @@ use rustix::{
 };
 
 use super::Names;
-use crate::{ArchiveError, check_space};
+use crate::{ArchiveError, check_space, key::KEY};
 
 /// Separates an object's name from the number of its unfinished upload.
 const UNFINISHED: char = '#';
@@ -110,6 +110,12 @@ impl Directory {
     }
 
     pub(super) fn stage(&self, name: &str) -> Result<Staged<'_>, ArchiveError> {
+        // A share that was unmounted leaves a writable directory on the local disk.
+        if name != KEY && !self.has(KEY)? {
+            return Err(ArchiveError::Missing {
+                name: KEY.to_owned(),
+            });
+        }
         check_space(&self.root)?;
         let unfinished = format!("{name}{UNFINISHED}{}", u64::from_le_bytes(random_bytes()));
         let target = self.root.join(name);

@@ -24,7 +24,7 @@ const NOISE_BYTES: usize = (64 << 10) - 11;
 const LAST_CHUNK_BYTES: usize = 4 + 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Damage {
+pub(crate) enum Damage {
     Missing,
     /// So many bytes are gone from the end.
     Cut(usize),
@@ -33,7 +33,7 @@ enum Damage {
 }
 
 /// Damages an object in each way, and then repairs it. `other` is swapped in.
-fn with_each_damage(fixture: &Fixture, name: &str, other: &str, check: impl Fn(Damage)) {
+pub(crate) fn with_each_damage(fixture: &Fixture, name: &str, other: &str, check: impl Fn(Damage)) {
     use Damage::{Altered, Cut, Missing, Swapped};
     let path = fixture.path.join(name);
     let intact = fs::read(&path).unwrap();
@@ -70,7 +70,7 @@ fn names(lost: &[ArchiveError]) -> Vec<&str> {
 }
 
 /// Returns an archive with bases at blocks 2 and 6, and segments of two blocks from 3 to 10.
-fn filled() -> Fixture {
+pub(crate) fn filled() -> Fixture {
     let fixture = Fixture::new(6);
     let chain = &fixture.chain;
     fixture.put_base(chain);

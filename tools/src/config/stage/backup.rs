@@ -15,7 +15,7 @@ use axolotl_common::error_chain;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_storage::files::{At, FileError};
 
-use crate::up::IMAGE_USER;
+use crate::local::IMAGE_USER;
 
 /// What an archive consists of. Other files in its directory stay as they are.
 const PARTS: [&str; 5] = ["key.age", "genesis.age", "bases", "blocks", "registry"];

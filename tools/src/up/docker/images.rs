@@ -14,7 +14,7 @@ use axolotl_common::crypto::random_bytes;
 use clap::Args;
 use sha2::{Digest, Sha256};
 
-use super::client;
+use crate::local::docker::client;
 
 const RECIPE: &str = include_str!("../../../../docker/Dockerfile.prebuilt");
 /// Label with the digest of program and recipe. Docker's own cache would first upload the whole program.

@@ -7,7 +7,7 @@ use std::{path::Path, process::Command};
 use anyhow::{bail, ensure};
 use axolotl_client::output;
 
-use super::client::{self, docker};
+use crate::local::docker::client::{self, docker};
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 const INSTALL_COMPOSE: &str = "install the package docker-compose-v2 (Ubuntu), docker-compose-plugin (Docker's repository) \

@@ -14,26 +14,22 @@ use axolotl_service::user_file;
 use axolotl_settings::{Role, Sources, marks::Foreign};
 use rustix::fs::{FlockOperation, flock};
 
-use super::{
-    client::{self, docker, list},
-    installation,
+use super::installation;
+use crate::{
+    local::{
+        SiteArgs,
+        docker::{
+            NETWORK,
+            client::{self, docker, list},
+            network,
+        },
+    },
+    settings::Settings,
 };
-use crate::{config::Settings, up::SiteArgs};
 
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.registry.yml");
-/// Label with the network of a container or volume.
-pub(super) const NETWORK: &str = "org.axolotl.network";
-/// The network without `DOCKER_NETWORK`.
-pub(in crate::up) const DEFAULT_NETWORK: &str = "axolotl_blockchain";
 /// Nodes that the Compose file has.
 pub(super) const SERVICES: usize = 4;
-
-/// Returns the network that the settings name.
-pub(in crate::up) fn network(sources: &Sources) -> String {
-    sources
-        .get(Role::Registry, "DOCKER_NETWORK")
-        .map_or(DEFAULT_NETWORK.to_owned(), |name| name.text)
-}
 
 /// The names of a chain in the engine. Starts and stops of it follow each other while this lives.
 pub(super) struct Project {
@@ -209,7 +205,10 @@ impl Compose {
 
     /// Returns the command as a user would type it.
     pub(super) fn line(&self) -> String {
-        let words = self.words.iter().map(|word| crate::up::home::quoted(word));
+        let words = self
+            .words
+            .iter()
+            .map(|word| crate::local::home::quoted(word));
         words.collect::<Vec<_>>().join(" ")
     }
 

@@ -8,8 +8,9 @@ use axolotl_settings::{Role, SettingsFile, Sources};
 
 use super::project::{Compose, SERVICES};
 use crate::{
+    local::SiteArgs,
     snapshot::restart::read_chain,
-    up::{SiteArgs, UpArgs, new_site::node_password, staging::Staging},
+    up::{UpArgs, new_site::node_password, staging::Staging},
 };
 
 const SETTING: &str = "GENESIS_NODES";

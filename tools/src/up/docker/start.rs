@@ -20,19 +20,23 @@ use axolotl_storage::files::create_private_dir;
 use tokio::time::sleep;
 
 use super::{
-    client::{self, docker, log_tail},
     images, installation,
-    project::{Compose, NETWORK, Project, SERVICES},
-    running, size, survivors,
+    project::{Compose, Project, SERVICES},
+    size, survivors,
 };
 use crate::{
-    config::{Settings, report},
+    local::docker::{
+        NETWORK,
+        client::{self, docker, log_tail},
+        running,
+    },
+    settings::{Settings, report},
     status::{gateway::GatewayStatus, has_target_nodes},
     up::{
         UpArgs,
         chain::Chain,
         check,
-        ready::{needs_take_over, problems_of, progress},
+        ready::{await_archiver, needs_take_over, problems_of, progress},
         staging::Staging,
         template,
     },
@@ -142,6 +146,7 @@ pub(in crate::up) async fn run(args: &UpArgs, settings: &Settings) -> anyhow::Re
         is_news,
         took: started.elapsed(),
     };
+    await_archiver(&registry, &chain.status).await;
     chain.print(
         args,
         &format!(

@@ -8,16 +8,15 @@ use axolotl_settings::Sources;
 use axolotl_storage::files::At;
 use tokio::time::sleep;
 
-use super::{
-    client::{docker, each, list},
-    project::{NETWORK, Project},
-};
-use crate::up::{
+use super::project::Project;
+use crate::local::{
     SiteArgs,
-    home::STAGING,
-    restore,
+    docker::{
+        NETWORK,
+        client::{docker, each, list},
+    },
+    home::{PIPED_TEMPLATE, RESTORED, STAGING, SUPERSEDED, WORK},
     site::{PORTS, REMEMBERED},
-    staging::SUPERSEDED,
 };
 
 /// Time for all nodes to exit; each takes 8 s at most.
@@ -52,19 +51,13 @@ pub(in crate::up) async fn run(
     }
     if wipe {
         let directory = site.directory()?;
-        for name in
-            REMEMBERED
-                .into_iter()
-                .chain([PORTS, "docker-compose.yml", crate::up::template::PIPED])
+        for name in REMEMBERED
+            .into_iter()
+            .chain([PORTS, "docker-compose.yml", PIPED_TEMPLATE])
         {
             axolotl_storage::files::remove_if_there(&directory.join(name))?;
         }
-        for name in [
-            STAGING,
-            SUPERSEDED,
-            restore::WORK,
-            restore::settings::DIRECTORY,
-        ] {
+        for name in [STAGING, SUPERSEDED, WORK, RESTORED] {
             let path = directory.join(name);
             if path.exists() {
                 std::fs::remove_dir_all(&path).at("remove", &path)?;

@@ -7,11 +7,8 @@ use axolotl_common::registry_api::{NodeState, Role};
 use axolotl_settings::plan::nodes_inherit;
 use serde_json::json;
 
-use super::{
-    client,
-    project::{Compose, Project, SERVICES},
-};
-use crate::config::Settings;
+use super::project::{Compose, Project, SERVICES};
+use crate::{local::docker::client, settings::Settings};
 
 /// Starts the validators that were stopped, or whose containers were removed. `variables` are those of the Compose file.
 pub(super) async fn start(

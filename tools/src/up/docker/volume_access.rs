@@ -5,11 +5,13 @@ use std::{path::Path, process::Command};
 use anyhow::Context;
 use axolotl_storage::files::create_private_dir;
 
-use super::{
-    client::{self, docker},
-    images,
-    in_volume::NodeVolume,
-    project::{NETWORK, Project},
+use super::{images, project::Project};
+use crate::{
+    local::docker::{
+        NETWORK,
+        client::{self, docker},
+    },
+    snapshot::volume::NodeVolume,
 };
 
 /// Tag of the containers' image. The chain's own may be gone or of an earlier release, and a dry run must not replace it.

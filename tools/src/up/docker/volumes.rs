@@ -17,15 +17,18 @@ use axolotl_settings::Sources;
 use axolotl_storage::files::{At, sync_dir, write_atomic};
 
 use super::{
-    client::{docker, list},
     project::{Compose, Project, SERVICES},
     size, stop,
     volume_access::VolumeAccess,
 };
-use crate::up::{UpArgs, restore::DiskState, staging::Staging};
+use crate::{
+    local::docker::client::{docker, list},
+    snapshot::disk::DiskState,
+    up::{UpArgs, staging::Staging},
+};
 
 /// The volumes of a chain, locked against other starts and stops.
-pub(in crate::up) struct Volumes {
+pub(crate) struct Volumes {
     project: Project,
     access: VolumeAccess,
     /// The volume of each disk that the survey found.
@@ -34,9 +37,9 @@ pub(in crate::up) struct Volumes {
 
 impl Volumes {
     /// Most validators of a restart. The registry adds the others afterwards.
-    pub(in crate::up) const MAX_VALIDATORS: usize = SERVICES;
+    pub(crate) const MAX_VALIDATORS: usize = SERVICES;
 
-    pub(in crate::up) fn open(args: &UpArgs, sources: &Sources) -> anyhow::Result<Self> {
+    pub(crate) fn open(args: &UpArgs, sources: &Sources) -> anyhow::Result<Self> {
         let project = Project::lock(sources)?;
         args.note(&format!(
             "Reading the volumes of the network {} …",
@@ -50,7 +53,7 @@ impl Volumes {
     }
 
     /// Returns the nodes that hold a chain, by their labels. One without a label of its own goes by its volume's name.
-    pub(in crate::up) fn disks(&self) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
+    pub(crate) fn disks(&self) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
         let (mut disks, mut surveyed) = (Vec::new(), BTreeMap::<String, String>::new());
         for volume in self.project.node_volumes()? {
             match self.access.inspect(&volume) {
@@ -70,7 +73,7 @@ impl Volumes {
     }
 
     /// Copies the data of a stopped node from [`Self::disks`] into `work`.
-    pub(in crate::up) fn disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
+    pub(crate) fn disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
         let volume = self.surveyed.get().and_then(|all| all.get(label));
         let volume = volume.with_context(|| format!("{label} has no volume"))?;
         ensure!(
@@ -83,7 +86,7 @@ impl Volumes {
     }
 
     /// Copies the registry's data into `work`, with its settings where a registry of processes has them.
-    pub(in crate::up) fn registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
+    pub(crate) fn registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
         let (present, copy) = (self.project.volumes()?, work.join("registry-volume"));
         for volume in ["registry_data", "registry_settings"].map(|name| self.project.volume(name)) {
             if present.contains(&volume) {
@@ -97,13 +100,13 @@ impl Volumes {
     }
 
     /// Stops the chain, and removes its containers.
-    pub(in crate::up) async fn stop(&self) -> anyhow::Result<()> {
+    pub(crate) async fn stop(&self) -> anyhow::Result<()> {
         stop::shut_down(&self.project).await?;
         stop::remove_containers(&self.project)
     }
 
     /// Replaces the volumes by what is staged and ready, the registry's last. It can be repeated.
-    pub(in crate::up) fn publish(
+    pub(crate) fn publish(
         &self,
         staging: &Staging,
         args: &UpArgs,

@@ -15,13 +15,12 @@ fn at(second: u64) -> Moment {
 fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiveProgress {
     let height = Height(height);
     ArchiveProgress {
-        found: None,
         archived: Some(ArchivedBlock {
             height,
             timestamp,
             at_head,
         }),
-        failure: None,
+        ..Default::default()
     }
 }
 
@@ -75,5 +74,36 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
             cause,
         });
         assert_eq!(archive.warning(MAX_LAG, at(second).now), expected);
+    }
+}
+
+#[test]
+fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
+    let failed = |lost_from: Option<u64>| ArchiveProgress {
+        failure: Some("cause".to_owned()),
+        lost_from: lost_from.map(Height),
+        ..Default::default()
+    };
+    let mut archive = ArchiveLag::default();
+    for (case, report, height, warns) in [
+        ("the first base", ArchiveProgress::default(), None, false),
+        ("it has never worked", failed(None), None, true),
+        ("it works", block(9, 0, true), Some(9), false),
+        ("a short outage", failed(None), Some(9), false),
+        ("a damaged segment", failed(Some(7)), Some(6), true),
+        ("repaired", block(9, 0, true), Some(9), false),
+        ("vanished", failed(Some(0)), None, true),
+    ] {
+        archive.report(at(0), HEAD, report);
+        assert_eq!(
+            archive.shown(at(0).now).unwrap().height,
+            height.map(Height),
+            "{case}"
+        );
+        assert_eq!(
+            archive.warning(MAX_LAG, at(0).now).is_some(),
+            warns,
+            "{case}"
+        );
     }
 }

@@ -105,9 +105,45 @@ impl Shell {
             COMMAND,
             async || {
                 let status = self.status().await?;
-                let end = status.archive.and_then(|archive| archive.height);
+                let end = status.archive.as_ref().and_then(|archive| archive.height);
                 let end = end.map(|end| end.0).filter(|end| *end >= height);
                 end.with_context(|| format!("{:?}, {:?}", status.archive, status.warnings))
+            },
+        )
+        .await
+    }
+
+    /// Waits for the warning that the continuous backup fails with `cause`; returns the restorable height.
+    pub(crate) async fn backup_fails(&self, cause: &str) -> anyhow::Result<Option<u64>> {
+        wait::until(cause, COMMAND, async || {
+            let status = self.status().await?;
+            let mut warnings = status.warnings.iter();
+            ensure!(
+                warnings.any(|one| one.code == "backup_lagging" && one.message.contains(cause)),
+                "{:?}",
+                status.warnings
+            );
+            Ok(status
+                .archive
+                .and_then(|archive| archive.height)
+                .map(|height| height.0))
+        })
+        .await
+    }
+
+    /// Waits until the scrub has verified a block, and nothing fails.
+    pub(crate) async fn verified(&self, height: u64) -> anyhow::Result<()> {
+        wait::until(
+            &format!("the scrub of block {height}"),
+            COMMAND,
+            async || {
+                let archive = self.status().await?.archive.context("no archive")?;
+                let is_verified = archive
+                    .verified
+                    .as_ref()
+                    .is_some_and(|block| block.height.0 >= height);
+                ensure!(is_verified && archive.failure.is_none(), "{archive:?}");
+                Ok(())
             },
         )
         .await

@@ -47,6 +47,7 @@ pub(super) async fn caught_up(site: &Site) -> anyhow::Result<u64> {
         let status = site.status().await?;
         let end = status
             .archive
+            .as_ref()
             .and_then(|archive| archive.height)
             .map_or(0, |end| end.0);
         ensure!(

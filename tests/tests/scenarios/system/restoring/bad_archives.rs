@@ -44,7 +44,7 @@ pub(super) fn files_in(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec
 }
 
 /// Returns the heights in a segment's name, `LAST-FIRST-HASH.age`.
-fn heights_of(segment: &Path) -> Option<RangeInclusive<u64>> {
+pub(super) fn heights_of(segment: &Path) -> Option<RangeInclusive<u64>> {
     let mut fields = segment
         .file_name()?
         .to_str()?

@@ -75,9 +75,6 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         ("PUT", "partNumber=1", Fault::Reset),
         ("PUT", "partNumber=2", EXPIRED),
         ("POST", "uploadId=", Fault::Reset),
-        ("GET", ".snapshot.age", Fault::Stall),
-        ("GET", "range: bytes=", EXPIRED),
-        ("GET", "range: bytes=", Fault::Reset),
     ];
     let weather = Arc::new(Mutex::new(Weather {
         dice: Dice::new("bad buckets"),
@@ -102,6 +99,11 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     let expected = history(&gateway, shell.archived(last).await?).await?;
     lose_site(&shell).await?;
 
+    weather.lock().unwrap().script.extend([
+        ("GET", ".snapshot.age", Fault::Stall),
+        ("GET", "range: bytes=", EXPIRED),
+        ("GET", "range: bytes=", Fault::Reset),
+    ]);
     shell
         .run(&format!("restore {url} {SECRETS} {CONSENTS}"))
         .await?;

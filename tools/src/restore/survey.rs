@@ -12,13 +12,13 @@ use axolotl_settings::{Role, Sources};
 
 use super::{
     RestoreArgs,
-    backup::{Backup, Span},
-    disk,
+    backup::{Backup, RegistryBackup, Span},
     plan::{self, Disk, Procedure, rank},
     site::{self, Site},
 };
 use crate::{
     backup::stored::shortfall,
+    snapshot::disk,
     up::{UpArgs, new_site::node_password, ready::needs_take_over},
 };
 
@@ -84,7 +84,8 @@ impl Survey {
         let own = own.filter(|stored| stored.genesis.is_some());
         let saved = backup
             .as_ref()
-            .map(|backup| load(&backup.registry.store, &work.join("saved-store")))
+            .and_then(|backup| backup.registry.as_ref())
+            .map(|saved| load(&saved.contents.store, &work.join("saved-store")))
             .transpose()?;
         let (mut disks, mut unreadable) = (Vec::new(), Vec::new());
         for (name, state) in site.disks(up).await? {
@@ -167,6 +168,10 @@ impl Survey {
             .filter(|one| one.timeline == rank(end).0)
             .map(|one| &one.certificate)
             .max_by_key(|one| (one.epoch, one.height))
+    }
+
+    pub(super) fn registry_backup(&self) -> Option<&RegistryBackup> {
+        self.backup.as_ref()?.registry.as_ref()
     }
 
     /// Whether the site has the registry that the nodes obey.

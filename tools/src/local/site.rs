@@ -16,13 +16,13 @@ use axolotl_settings::{Launcher, Plan, Role, SettingsFile, Sources};
 use axolotl_storage::files::{remove_if_there, write_atomic};
 use clap::Args;
 
-use super::{docker::project::network, home::Home};
-use crate::config::{Settings, methods};
+use super::{docker::network, home::Home};
+use crate::settings::{Settings, methods};
 
 /// Files with the path of the settings file, its copy, and the names of the last start's security settings.
-pub(super) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
+pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
 /// File with the network and ports of a chain of containers.
-pub(super) const PORTS: &str = "ports";
+pub(crate) const PORTS: &str = "ports";
 
 /// Where a chain runs.
 #[derive(Args, Clone, Debug)]
@@ -39,7 +39,7 @@ pub struct SiteArgs {
 }
 
 impl SiteArgs {
-    pub(super) fn home(&self) -> anyhow::Result<Home> {
+    pub(crate) fn home(&self) -> anyhow::Result<Home> {
         Home::new(self.home.as_deref())
     }
 
@@ -56,7 +56,7 @@ impl SiteArgs {
     }
 
     /// Returns the directory in which the chain keeps its settings. Containers and processes may share a home.
-    pub(super) fn directory(&self) -> anyhow::Result<PathBuf> {
+    pub(crate) fn directory(&self) -> anyhow::Result<PathBuf> {
         let home = self.home()?;
         Ok(match self.docker {
             true => home.join("docker"),
@@ -65,7 +65,7 @@ impl SiteArgs {
     }
 
     /// Returns the `.env` that Compose reads.
-    pub(super) fn env_file(&self) -> anyhow::Result<PathBuf> {
+    pub(crate) fn env_file(&self) -> anyhow::Result<PathBuf> {
         Ok(match &self.compose_file {
             Some(file) => std::path::absolute(file)?.with_file_name(".env"),
             None => self.directory()?.join(".env"),
@@ -104,7 +104,7 @@ impl SiteArgs {
     }
 
     /// Returns the ports of gateway and registry at the last start.
-    pub(super) fn ports(&self, sources: &Sources) -> Option<[u16; 2]> {
+    pub(crate) fn ports(&self, sources: &Sources) -> Option<[u16; 2]> {
         if !self.docker {
             return self
                 .home()
@@ -120,7 +120,7 @@ impl SiteArgs {
     }
 
     /// Remembers the ports of a chain of containers. Those of processes are in the home's description.
-    pub(super) fn remember_ports(
+    pub(crate) fn remember_ports(
         &self,
         network: &str,
         gateway: u16,
@@ -133,7 +133,7 @@ impl SiteArgs {
     }
 
     /// Remembers the settings file, if there is one.
-    pub(super) fn remember(&self, sources: &Sources) -> anyhow::Result<()> {
+    pub(crate) fn remember(&self, sources: &Sources) -> anyhow::Result<()> {
         let Some(file) = &sources.config else {
             return Ok(());
         };
@@ -144,7 +144,7 @@ impl SiteArgs {
     }
 
     /// Warns of the security settings that the last start had and this one lacks, since variables are not remembered.
-    pub(super) fn track_protection(&self, plan: &Plan) -> anyhow::Result<()> {
+    pub(crate) fn track_protection(&self, plan: &Plan) -> anyhow::Result<()> {
         let directory = self.directory()?;
         let [.., file] = REMEMBERED.map(|name| directory.join(name));
         let (before, now) = (
@@ -167,7 +167,7 @@ impl SiteArgs {
     }
 
     /// Whether `up` has started the chain here, and last without any security setting.
-    pub(super) fn was_open(&self, sources: &Sources) -> bool {
+    pub(crate) fn was_open(&self, sources: &Sources) -> bool {
         self.ports(sources).is_some()
             && self
                 .directory()
@@ -194,7 +194,7 @@ impl SiteArgs {
 }
 
 /// Whether a home's chain was last started with this settings file.
-pub(super) fn remembers(home: &Home, file: &Path) -> bool {
+pub(crate) fn remembers(home: &Home, file: &Path) -> bool {
     let origin = fs::read(home.join(REMEMBERED[0]))
         .and_then(|origin| fs::canonicalize(OsStr::from_bytes(&origin)));
     origin.is_ok_and(|origin| fs::canonicalize(file).is_ok_and(|file| file == origin))

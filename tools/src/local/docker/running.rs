@@ -7,8 +7,8 @@ use axolotl_client::{options::asked_at, registry::RegistryClient};
 use axolotl_service::http_client::Trust;
 
 use super::{
+    NETWORK,
     client::{docker, list},
-    project::NETWORK,
 };
 
 /// The services of one Compose project. One that does not run has no address.

@@ -5,17 +5,16 @@ use std::path::{Path, PathBuf};
 use axolotl_client::registry::RegistryClient;
 use axolotl_settings::Sources;
 
-use super::{DiskState, disk};
-use crate::up::{
-    UpArgs,
-    docker::volumes::Volumes,
-    home::{Home, Lock},
-    local::LocalChain,
-    members::{self, Role},
-    new_site::node_password,
-    services,
-    staging::Staging,
-    stop,
+use crate::{
+    local::{
+        LocalChain,
+        home::{Home, Lock},
+        members::{self, Role},
+    },
+    snapshot::disk::{self, DiskState},
+    up::{
+        UpArgs, docker::volumes::Volumes, new_site::node_password, services, staging::Staging, stop,
+    },
 };
 
 /// A site, locked against other starts and stops.
@@ -125,7 +124,7 @@ impl Site {
 /// Returns a client of a site's registry, if that runs. It takes no lock.
 pub(super) fn operator(args: &UpArgs, sources: &Sources) -> Option<RegistryClient> {
     let chain = match args.site.docker {
-        true => LocalChain::containers(Some(&crate::up::docker::project::network(sources)))
+        true => LocalChain::containers(Some(&crate::local::docker::network(sources)))
             .ok()?
             .pop()?,
         false => LocalChain::in_data_dir(

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, anyhow, ensure};
 
 /// Runs a command to its end, and returns its standard output.
-pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
+pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let output = command
         .stdin(Stdio::null())
@@ -29,17 +29,17 @@ pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
 }
 
 /// Runs `docker`.
-pub(super) fn docker(arguments: &[&str]) -> anyhow::Result<String> {
+pub(crate) fn docker(arguments: &[&str]) -> anyhow::Result<String> {
     output(Command::new("docker").args(arguments))
 }
 
 /// Runs `docker`, and returns the lines that it prints.
-pub(super) fn list(arguments: &[&str]) -> anyhow::Result<Vec<String>> {
+pub(crate) fn list(arguments: &[&str]) -> anyhow::Result<Vec<String>> {
     Ok(docker(arguments)?.lines().map(str::to_owned).collect())
 }
 
 /// Runs a `docker` command on each of these containers or volumes, if there are any.
-pub(super) fn each(command: &[&str], objects: &[String]) -> anyhow::Result<()> {
+pub(crate) fn each(command: &[&str], objects: &[String]) -> anyhow::Result<()> {
     if !objects.is_empty() {
         output(Command::new("docker").args(command).args(objects))?;
     }
@@ -47,7 +47,7 @@ pub(super) fn each(command: &[&str], objects: &[String]) -> anyhow::Result<()> {
 }
 
 /// Checks that an engine answers.
-pub(super) fn check_engine() -> anyhow::Result<()> {
+pub(crate) fn check_engine() -> anyhow::Result<()> {
     let version = docker(&["version", "--format", "{{.Server.Version}}"]);
     version
         .map(drop)
@@ -55,7 +55,7 @@ pub(super) fn check_engine() -> anyhow::Result<()> {
 }
 
 /// Returns the last lines of a container's log.
-pub(super) fn log_tail(container: &str) -> String {
+pub(crate) fn log_tail(container: &str) -> String {
     let output = Command::new("docker")
         .args(["logs", "--tail", "15", container])
         .output();
@@ -67,7 +67,7 @@ pub(super) fn log_tail(container: &str) -> String {
 }
 
 /// Returns the variables of a container.
-pub(in crate::up) fn variables(container: &str) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) fn variables(container: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let lines = list(&[
         "inspect",
         "--format",

@@ -30,15 +30,15 @@ use super::{
 };
 
 /// Variable with the home that a gateway or supervisor belongs to.
-pub(super) const HOME_VARIABLE: &str = "AXOLOTL_HOME";
+pub(crate) const HOME_VARIABLE: &str = "AXOLOTL_HOME";
 /// Where processes listen without `BIND_ADDR`.
-pub(super) const DEFAULT_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+pub(crate) const DEFAULT_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Interval at which a new process is looked for in `/proc`.
 const EXEC_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What a process does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Registry,
     Gateway,
     Node,
@@ -47,10 +47,10 @@ pub(super) enum Role {
 
 impl Role {
     /// What the supervisor restarts. Nodes are the registry's.
-    pub(super) const SERVICES: [Self; 2] = [Self::Registry, Self::Gateway];
+    pub(crate) const SERVICES: [Self; 2] = [Self::Registry, Self::Gateway];
 
     /// Returns the role whose settings it has.
-    pub(super) fn of_settings(self) -> Option<axolotl_settings::Role> {
+    pub(crate) fn of_settings(self) -> Option<axolotl_settings::Role> {
         match self {
             Self::Registry => Some(axolotl_settings::Role::Registry),
             Self::Gateway => Some(axolotl_settings::Role::Gateway),
@@ -60,7 +60,7 @@ impl Role {
     }
 
     /// Returns the log of a service or of the supervisor.
-    pub(super) fn log(self, home: &Home) -> PathBuf {
+    pub(crate) fn log(self, home: &Home) -> PathBuf {
         home.join(&format!("{self}.log"))
     }
 }
@@ -78,17 +78,17 @@ impl fmt::Display for Role {
 
 /// A process of Axolotl.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Member {
-    pub(super) pid: u32,
+pub(crate) struct Member {
+    pub(crate) pid: u32,
     /// Start time: a process id may be given again.
-    pub(super) started: u64,
-    pub(super) role: Role,
+    pub(crate) started: u64,
+    pub(crate) role: Role,
     /// Its data directory, or the home of a gateway or supervisor.
-    pub(super) directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// Where a registry or gateway is reached.
-    pub(super) address: SocketAddr,
+    pub(crate) address: SocketAddr,
     /// How it was started.
-    pub(super) launch: Launch,
+    pub(crate) launch: Launch,
 }
 
 impl Member {
@@ -152,12 +152,12 @@ impl Member {
     }
 
     /// Whether the process still runs.
-    pub(super) fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         proc_fs::running(self.pid).is_some_and(|stat| stat.starttime == self.started)
     }
 
     /// Sends a signal, unless the process has ended.
-    pub(super) fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         if let Some(pid) = pid.filter(|_| self.is_alive()) {
             // It may end at this moment.
@@ -180,7 +180,7 @@ impl fmt::Display for Member {
 }
 
 /// Starts a service in the background; `None` when it exits at once.
-pub(super) async fn spawn(
+pub(crate) async fn spawn(
     home: &Home,
     role: Role,
     launch: &Launch,
@@ -213,7 +213,7 @@ fn is_ours(process: &Process, own: &Path) -> bool {
 }
 
 /// Returns all processes of Axolotl that can be seen, by id.
-pub(super) fn all() -> Vec<Member> {
+pub(crate) fn all() -> Vec<Member> {
     let Ok(processes) = all_processes() else {
         return Vec::new();
     };
@@ -234,7 +234,7 @@ pub fn gateway_at(address: SocketAddr) -> Option<u32> {
 }
 
 /// Returns the processes of a home.
-pub(super) fn of(home: &Home) -> Vec<Member> {
+pub(crate) fn of(home: &Home) -> Vec<Member> {
     let holders = holders(home);
     let mut members = all();
     members.retain(|member| {
@@ -244,7 +244,7 @@ pub(super) fn of(home: &Home) -> Vec<Member> {
 }
 
 /// Returns the process of a home that has this role.
-pub(super) fn find(home: &Home, role: Role) -> Option<Member> {
+pub(crate) fn find(home: &Home, role: Role) -> Option<Member> {
     of(home).into_iter().find(|member| member.role == role)
 }
 
@@ -290,7 +290,7 @@ fn has_open(pid: u32, file: &fs::Metadata) -> bool {
 
 /// Says what else uses this home, one line each: programs that are not ours, and processes that cannot be seen from here.
 /// To be called when no registry of the home runs: a node that starts while its lock is tried would be refused.
-pub(super) fn strangers(home: &Home) -> Vec<String> {
+pub(crate) fn strangers(home: &Home) -> Vec<String> {
     let (holders, members) = (holders(home), of(home));
     let mut strangers = Vec::new();
     for (pid, file) in &holders {

@@ -50,15 +50,15 @@ const FINAL: [&str; 2] = ["not_approved", "not_appointed"];
 /// Checks, before anything is stopped, that a lost registry can be restored and runs nowhere.
 pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> {
     let backup = restore.survey.backup.as_ref();
-    let backup = backup.context("the registry is lost; name a backup as SOURCE. With only the authority key, see `axolotl registry adopt`")?;
-    if let Some(key) = backup
-        .registry
+    let (backup, saved) = backup.zip(restore.survey.registry_backup()).context("the registry is lost; name a backup as SOURCE. With only the authority key, see `axolotl registry adopt`")?;
+    if let Some(key) = saved
+        .contents
         .store
         .authority
         .filter(|_| backup.spec.authorities.offline.is_some())
     {
-        let generation = backup
-            .registry
+        let generation = saved
+            .contents
             .appointment
             .iter()
             .map(|known| known.generation)
@@ -70,7 +70,7 @@ pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> 
              --generation {generation} --genesis genesis.json --key KEY --file appointment.json\nThen add --appointment appointment.json"
         );
     }
-    if let (Some(file), Some(key)) = (&restore.args.appointment, backup.registry.store.authority) {
+    if let (Some(file), Some(key)) = (&restore.args.appointment, saved.contents.store.authority) {
         check_authority(
             &backup.spec,
             restore.plan.end.ownership.as_ref(),
@@ -103,7 +103,11 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
         .backup
         .as_ref()
         .context("there is no backup")?;
-    let (directory, saved) = (staging.registry(), &backup.registry);
+    let registry = backup
+        .registry
+        .as_ref()
+        .context("a snapshot has no registry")?;
+    let (directory, saved) = (staging.registry(), &registry.contents);
     staging.remove()?;
     create_private_dir(&directory)?;
     let named = restore
@@ -131,7 +135,7 @@ pub(super) fn stage_registry(restore: &Restore<'_>, staging: &Staging) -> anyhow
     install(
         &directory,
         &file,
-        backup.key.as_ref(),
+        registry.key.as_ref(),
         password.as_deref().map(String::as_str),
         &contents,
     )

@@ -22,21 +22,21 @@ pub type Environment = HashMap<OsString, OsString>;
 
 /// Everything that it takes to start a process, or to restart it as it was.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Launch {
-    pub(super) program: PathBuf,
-    pub(super) arguments: Vec<String>,
-    pub(super) environment: Environment,
-    pub(super) directory: PathBuf,
+pub(crate) struct Launch {
+    pub(crate) program: PathBuf,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) environment: Environment,
+    pub(crate) directory: PathBuf,
 }
 
 /// Returns the path that a program was started from: Linux appends a suffix once the file is replaced or removed.
-pub(super) fn installed_path(exe: &Path) -> PathBuf {
+pub(crate) fn installed_path(exe: &Path) -> PathBuf {
     let path = exe.as_os_str().as_bytes();
     OsStr::from_bytes(path.strip_suffix(b" (deleted)").unwrap_or(path)).into()
 }
 
 /// Keeps the caller's descriptors, such as the lock of `flock`, from the chain's processes. Those that settings name stay open.
-pub(super) fn withhold_descriptors<'a>(settings: impl Iterator<Item = &'a str>) {
+pub(crate) fn withhold_descriptors<'a>(settings: impl Iterator<Item = &'a str>) {
     let descriptor = |path: &str| {
         ["/dev/fd/", "/proc/self/fd/"]
             .iter()
@@ -47,7 +47,7 @@ pub(super) fn withhold_descriptors<'a>(settings: impl Iterator<Item = &'a str>) 
 
 impl Launch {
     /// Describes a subcommand of this program.
-    pub(super) fn own(
+    pub(crate) fn own(
         arguments: &[&str],
         environment: Environment,
         directory: &Path,
@@ -62,17 +62,17 @@ impl Launch {
     }
 
     /// Sets a variable.
-    pub(super) fn set(&mut self, name: &str, value: impl Into<OsString>) {
+    pub(crate) fn set(&mut self, name: &str, value: impl Into<OsString>) {
         self.environment.insert(name.into(), value.into());
     }
 
     /// Removes a variable.
-    pub(super) fn unset(&mut self, name: &str) {
+    pub(crate) fn unset(&mut self, name: &str) {
         self.environment.remove(OsStr::new(name));
     }
 
     /// Returns the value of a flag, or else of its variable, or else in the settings file.
-    pub(super) fn option(&self, flag: &str, variable: &str) -> Option<OsString> {
+    pub(crate) fn option(&self, flag: &str, variable: &str) -> Option<OsString> {
         self.flag_or_variable(flag, variable).or_else(|| {
             let file = self
                 .directory
@@ -91,7 +91,7 @@ impl Launch {
     }
 
     /// As [`Self::option`], for a path.
-    pub(super) fn path(&self, flag: &str, variable: &str) -> Option<PathBuf> {
+    pub(crate) fn path(&self, flag: &str, variable: &str) -> Option<PathBuf> {
         Some(self.directory.join(self.option(flag, variable)?))
     }
 
@@ -109,7 +109,7 @@ impl Launch {
     }
 
     /// Returns the command. It runs the file that is installed now, or this process's image if that file is gone.
-    pub(super) fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let is_gone = !self.program.exists();
         let mut command = Command::new(if is_gone {
             Path::new(OWN_IMAGE)
@@ -134,7 +134,7 @@ impl Launch {
     }
 
     /// Returns a command that appends to `log`, out of reach of this terminal's interrupts.
-    pub(super) fn background(&self, log: &Path) -> anyhow::Result<Command> {
+    pub(crate) fn background(&self, log: &Path) -> anyhow::Result<Command> {
         let file = File::options().create(true).append(true).open(log);
         let file = file.with_context(|| log.display().to_string())?;
         let mut command = self.command();

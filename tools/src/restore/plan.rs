@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use axolotl_chain::{Holdings, Position};
+use axolotl_chain::Position;
 use axolotl_common::{CommitCertificate, Epoch, Height, membership::MAX_EPOCH_STEP};
 use axolotl_consensus::{LogEnd, SignedVote};
 use axolotl_storage::data_dir::VolumeIdentity;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+
+use crate::snapshot::disk::DiskState;
 
 /// The ways back, the most preferred first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -28,32 +30,6 @@ impl Procedure {
     pub(super) fn may_lose_blocks(self) -> bool {
         matches!(self, Self::ForcedRecovery | Self::Restart)
     }
-}
-
-/// What a node's data directory holds.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::up) struct DiskState {
-    pub(super) identity: VolumeIdentity,
-    pub(super) holdings: Holdings,
-    pub(super) is_running: bool,
-    /// Whether it would vote, by what it knows itself.
-    pub(super) has_votes: bool,
-    /// Of a stopped node. A running one has compared its log with its peers' and the registry's evidence.
-    #[serde(default)]
-    pub(super) log: Option<LogState>,
-}
-
-/// What a consensus log shows.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct LogState {
-    /// The highest block that the node once had.
-    pub(super) reached: Height,
-    /// Its last vote.
-    pub(super) own: Option<SignedVote>,
-    /// Whether the log has lost its tail, so that the node votes only if every validator answers.
-    pub(super) is_short: bool,
-    /// The last votes of all validators.
-    pub(super) seen: Vec<SignedVote>,
 }
 
 /// A surviving node of any role.

@@ -1,5 +1,11 @@
 //! The chains on this machine, and how to call each: homes, registries that were started by hand or by systemd, and containers.
 
+pub(crate) mod docker;
+pub(crate) mod home;
+pub(crate) mod launch;
+pub(crate) mod members;
+pub(crate) mod site;
+
 use std::{
     fmt, fs,
     net::SocketAddr,
@@ -11,13 +17,15 @@ use axolotl_client::{options::read_token, registry::RegistryClient};
 use axolotl_service::{control_socket, http_client::Trust};
 use axolotl_settings::Sources;
 
-use super::{
-    SiteArgs,
-    docker::{self, project::DEFAULT_NETWORK, running::Containers},
+use self::{
+    docker::{DEFAULT_NETWORK, running::Containers},
     home::{Home, quoted},
-    members::{self, DEFAULT_HOST, HOME_VARIABLE, Member, Role},
-    site,
+    members::{DEFAULT_HOST, HOME_VARIABLE, Member, Role},
 };
+pub use self::{launch::Environment, members::gateway_at, site::SiteArgs};
+
+/// User and group of the images.
+pub const IMAGE_USER: u32 = 65_532;
 
 /// The state directory of the systemd units.
 pub(crate) const SERVICE_DIRECTORY: &str = "/var/lib/axolotl";
@@ -349,7 +357,7 @@ impl fmt::Display for LocalChain {
 }
 
 /// Returns a client of a registry's port, with its admin token once there is one.
-pub(super) fn client(registry: &Member) -> anyhow::Result<RegistryClient> {
+pub(crate) fn client(registry: &Member) -> anyhow::Result<RegistryClient> {
     let file = registry
         .launch
         .path("--admin-token-file", "ADMIN_TOKEN_FILE")
@@ -368,9 +376,26 @@ pub(super) fn client(registry: &Member) -> anyhow::Result<RegistryClient> {
 }
 
 /// Sends a registry a command without parameters.
-pub(super) async fn command(registry: &Member, path: &str) -> anyhow::Result<()> {
+pub(crate) async fn command(registry: &Member, path: &str) -> anyhow::Result<()> {
     client(registry)?
         .command(reqwest::Method::POST, path, Some(serde_json::json!({})))
         .await
         .map(drop)
+}
+
+/// Returns the home of this chain, if `up` runs it on this machine and its supervisor is gone.
+pub(crate) fn unsupervised_home(
+    status: &axolotl_common::registry_api::StatusResponse,
+) -> Option<String> {
+    let registries = members::all()
+        .into_iter()
+        .filter(|member| member.role == Role::Registry);
+    let paths =
+        registries.filter_map(|registry| registry.launch.option("--home", members::HOME_VARIABLE));
+    let mut homes = paths.filter_map(|path| Home::new(Some(path.as_ref())).ok());
+    let home = homes.find(|home| {
+        home.genesis()
+            .is_some_and(|genesis| Some(genesis.hash()) == status.genesis_hash)
+    })?;
+    (home.is_marked() && members::find(&home, Role::Supervisor).is_none()).then(|| home.quoted())
 }

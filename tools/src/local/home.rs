@@ -31,44 +31,54 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{restore, site::REMEMBERED, staging::SUPERSEDED};
+use super::site::REMEMBERED;
 
 /// Longest text about the holder of the lock.
 const HOLDER_BYTES: u64 = 64;
 /// Directory in which a restart from a snapshot is prepared.
-pub(super) const STAGING: &str = "from-snapshot";
+pub(crate) const STAGING: &str = "from-snapshot";
+/// Directory that keeps what a restore has replaced.
+pub(crate) const SUPERSEDED: &str = "superseded";
+/// Directory in a site for what a restore needs only while it runs.
+pub(crate) const WORK: &str = "restoring";
+/// Directory of a site with the restored settings.
+pub(crate) const RESTORED: &str = "restored";
+/// The template of a chain of processes, from its start until the registry has the genesis.
+pub(crate) const FORMING_TEMPLATE: &str = "genesis.forming";
+/// A template that was read from a pipe.
+pub(crate) const PIPED_TEMPLATE: &str = "genesis.piped";
 /// The mark of a home that the first release's start script made.
 const LEGACY_MARK: &str = "axolotl-home";
 
 /// A directory with everything that a local chain keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Home {
+pub(crate) struct Home {
     path: PathBuf,
 }
 
 /// What a chain was started with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Description {
+pub(crate) struct Description {
     /// Validators of the genesis, or of a restart from a snapshot.
-    pub(super) nodes: usize,
+    pub(crate) nodes: usize,
     /// The last `--spares`, which applies unless `SPARE_NODES` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) spares: Option<u8>,
+    pub(crate) spares: Option<u8>,
     /// Port of the registry.
-    pub(super) registry_port: u16,
+    pub(crate) registry_port: u16,
     /// Port on which clients find the chain.
-    pub(super) port: u16,
+    pub(crate) port: u16,
     /// Whether the chain goes on without the command that started it.
-    pub(super) detached: bool,
+    pub(crate) detached: bool,
 }
 
 /// The lock of a home, held until it is dropped.
 #[derive(Debug)]
-pub(super) struct Lock(File);
+pub(crate) struct Lock(File);
 
 impl Lock {
     /// Withdraws what the holder announced, after it failed to do it.
-    pub(super) fn withdraw(&self) {
+    pub(crate) fn withdraw(&self) {
         // The holder is already reporting an error.
         let _ = self.0.set_len(0);
     }
@@ -91,7 +101,7 @@ fn canonical(path: &Path) -> io::Result<PathBuf> {
 }
 
 /// Returns a text as one word of a shell command.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     match text
         .chars()
         .all(|c| c.is_alphanumeric() || "/._-".contains(c))
@@ -106,7 +116,7 @@ impl Home {
     ///
     /// # Errors
     /// When the path cannot be a home, or the user has no home directory.
-    pub(super) fn new(path: Option<&Path>) -> anyhow::Result<Self> {
+    pub(crate) fn new(path: Option<&Path>) -> anyhow::Result<Self> {
         let path = match path.filter(|path| !path.as_os_str().is_empty()) {
             Some(path) => path.to_owned(),
             None => {
@@ -128,28 +138,28 @@ impl Home {
         Ok(Self { path })
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    pub(super) fn join(&self, name: &str) -> PathBuf {
+    pub(crate) fn join(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// Returns the description of the chain; `None` where there is none that can be read: what runs, and how many
     /// validators there are, is then read from processes and files.
-    pub(super) fn description(&self) -> Option<Description> {
+    pub(crate) fn description(&self) -> Option<Description> {
         serde_json::from_slice(&fs::read(self.join("home.json")).ok()?).ok()
     }
 
     /// Returns the number of validators that the chain was created with.
-    pub(super) fn validators(&self) -> Option<usize> {
+    pub(crate) fn validators(&self) -> Option<usize> {
         let described = self.description().map(|known| known.nodes);
         described.or_else(|| Some(self.genesis()?.axolotl().validators.len()))
     }
 
     /// Refuses another user's chain: its owner could not read the files that this start writes, such as the transaction journal.
-    pub(super) fn check_owner(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_owner(&self) -> anyhow::Result<()> {
         let owner =
             fs::metadata(self.join("registry")).or_else(|_| fs::metadata(self.join("nodes")));
         match owner.map(|directory| directory.uid()) {
@@ -163,29 +173,24 @@ impl Home {
     }
 
     /// Whether a chain was started here.
-    pub(super) fn is_marked(&self) -> bool {
-        [
-            "home.json",
-            LEGACY_MARK,
-            STAGING,
-            restore::settings::DIRECTORY,
-        ]
-        .iter()
-        .any(|name| self.join(name).exists())
+    pub(crate) fn is_marked(&self) -> bool {
+        ["home.json", LEGACY_MARK, STAGING, RESTORED]
+            .iter()
+            .any(|name| self.join(name).exists())
     }
 
     /// Whether the last command that took the lock was a stop.
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         fs::read_to_string(self.join("home.lock")).is_ok_and(|held| held.starts_with("stop"))
     }
 
     /// Whether the registry has its store.
-    pub(super) fn has_store(&self) -> bool {
+    pub(crate) fn has_store(&self) -> bool {
         self.join("registry/store").exists()
     }
 
     /// Returns the nodes whose data directories hold a chain.
-    pub(super) fn nodes_with_chain(&self) -> Vec<NodeId> {
+    pub(crate) fn nodes_with_chain(&self) -> Vec<NodeId> {
         let nodes = fs::read_dir(self.join("nodes"))
             .into_iter()
             .flatten()
@@ -199,19 +204,19 @@ impl Home {
     }
 
     /// Returns the path as one word of a shell command.
-    pub(super) fn quoted(&self) -> String {
+    pub(crate) fn quoted(&self) -> String {
         quoted(&self.path.display().to_string())
     }
 
     /// Takes the lock if it is free, without announcing anything.
-    pub(super) fn try_lock(&self) -> Option<Lock> {
+    pub(crate) fn try_lock(&self) -> Option<Lock> {
         let file = File::open(self.join("home.lock")).ok()?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).ok()?;
         Some(Lock(file))
     }
 
     /// Returns the chain's genesis as its nodes keep it, or without its accounts where they are many.
-    pub(super) fn genesis(&self) -> Option<GenesisDocument> {
+    pub(crate) fn genesis(&self) -> Option<GenesisDocument> {
         let nodes = fs::read_dir(self.join("nodes")).ok()?.flatten();
         let copies = nodes.map(|node| node.path().join("data/genesis.json"));
         let mut files = iter::once(self.join("registry").join(SUMMARY_FILE)).chain(copies);
@@ -222,7 +227,7 @@ impl Home {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub(super) fn describe(&self, description: &Description) -> anyhow::Result<()> {
+    pub(crate) fn describe(&self, description: &Description) -> anyhow::Result<()> {
         let path = self.join("home.json");
         let new = self.join("home.json.new");
         fs::write(&new, serde_json::to_vec_pretty(description)?)
@@ -235,7 +240,7 @@ impl Home {
     ///
     /// # Errors
     /// When the directory cannot be made or the file cannot be written.
-    pub(super) fn lock(&self, doing: &str) -> anyhow::Result<Option<Lock>> {
+    pub(crate) fn lock(&self, doing: &str) -> anyhow::Result<Option<Lock>> {
         let path = self.join("home.lock");
         loop {
             if doing == "start" {
@@ -302,7 +307,7 @@ impl Home {
     ///
     /// # Errors
     /// Names the directory.
-    pub(super) fn check_readable(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_readable(&self) -> anyhow::Result<()> {
         let mut directories = vec![self.path.clone(), self.join("registry"), self.join("nodes")];
         while let Some(directory) = directories.pop() {
             match fs::read_dir(&directory) {
@@ -323,20 +328,14 @@ impl Home {
     ///
     /// # Errors
     /// When something cannot be removed.
-    pub(super) fn wipe(&self) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn wipe(&self) -> anyhow::Result<Vec<String>> {
         let absent = |result: io::Result<()>| match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other,
         };
         let context = || format!("removing the chain in {}", self.path.display());
         for directory in [
-            "gateway",
-            "registry",
-            "nodes",
-            STAGING,
-            SUPERSEDED,
-            restore::WORK,
-            restore::settings::DIRECTORY,
+            "gateway", "registry", "nodes", STAGING, SUPERSEDED, WORK, RESTORED,
         ] {
             absent(fs::remove_dir_all(self.join(directory))).with_context(context)?;
         }
@@ -353,8 +352,8 @@ impl Home {
             "gateway.log.1",
             "supervisor.log",
             "supervisor.log.1",
-            super::template::COPY,
-            super::template::PIPED,
+            FORMING_TEMPLATE,
+            PIPED_TEMPLATE,
             REMEMBERED[0],
             REMEMBERED[1],
             REMEMBERED[2],

@@ -5,17 +5,40 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
-use axolotl_consensus::{LossSign, highest_votes};
+use axolotl_common::Height;
+use axolotl_consensus::{LossSign, SignedVote, highest_votes};
 use axolotl_service::control_socket::{self, HOLDINGS};
 use axolotl_storage::{DataDir, data_dir::VolumeIdentity, files::At};
+use serde::{Deserialize, Serialize};
 
-use serde::Deserialize;
+use super::{open_stopped, regain_stopped};
+use crate::keys::KeyPasswordArgs;
 
-use super::plan::{DiskState, LogState};
-use crate::{
-    keys::KeyPasswordArgs,
-    snapshot::{open_stopped, regain_stopped},
-};
+/// What a node's data directory holds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DiskState {
+    pub(crate) identity: VolumeIdentity,
+    pub(crate) holdings: Holdings,
+    pub(crate) is_running: bool,
+    /// Whether it would vote, by what it knows itself.
+    pub(crate) has_votes: bool,
+    /// Of a stopped node. A running one has compared its log with its peers' and the registry's evidence.
+    #[serde(default)]
+    pub(crate) log: Option<LogState>,
+}
+
+/// What a consensus log shows.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct LogState {
+    /// The highest block that the node once had.
+    pub(crate) reached: Height,
+    /// Its last vote.
+    pub(crate) own: Option<SignedVote>,
+    /// Whether the log has lost its tail, so that the node votes only if every validator answers.
+    pub(crate) is_short: bool,
+    /// The last votes of all validators.
+    pub(crate) seen: Vec<SignedVote>,
+}
 
 /// The answer of a running node.
 #[derive(Deserialize)]
@@ -27,10 +50,7 @@ struct Running {
 }
 
 /// Returns what a directory holds.
-pub(in crate::up) async fn inspect(
-    path: &Path,
-    password: &KeyPasswordArgs,
-) -> anyhow::Result<DiskState> {
+pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<DiskState> {
     path.read_dir().at("list", path)?;
     ensure!(
         DataDir::has_chain_in(path),

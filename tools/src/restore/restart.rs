@@ -22,6 +22,7 @@ use crate::{
     },
     up::{
         new_site::{NewSite, Signer, node_password, read_authority_key},
+        old_site,
         staging::Staging,
     },
 };
@@ -62,6 +63,9 @@ pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
             signer.appointment.as_ref(),
         )?;
     }
+    if survey.stores.is_empty() {
+        old_site::warn_if_unnamed(&restore.args.old_node);
+    }
     restore.ensure_alone().await
 }
 
@@ -70,7 +74,7 @@ fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
     let (args, registry, backup) = (
         restore.args,
         restore.survey.registry.as_deref(),
-        restore.survey.backup.as_ref(),
+        restore.survey.registry_backup(),
     );
     let setting = restore
         .up
@@ -92,7 +96,7 @@ fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
         .flatten();
     let mut kept = own
         .into_iter()
-        .chain(backup.and_then(|backup| backup.registry.appointment.clone()));
+        .chain(backup.and_then(|backup| backup.contents.appointment.clone()));
     let named = args.appointment.as_deref().map(read_json).transpose()?;
     let appointment =
         named.or_else(|| kept.find(|kept| kept.key == key.public()).map(|kept| *kept));
@@ -221,10 +225,7 @@ pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::R
         epoch: restore.plan.epoch.map(|epoch| epoch.0),
         signer: &signer,
     };
-    let signed = site.sign().await?;
-    // The imports may have taken hours.
-    restore.ensure_alone().await?;
-    site.activate(&signed)?;
+    site.build(restore.ensure_alone()).await?;
     if let Some(token) = restore
         .survey
         .registry
@@ -254,10 +255,10 @@ pub(super) fn unpack(restore: &Restore<'_>, directory: &Path) -> anyhow::Result<
     create_private_dir(&files)?;
     inputs.assemble(restore, &files.join(CHAIN))?;
     copy_text(&inputs.genesis, &files.join(GENESIS))?;
-    if let Some(backup) = &restore.survey.backup {
-        write_atomic(&files.join(REGISTRY), &backup.registry_file)?;
+    if let Some(backup) = restore.survey.registry_backup() {
+        write_atomic(&files.join(REGISTRY), &backup.encrypted)?;
         backup
-            .registry
+            .contents
             .settings
             .iter()
             .try_for_each(|saved| settings::write(saved, &files.join("settings")))?;

@@ -17,11 +17,12 @@ use axolotl_settings::{
 use axolotl_storage::files::{create_private_dir, write_atomic};
 use zeroize::Zeroizing;
 
-use crate::{config::report, up::SiteArgs};
+use crate::{
+    local::{SiteArgs, home::RESTORED},
+    settings::report,
+};
 
-/// Directory of a site with the restored settings.
-pub(in crate::up) const DIRECTORY: &str = "restored";
-/// The settings file in it.
+/// The settings file in [`RESTORED`].
 const FILE: &str = "axolotl.toml";
 
 /// Settings that only form a new chain. `GENESIS_HASH` is none: it pins the restored chain too.
@@ -83,8 +84,8 @@ pub(super) fn apply(
     sources: &mut Sources,
 ) -> anyhow::Result<()> {
     report(&sources.unknown_keys(), Vec::new())?;
-    let (home, own) = (site.home()?, site.directory()?.join(DIRECTORY).join(FILE));
-    let directory = parent.join(DIRECTORY);
+    let (home, own) = (site.home()?, site.directory()?.join(RESTORED).join(FILE));
+    let directory = parent.join(RESTORED);
     let file = directory.join(FILE);
     let locate = |setting: &SavedSetting, text: &str| {
         // As `up` does: a relative file is in the home, or else in the caller's directory.

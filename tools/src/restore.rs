@@ -4,12 +4,11 @@
 
 mod backup;
 mod claims;
-pub(super) mod disk;
 mod plan;
 mod report;
 mod restart;
 mod revive;
-pub(super) mod settings;
+mod settings;
 mod site;
 mod survey;
 
@@ -22,14 +21,14 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{anyhow, ensure};
+use anyhow::ensure;
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Usage},
 };
 use axolotl_common::registry_api::MAX_SPARES;
 use axolotl_settings::{
-    Role, Service,
+    Role,
     saved::{SavedSettings, SettingsOrigin},
     value,
 };
@@ -37,7 +36,6 @@ use axolotl_storage::files::At;
 use clap::{Args, value_parser};
 use tempfile::TempDir;
 
-pub(super) use self::plan::DiskState;
 use self::{
     backup::Backup,
     plan::Procedure,
@@ -46,29 +44,30 @@ use self::{
     site::Site,
     survey::{Plan, Survey},
 };
-use super::{
-    Environment, SiteArgs, UpArgs,
-    check::{self, TEMPLATE},
-    local::SERVICE_DIRECTORY,
-    old_site,
-    staging::Staging,
-};
 use crate::{
     backup::stored::AccessArgs,
-    config::{Settings, report},
+    local::{Environment, SERVICE_DIRECTORY, SiteArgs, home::WORK},
     operate::ask,
+    settings::{Settings, report},
+    up::{UpArgs, check, old_site, staging::Staging},
 };
 
-/// Directory in a site for what a restore needs only while it runs.
-pub(super) const WORK: &str = "restoring";
 const CONSENT: &str = "Consent";
 const NEW_SITE: &str = "The restored site";
 
 /// Arguments of `axolotl restore`.
 #[derive(Args, Clone, Debug)]
 pub struct RestoreArgs {
-    /// A directory or s3:// URL that `axolotl backup` wrote to [default: BACKUP_URL, if the chain's settings survive].
+    /// A directory or s3:// URL that `axolotl backup` wrote to, or a snapshot file [default: BACKUP_URL, if the chain's settings survive].
     source: Option<PathBuf>,
+    /// With a snapshot file: the chain's genesis.json.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "source",
+        conflicts_with = "claims"
+    )]
+    genesis: Option<PathBuf>,
     /// Print the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -132,23 +131,13 @@ pub struct RestoreArgs {
 impl RestoreArgs {
     /// Returns the `up` that starts the chain with these settings.
     fn up(&self, settings: &Settings, environment: &Environment) -> anyhow::Result<UpArgs> {
-        let mut values = settings.sources.of(Role::Launcher);
-        values.remove(TEMPLATE);
-        let given = UpArgs::read(&values, &settings.sources)
-            .map_err(|faults| anyhow!(faults.lines.join("\n")))?;
-        let mut up = UpArgs {
-            site: self.site.clone(),
-            nodes: self.nodes,
-            spares: self.spares,
-            genesis: None,
-            port: self.port.unwrap_or(given.port),
-            registry_port: self.registry_port.unwrap_or(given.registry_port),
-            timeout: self.timeout,
-            detach: true,
-            silent: self.output.json,
-            is_restore: true,
-            ..given
-        };
+        let mut up = UpArgs::for_restore(&self.site, &settings.sources)?;
+        up.nodes = self.nodes;
+        up.spares = self.spares;
+        up.port = self.port.unwrap_or(up.port);
+        up.registry_port = self.registry_port.unwrap_or(up.registry_port);
+        up.timeout = self.timeout;
+        up.silent = self.output.json;
         up.resolve(&mut settings.clone(), environment.clone())?;
         Ok(up)
     }
@@ -348,10 +337,8 @@ pub async fn run(
         .for_each(|spares| settings.sources.set("SPARE_NODES", spares.to_string()));
     let (mut report, decision) = Box::pin(prepare(&args, &mut settings, &environment)).await?;
     if !args.leaves_site_alone() {
-        let up = UpArgs {
-            nodes: None,
-            ..args.up(&settings, &environment)?
-        };
+        let mut up = args.up(&settings, &environment)?;
+        up.nodes = None;
         let steering = async {
             match &decision {
                 Some(decision) => decision.pass_on(&up, &settings.sources).await,
@@ -359,7 +346,7 @@ pub async fn run(
             }
         };
         let code = tokio::select! {
-            started = Box::pin(super::run(up.clone(), settings.clone(), environment)) => started?,
+            started = Box::pin(crate::up::run(up.clone(), settings.clone(), environment)) => started?,
             Err(refusal) = steering => return Err(refusal),
         };
         if code != ExitCode::SUCCESS {
@@ -388,7 +375,7 @@ pub async fn run(
 /// be lost.
 fn saved_settings(own: Option<SavedSettings>, backup: Option<&Backup>) -> Vec<SavedSettings> {
     let backup = backup.filter(|_| !own.as_ref().is_some_and(SavedSettings::has_all_files));
-    let mut saved = backup.and_then(|backup| backup.registry.settings.clone());
+    let mut saved = backup.and_then(Backup::settings).cloned();
     // A new timeline there would hide later blocks, or the chain that a rehearsal copied.
     if backup.is_some_and(|backup| !backup.is_archive())
         && let Some(url) = saved

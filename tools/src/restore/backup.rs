@@ -1,4 +1,4 @@
-//! The backup that a restore reads: an archive, or a single one.
+//! The backup that a restore reads: an archive, a single one, or a bare snapshot.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_archive::{ArchiveError, Branch, Route};
 use axolotl_chain::{Chain, Holdings, Position, Timelines, verify_history};
-use axolotl_client::output;
+use axolotl_client::output::{self, Usage};
 use axolotl_common::{Epoch, Height, KeyPair, registry_backup};
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::backup::Contents;
@@ -39,12 +39,17 @@ pub(super) struct Backup {
     pub(super) spec: Arc<ChainSpec>,
     /// File with the genesis document.
     pub(super) genesis: PathBuf,
-    /// The registry's backup, encrypted and decrypted.
-    pub(super) registry_file: Vec<u8>,
-    pub(super) registry: Contents,
-    pub(super) key: Option<KeyPair>,
+    /// A bare snapshot has none.
+    pub(super) registry: Option<RegistryBackup>,
     blocks: Blocks,
     listed_at: Instant,
+}
+
+/// The registry's part of a backup.
+pub(super) struct RegistryBackup {
+    pub(super) encrypted: Vec<u8>,
+    pub(super) contents: Contents,
+    pub(super) key: Option<KeyPair>,
 }
 
 enum Blocks {
@@ -91,6 +96,23 @@ impl Backup {
         let Some(source) = args.source.clone().or_else(|| setting("BACKUP_URL")) else {
             return Ok(None);
         };
+        if let Some(genesis) = &args.genesis {
+            ensure!(
+                source.is_file(),
+                Usage(format!(
+                    "{}: not a regular file; --genesis is only for a file that `axolotl snapshot export` wrote",
+                    source.display()
+                ))
+            );
+            return Self::of_snapshot(&source, genesis).map(Some);
+        }
+        ensure!(
+            !args.source.as_deref().is_some_and(Path::is_file),
+            Usage(format!(
+                "{} is a file; name the directory of a backup, or add --genesis if it is a snapshot",
+                source.display()
+            ))
+        );
         match Self::open(&source, &access, sources, work) {
             Err(error)
                 if args.source.is_none()
@@ -107,6 +129,27 @@ impl Backup {
         }
     }
 
+    /// Verifies a snapshot file.
+    fn of_snapshot(snapshot: &Path, genesis: &Path) -> anyhow::Result<Self> {
+        let (_, spec) = genesis_of(genesis)?;
+        let (contents, history) = read_file(snapshot, |file| Ok(verify_history(&spec, file)?))?;
+        let holdings = Box::new(Holdings {
+            oldest_block: contents.oldest_block(),
+            position: history.position(),
+        });
+        Ok(Self {
+            url: BackupUrl::Directory(std::path::absolute(snapshot)?),
+            spec,
+            genesis: genesis.to_owned(),
+            registry: None,
+            blocks: Blocks::Single {
+                snapshot: snapshot.to_owned(),
+                holdings,
+            },
+            listed_at: Instant::now(),
+        })
+    }
+
     pub(super) fn open(
         source: &Path,
         access: &AccessArgs,
@@ -121,59 +164,43 @@ impl Backup {
         let (password, name) = (access.password()?, || url.to_string());
         let decrypt = |file: Vec<u8>| {
             let (key, json) = registry_backup::decrypt(&password, &file).with_context(name)?;
-            anyhow::Ok((
+            let contents = serde_json::from_slice::<Contents>(&json).with_context(name)?;
+            anyhow::Ok(RegistryBackup {
+                encrypted: file,
+                contents,
                 key,
-                serde_json::from_slice::<Contents>(&json).with_context(name)?,
-                file,
-            ))
+            })
         };
-        let ((key, registry, registry_file), spec, genesis, blocks) = match single {
-            Some(single) => {
-                let [registry, genesis, snapshot] =
-                    [REGISTRY, GENESIS, CHAIN].map(|name| single.file(name));
-                let registry = decrypt(fs::read(&registry).at("read", &registry)?)?;
-                let (_, spec) = genesis_of(&genesis)?;
-                let (contents, history) =
-                    read_file(&snapshot, |file| Ok(verify_history(&spec, file)?))?;
-                let holdings = Holdings {
-                    oldest_block: contents.oldest_block(),
-                    position: history.position(),
-                }
-                .into();
-                (
-                    registry,
-                    spec,
-                    genesis,
-                    Blocks::Single { snapshot, holdings },
-                )
-            }
-            None => {
-                let (listed, genesis) = (
-                    Listed::open(&url, access, &password, sources)?,
-                    work.join(GENESIS),
-                );
-                let registry = listed.archive.registry().map_err(|error| match error {
-ArchiveError::Damaged { .. } => anyhow!("{url}: {error}. Delete it to use the registry's previous backup, which may have older settings"),
-error => anyhow!("{url}: the registry's backup: {error}"),
-})?;
-                (
-                    decrypt(registry)?,
-                    listed.genesis(&genesis).with_context(name)?,
-                    genesis,
-                    Blocks::Archive(listed.into()),
-                )
-            }
-        };
+        if let Some(single) = single {
+            let [registry, genesis, snapshot] =
+                [REGISTRY, GENESIS, CHAIN].map(|name| single.file(name));
+            let registry = Some(decrypt(fs::read(&registry).at("read", &registry)?)?);
+            return Ok(Self {
+                url,
+                registry,
+                ..Self::of_snapshot(&snapshot, &genesis)?
+            });
+        }
+        let listed = Listed::open(&url, access, &password, sources)?;
+        let registry = listed.archive.registry().map_err(|error| match error {
+            ArchiveError::Damaged { .. } => anyhow!(
+                "{url}: {error}. Delete it to use the registry's previous backup, which may have older settings"
+            ),
+            error => anyhow!("{url}: the registry's backup: {error}"),
+        })?;
+        let genesis = work.join(GENESIS);
         Ok(Self {
+            registry: Some(decrypt(registry)?),
+            spec: listed.genesis(&genesis).with_context(name)?,
             url,
-            spec,
             genesis,
-            registry_file,
-            registry,
-            key,
-            blocks,
+            blocks: Blocks::Archive(listed.into()),
             listed_at: Instant::now(),
         })
+    }
+
+    pub(super) fn settings(&self) -> Option<&SavedSettings> {
+        self.registry.as_ref()?.contents.settings.as_ref()
     }
 
     pub(super) fn is_archive(&self) -> bool {

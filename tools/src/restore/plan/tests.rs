@@ -3,7 +3,7 @@
 //! In each world a forced recovery above block 1 left validators 1 to 4, of which 2, 3 and 4 voted for the last block. Node 5
 //! is a spare, unless that block gives it the seat of 4.
 
-use axolotl_chain::{Timeline, Timelines};
+use axolotl_chain::{Holdings, Timeline, Timelines};
 use axolotl_common::{
     Hash, Member, NodeId, PublicKey, Signature, VolumeId,
     owners::{Charter, Owner, Ownership, Revocation},
@@ -14,6 +14,7 @@ use super::{
     Procedure::{ForcedRecovery, Recovery, Restart, Start, TakeOver},
     *,
 };
+use crate::snapshot::disk::LogState;
 
 /// The last final block.
 const LAST: u64 = 5;

@@ -16,13 +16,14 @@ use axolotl_settings::{Role, Sources, saved::SavedSettings};
 use axolotl_storage::files::{At, create_private_dir, sync_dir, write_atomic};
 
 use super::{
-    Restore, RestoreArgs, WORK, backup::Backup, report::Report, restart, settings::lacking,
-    site::Site, survey::Survey,
+    Restore, RestoreArgs, backup::Backup, report::Report, restart, settings::lacking, site::Site,
+    survey::Survey,
 };
 use crate::{
-    config::{Settings, report},
+    local::{Environment, home::WORK},
+    settings::{Settings, report},
     snapshot::restart::read_json,
-    up::{Environment, staging::Staging},
+    up::staging::Staging,
 };
 
 /// The chart's values for `--old-site-is-off` and `--accept-data-loss`.
@@ -88,7 +89,7 @@ async fn stage(
     let backup = args.source.as_deref().map(open).transpose()?;
     let saved = backup
         .as_ref()
-        .map(|backup| backup.registry.settings.clone().unwrap_or_default());
+        .map(|backup| backup.settings().cloned().unwrap_or_default());
     let needs_approvals = backup
         .as_ref()
         .is_some_and(|backup| backup.spec.authorities.offline.is_some());

@@ -15,13 +15,8 @@ use axolotl_storage::{
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    keys::KeyPasswordArgs,
-    up::{
-        IMAGE_USER,
-        restore::{DiskState, disk},
-    },
-};
+use super::disk::{self, DiskState};
+use crate::{keys::KeyPasswordArgs, local::IMAGE_USER};
 
 /// Arguments of `axolotl snapshot volume`.
 #[derive(Args, Clone, Debug)]
@@ -35,10 +30,10 @@ pub struct VolumeArgs {
 
 /// A node's volume that holds a chain.
 #[derive(Serialize, Deserialize)]
-pub(super) struct NodeVolume {
+pub(crate) struct NodeVolume {
     /// The label that the registry gave it. A service that once started on an empty volume has another than its own name.
-    pub(super) label: Option<NodeId>,
-    pub(super) state: DiskState,
+    pub(crate) label: Option<NodeId>,
+    pub(crate) state: DiskState,
 }
 
 impl VolumeArgs {

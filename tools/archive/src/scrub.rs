@@ -1,0 +1,298 @@
+//! Rereads a writer's timeline, to find damage while the chain can still repair it.
+//!
+//! Segments were verified when they were written, and their encryption is authenticated, so reading one shows that it is intact.
+//! A failure of the storage ends the pass, and never counts as damage.
+
+use std::{
+    cmp::Reverse,
+    io::{self, Read, Write},
+    ops::RangeInclusive,
+    sync::Arc,
+};
+
+use axolotl_chain::{Holdings, RawBlock, Timelines, verify_history};
+use axolotl_common::Height;
+use axolotl_ledger::ChainSpec;
+
+use crate::{Archive, ArchiveError, Base, Segment, catalog::BASES, verify::verify_base};
+
+/// Each request is paced as if it read this many bytes more.
+const REQUEST_BYTES: usize = 200 << 10;
+
+/// Blocks of the current timeline that must be written again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hole {
+    /// Their heights.
+    pub heights: RangeInclusive<Height>,
+    /// The damaged object; `None` for a gap.
+    pub segment: Option<Segment>,
+}
+
+/// What needs a repair.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// The genesis document.
+    Genesis,
+    /// The newest backup of the registry.
+    Registry,
+    /// The manifest of the base with this ID.
+    Manifest(String),
+    /// The snapshot of a base.
+    Base(Box<Base>),
+    /// Blocks.
+    Blocks(Hole),
+}
+
+/// Damage, and what it costs.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// What is damaged.
+    pub damage: Damage,
+    /// How that showed.
+    pub cause: String,
+    /// Set if the newest block cannot be restored: the first one that cannot, or 0 for all.
+    pub lost_from: Option<Height>,
+}
+
+/// Reads an archive at a pace that its caller sets. Every call may fail with an [`ArchiveError`].
+pub struct Scrub<'a> {
+    /// The archive.
+    pub archive: &'a Archive,
+    /// Its chain.
+    pub spec: &'a Arc<ChainSpec>,
+    /// The writer's timelines.
+    pub line: &'a Timelines,
+    /// Called with the bytes that were read; it may sleep.
+    pub pace: &'a dyn Fn(usize),
+}
+
+/// Separates the loss of an object, which is returned, from a failure of the storage.
+fn loss<T>(outcome: Result<T, ArchiveError>) -> Result<Option<ArchiveError>, ArchiveError> {
+    match outcome {
+        Err(error) if error.lost_object().is_none() => Err(error),
+        outcome => Ok(outcome.err()),
+    }
+}
+
+impl Scrub<'_> {
+    /// Reads everything up to block `end`. It begins with what a restore of that block needs, and then calls `reached`.
+    pub fn pass(
+        &self,
+        end: Height,
+        found: &mut dyn FnMut(Finding),
+        reached: impl FnOnce(),
+    ) -> Result<(), ArchiveError> {
+        let mut note = |damage, error: ArchiveError, lost_from| {
+            found(Finding {
+                damage,
+                cause: error.to_string(),
+                lost_from,
+            });
+        };
+        for damage in [Damage::Genesis, Damage::Registry] {
+            if let Some(error) = self.check(&damage)? {
+                note(damage, error, Some(Height(0)));
+            }
+        }
+        let (mut bases, unreadable) = self.manifests()?;
+        for (id, error) in unreadable {
+            note(
+                Damage::Manifest(id),
+                error,
+                bases.is_empty().then_some(Height(0)),
+            );
+        }
+        bases.sort_by_key(|base| Reverse((base.height(), base.taken)));
+        let (outline, timeline) = (self.archive.outline()?, self.line.current().into());
+        let (mut reached, mut top) = (Some(reached), end);
+        for (index, base) in bases.iter().enumerate() {
+            let (damage, is_needed) = (Damage::Base(base.clone().into()), reached.is_some());
+            // A damaged base will be deleted, so one bad read is not enough.
+            if self.check(&damage)?.is_some()
+                && let Some(error) = self.check(&damage)?
+            {
+                self.archive.damaged_bases().insert(base.id.clone());
+                note(
+                    damage,
+                    error,
+                    (is_needed && index + 1 == bases.len()).then_some(Height(0)),
+                );
+                continue;
+            }
+            let mut note_hole = |heights: RangeInclusive<Height>, segment, error| {
+                let first = base.height().next().max(*heights.start());
+                note(
+                    Damage::Blocks(Hole { heights, segment }),
+                    error,
+                    is_needed.then_some(first),
+                );
+            };
+            for gap in outline.gaps(timeline, base.height(), top) {
+                let name = format!("the segment with block {}", gap.start());
+                note_hole(gap, None, ArchiveError::Missing { name });
+            }
+            self.archive
+                .batches(timeline, base.height().next(), |batch| {
+                    for segment in batch.iter().filter(|segment| segment.last <= top) {
+                        if let Some(error) = loss(self.read_segment(segment))? {
+                            note_hole(segment.first..=segment.last, Some(*segment), error);
+                        }
+                    }
+                    Ok(batch.last().is_some_and(|segment| segment.last <= top))
+                })?;
+            top = top.min(base.height());
+            if let Some(reached) = reached.take() {
+                reached();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the timeline's bases that are not known to be damaged, and the IDs of damaged manifests.
+    fn manifests(&self) -> Result<(Vec<Base>, Vec<Unreadable>), ArchiveError> {
+        let (mut bases, mut unreadable) = (Vec::new(), Vec::new());
+        for name in self.archive.store.list(BASES, None) {
+            let name = name?;
+            let Some(id) = Base::id_of_manifest(&name) else {
+                continue;
+            };
+            (self.pace)(REQUEST_BYTES);
+            match self.archive.manifest(&name) {
+                Err(error @ ArchiveError::Damaged { .. }) => {
+                    unreadable.push((id.to_owned(), error));
+                }
+                // It has just expired.
+                Err(ArchiveError::Missing { .. }) => {}
+                read => bases.push(read?),
+            }
+        }
+        bases.retain(|base| {
+            base.timeline() == self.line.current().into()
+                && !self.archive.damaged_bases().contains(&base.id)
+        });
+        Ok((bases, unreadable))
+    }
+
+    fn read_segment(&self, segment: &Segment) -> Result<(), ArchiveError> {
+        (self.pace)(REQUEST_BYTES);
+        let (_, blocks) = self
+            .archive
+            .read_segment(self.archive.store.download(&segment.name())?)?;
+        (self.pace)(
+            blocks
+                .into_iter()
+                .map(|block| RawBlock::from(block).size())
+                .sum(),
+        );
+        Ok(())
+    }
+
+    /// Reads one part, and returns what is wrong with it. Nothing is wrong with a part that has expired.
+    pub fn check(&self, part: &Damage) -> Result<Option<ArchiveError>, ArchiveError> {
+        let archive = self.archive;
+        (self.pace)(REQUEST_BYTES);
+        match part {
+            Damage::Genesis => loss(archive.copy_genesis(&mut Paced(io::sink(), self.pace))),
+            Damage::Registry => loss(archive.registry()),
+            Damage::Manifest(id) => {
+                let error = loss(archive.manifest(&format!("{BASES}/{id}{}", Base::MANIFEST)))?;
+                Ok(error.filter(|error| matches!(error, ArchiveError::Damaged { .. })))
+            }
+            Damage::Base(base) => {
+                let read = archive.read_base(base, |snapshot| {
+                    verify_base(self.spec, base, &mut Paced(snapshot, self.pace))
+                });
+                match loss(read.flatten())? {
+                    Some(error) if archive.store.has(&base.manifest_name())? => Ok(Some(error)),
+                    _ => Ok(None),
+                }
+            }
+            Damage::Blocks(hole) => {
+                let (first, last) = hole.heights.clone().into_inner();
+                let mut catalog = archive.bases(&mut Vec::new())?;
+                let timeline = self.line.current().into();
+                if catalog
+                    .bases
+                    .iter()
+                    .all(|base| base.timeline() != timeline || base.height() >= last)
+                {
+                    return Ok(None);
+                } else if let Some(segment) = &hole.segment {
+                    return loss(self.read_segment(segment));
+                }
+                archive.batches(timeline, first, |batch| {
+                    let has_more = batch.last().is_some_and(|segment| segment.last < last);
+                    batch.into_iter().for_each(|segment| catalog.merge(segment));
+                    Ok(has_more)
+                })?;
+                let gap = catalog.gaps(timeline, Height(first.0 - 1), last).pop();
+                Ok(gap.map(|gap| ArchiveError::Missing {
+                    name: format!("the segment with block {}", gap.start()),
+                }))
+            }
+        }
+    }
+
+    /// Writes a manifest again, from its verified snapshot.
+    pub fn rebuild_manifest(&self, id: &str) -> Result<(), ArchiveError> {
+        let name = format!("{BASES}/{id}{}", Base::SNAPSHOT);
+        let verified = self
+            .archive
+            .read(self.archive.store.download(&name)?, |snapshot| {
+                verify_history(self.spec, &mut Paced(snapshot, self.pace))
+            })?;
+        let (contents, history) = verified.map_err(|error| ArchiveError::damaged(&name, error))?;
+        self.archive.put_manifest(&Base {
+            id: id.to_owned(),
+            taken: id
+                .split('-')
+                .next()
+                .and_then(|time| time.parse().ok())
+                .unwrap_or_default(),
+            holdings: Holdings {
+                oldest_block: contents.oldest_block(),
+                position: history.position(),
+            },
+        })
+    }
+
+    /// Deletes a damaged base, unless it may hold the only copy of a block. Returns whether the archive does without it.
+    pub fn discard(&self, damaged: &Base) -> Result<bool, ArchiveError> {
+        let (catalog, store) = (self.archive.outline()?, &self.archive.store);
+        let is_covered = catalog.bases_of(self.line).into_iter().any(|base| {
+            base.id != damaged.id
+                && base.holdings.oldest_block <= damaged.holdings.oldest_block
+                && catalog.route_from(base, self.line, damaged.height()).end() >= damaged.height()
+        });
+        if !is_covered {
+            return Ok(!store.has(&damaged.manifest_name())?);
+        }
+        match store.delete(vec![damaged.manifest_name(), damaged.name()]) {
+            // A bucket may forbid deletion. A restore passes over the base.
+            Ok(()) | Err(ArchiveError::Denied { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The ID of a base, and what is wrong with its manifest.
+type Unreadable = (String, ArchiveError);
+
+/// Reports the bytes that pass.
+struct Paced<'a, T>(T, &'a dyn Fn(usize));
+
+impl<R: Read> Read for Paced<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).inspect(|bytes| self.1(*bytes))
+    }
+}
+
+impl<W: Write> Write for Paced<'_, W> {
+    fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
+        self.0.write(buffer).inspect(|bytes| self.1(*bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}

@@ -1,0 +1,161 @@
+//! The scrub finds each kind of damage, says what it costs, and finds nothing after the repair.
+
+use std::{fs, num::NonZeroUsize};
+
+use axolotl_archive::{Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError};
+use axolotl_chain::{Timeline, Timelines};
+use axolotl_common::{Hash, Height};
+
+use crate::{
+    damage::{self, Damage::Missing, with_each_damage},
+    fixture::{Fixture, line, stream, write},
+};
+
+fn filled() -> Fixture {
+    let fixture = damage::filled();
+    fixture
+        .archive
+        .put_genesis(&mut &[7; 99][..])
+        .unwrap()
+        .unwrap();
+    fixture
+        .archive
+        .put_registry(Timeline::ORIGINAL, &[7; 99])
+        .unwrap();
+    fixture
+}
+
+fn with_scrub<T>(fixture: &Fixture, work: impl FnOnce(&Scrub<'_>) -> T) -> T {
+    work(&Scrub {
+        archive: &fixture.archive,
+        spec: fixture.chain.spec(),
+        line: &line(&fixture.chain),
+        pace: &|_| {},
+    })
+}
+
+fn findings(fixture: &Fixture) -> Vec<Finding> {
+    let mut found = Vec::new();
+    with_scrub(fixture, |scrub| {
+        scrub.pass(Height(10), &mut |finding| found.push(finding), || {})
+    })
+    .unwrap();
+    found
+}
+
+fn only_finding(fixture: &Fixture) -> Finding {
+    let [finding] = findings(fixture).try_into().unwrap();
+    finding
+}
+
+fn filler(fixture: &Fixture, hole: &Hole) -> SegmentWriter {
+    SegmentWriter::filling(
+        fixture.archive.clone(),
+        fixture.chain.spec().clone(),
+        line(&fixture.chain),
+        hole,
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_segment_is_found_and_written_again() {
+    let fixture = filled();
+    let segments = fixture.catalog().segments;
+    for (segment, lost_from) in segments.iter().zip([None, None, Some(7), Some(9)]) {
+        with_each_damage(&fixture, &segment.name(), "genesis.age", |kind| {
+            let hole = Hole {
+                heights: segment.first..=segment.last,
+                segment: (kind != Missing).then_some(*segment),
+            };
+            let found = only_finding(&fixture);
+            assert_eq!(
+                (&found.damage, found.lost_from),
+                (&Damage::Blocks(hole.clone()), lost_from.map(Height))
+            );
+            let is_lost = || {
+                with_scrub(&fixture, |scrub| scrub.check(&found.damage))
+                    .unwrap()
+                    .is_some()
+            };
+            assert!(is_lost());
+            write(&mut filler(&fixture, &hole), &fixture.chain, segment.last.0);
+            assert!(!is_lost() && findings(&fixture).is_empty());
+            assert_eq!(fixture.catalog().segments, segments);
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_blocks_do_not_replace_a_segment() {
+    let fixture = filled();
+    let segment = Segment {
+        hash: Hash([7; 32]),
+        ..fixture.catalog().segments[0]
+    };
+    let hole = Hole {
+        heights: segment.first..=segment.last,
+        segment: Some(segment),
+    };
+    let error = stream(&mut filler(&fixture, &hole), &fixture.chain, 4).unwrap_err();
+    assert!(matches!(error, WriteError::Diverges(Height(4))), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_base_does_not_count_and_goes_only_when_its_blocks_have_a_copy() {
+    let fixture = filled();
+    let bases = fixture.catalog().bases;
+    let discard = || with_scrub(&fixture, |scrub| scrub.discard(&bases[1])).unwrap();
+    for (base, lost_from) in [(&bases[1], None), (&bases[0], Some(Height(0)))] {
+        fs::write(fixture.path.join(base.name()), "rotten").unwrap();
+        let found = only_finding(&fixture);
+        assert_eq!(
+            (found.damage, found.lost_from),
+            (Damage::Base(base.clone().into()), lost_from)
+        );
+        fixture
+            .archive
+            .retain(&Timelines::default(), NonZeroUsize::MIN)
+            .unwrap();
+        assert!(fixture.path.join(bases[0].name()).exists());
+    }
+    assert!(!discard() && fixture.path.join(bases[1].name()).exists());
+    fixture.put_base(&fixture.chain);
+    assert!(discard() && !fixture.path.join(bases[1].name()).exists());
+    fixture.restore(&fixture.chain, 10);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_manifest_or_key_is_written_again() {
+    let fixture = filled();
+    let bases = fixture.catalog().bases;
+    let id = &bases[1].id;
+    with_each_damage(
+        &fixture,
+        &format!("bases/{id}.json.age"),
+        "genesis.age",
+        |kind| {
+            if kind != Missing {
+                assert_eq!(only_finding(&fixture).damage, Damage::Manifest(id.clone()));
+                with_scrub(&fixture, |scrub| scrub.rebuild_manifest(id)).unwrap();
+                assert_eq!(fixture.catalog().bases, bases);
+            }
+        },
+    );
+    with_each_damage(&fixture, "key.age", "genesis.age", |kind| {
+        assert_eq!(
+            fixture.archive.repair_key().ok(),
+            (kind != Missing).then_some(true)
+        );
+        assert_eq!(
+            fixture.archive.check_foundation(&bases[1]).is_ok(),
+            kind != Missing
+        );
+    });
+    // It looks like this key under a new password.
+    fs::copy(
+        Fixture::new(2).path.join("key.age"),
+        fixture.path.join("key.age"),
+    )
+    .unwrap();
+    assert!(!fixture.archive.repair_key().unwrap());
+}

@@ -1,0 +1,101 @@
+//! The archives that the registry remembers. An unmounted share looks like an empty directory, and must not get a new archive.
+
+use std::{
+    path::{self, Path, PathBuf},
+    process::ExitCode,
+};
+
+use axolotl_archive::{Archive, ArchiveError, Credentials, Store};
+use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
+use axolotl_common::{Hash, registry_api::KnownArchive};
+use axolotl_service::backup_url::BackupUrl;
+use axolotl_settings::Sources;
+use clap::Args;
+use reqwest::Method;
+use serde_json::json;
+
+use super::{ChainArgs, Purpose, source::is_absent};
+
+const PATH: &str = "/backup/archives";
+
+/// Arguments of `axolotl backup start-over`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct StartOverArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    pub(super) chain: ChainArgs,
+}
+
+/// Returns the name by which the registry knows a place. It follows no links, since they may be gone with the share.
+pub(super) fn place(url: &BackupUrl, mounted_from: Option<&Path>) -> Hash {
+    let name = match url {
+        BackupUrl::Bucket(bucket) => {
+            let server = bucket
+                .endpoint
+                .as_deref()
+                .unwrap_or_default()
+                .trim_end_matches('/');
+            format!("s3:{server}/{}/{}", bucket.name, bucket.prefix)
+        }
+        BackupUrl::Directory(directory) => {
+            let directory = mounted_from.unwrap_or(directory);
+            let absolute = path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+            PathBuf::from_iter(absolute.components())
+                .display()
+                .to_string()
+        }
+    };
+    Hash::sha256(name.as_bytes())
+}
+
+/// Returns the fingerprint of the archive that has worked at a place.
+pub(super) async fn key_at(registry: &RegistryClient, place: Hash) -> anyhow::Result<Option<Hash>> {
+    let known: Vec<KnownArchive> = match registry.read(PATH).await {
+        // A registry of 0.4.
+        Err(error) if is_absent(&error) => return Ok(None),
+        known => known?,
+    };
+    Ok(known
+        .iter()
+        .rfind(|archive| archive.place == place)
+        .map(|archive| archive.key))
+}
+
+/// Opens a place for writing. Where an archive is `known`, it creates nothing.
+pub(super) fn store(
+    url: &BackupUrl,
+    credentials: &Credentials,
+    known: Option<Hash>,
+) -> Result<Store, ArchiveError> {
+    if known.is_none() {
+        return Store::create(url, credentials);
+    }
+    match Store::append(url, credentials) {
+        Ok(store) if Archive::exists(&store)? => Ok(store),
+        Ok(_) | Err(ArchiveError::NoArchive) => Err(ArchiveError::Vanished),
+        Err(error) => Err(error),
+    }
+}
+
+/// Has the registry forget its archives.
+pub(super) async fn start_over(
+    args: &StartOverArgs,
+    sources: &Sources,
+) -> anyhow::Result<ExitCode> {
+    let registry = args
+        .chain
+        .operator(&args.chain.find(sources, Purpose::Backup)?)?;
+    let known: Vec<KnownArchive> = registry.read(PATH).await?;
+    registry.command(Method::DELETE, PATH, None).await?;
+    match args.output.json {
+        true => output::print_json(&json!({ "forgotten": known.len() }))?,
+        false if known.is_empty() => {
+            output::print("The chain has had no archive, so none prevents a new one.\n")?;
+        }
+        false => output::print(
+            "The archiver may now start a new archive. `axolotl status` shows when it has a restorable block.\n",
+        )?,
+    }
+    Ok(ExitCode::SUCCESS)
+}

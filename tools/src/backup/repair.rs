@@ -1,0 +1,165 @@
+//! Repairs what the scrub has found, from the running chain. A repair counts once it has been read back.
+
+use anyhow::{Context, anyhow, bail, ensure};
+use axolotl_archive::{ArchiveError, Base, Damage, Hole, Scrub, SegmentWriter};
+use axolotl_chain::{Frame, RawBlock, Timelines};
+use axolotl_client::output;
+use axolotl_common::{NodeId, error_chain};
+
+use super::{
+    scrub::{Pace, Pending},
+    session::Session,
+    source,
+};
+
+/// A repair that waits for a new base.
+#[derive(Debug, thiserror::Error)]
+#[error("it needs a new base snapshot")]
+struct NeedsBase;
+
+/// Tries every pending repair; returns whether one needs a base after `newest`.
+pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> bool {
+    let pace = Pace::new(session.options.cpu_percent);
+    let scrub = Scrub {
+        archive: &session.archive,
+        spec: &session.spec,
+        line,
+        pace: &|bytes| pace.read(bytes),
+    };
+    let (repair, mut needs_base) = (
+        Repair {
+            session,
+            scrub,
+            newest,
+        },
+        false,
+    );
+    for pending in session.findings.pending() {
+        let damage = &pending.finding.damage;
+        match Box::pin(repair.attempt(&pending)).await {
+            Ok(is_repaired) => {
+                session.findings.remove(damage);
+                if is_repaired {
+                    output::note(&format!(
+                        "warning: {}; it has been replaced",
+                        pending.finding.cause
+                    ));
+                }
+            }
+            Err(error) if error.is::<NeedsBase>() => needs_base = true,
+            Err(error) => session.findings.update(damage, |known| {
+                known.failure = Some(error_chain(error.as_ref()));
+            }),
+        }
+    }
+    needs_base
+}
+
+struct Repair<'a> {
+    session: &'a Session,
+    scrub: Scrub<'a>,
+    newest: &'a Base,
+}
+
+impl Repair<'_> {
+    /// Returns whether there was anything to repair.
+    async fn attempt(&self, pending: &Pending) -> anyhow::Result<bool> {
+        let (session, damage) = (self.session, &pending.finding.damage);
+        match damage {
+            Damage::Base(base) => {
+                self.bypass(
+                    damage,
+                    self.newest.id != base.id && self.newest.taken >= pending.since,
+                )?;
+                ensure!(
+                    self.scrub.discard(base)?,
+                    "no node has its oldest blocks. Replace it from a copy of the archive and restart, or delete bases/{}.* to accept the loss",
+                    base.id
+                );
+                return Ok(true);
+            }
+            Damage::Blocks(hole) => {
+                let Some(loss) = self.scrub.check(damage)? else {
+                    return Ok(false);
+                };
+                if !self.fill(hole).await? {
+                    self.bypass(damage, self.newest.height() >= *hole.heights.end())?;
+                    // A gap below a base is normal where nodes pruned while nothing was archived.
+                    ensure!(
+                        matches!(loss, ArchiveError::Missing { .. }),
+                        "no healthy node has its blocks. Replace it from a copy of the archive, or delete it to accept the gap"
+                    );
+                    return Ok(false);
+                }
+            }
+            _ if self.scrub.check(damage)?.is_none() => return Ok(false),
+            Damage::Genesis => session.save_genesis().await?,
+            Damage::Registry => drop(session.save_registry(self.scrub.line.current()).await?),
+            Damage::Manifest(id) => self.scrub.rebuild_manifest(id).map_err(|error| match error
+                .lost_object()
+            {
+                Some(_) => {
+                    anyhow!("{error}. Delete bases/{id}.* to accept the loss of this base snapshot")
+                }
+                None => error.into(),
+            })?,
+        }
+        match self.scrub.check(damage)? {
+            Some(error) => Err(error).context("the storage does not keep what is written"),
+            None => Ok(true),
+        }
+    }
+
+    /// Asks for a base that makes the newest block restorable in spite of the damage, unless there is one.
+    fn bypass(&self, damage: &Damage, has_base: bool) -> anyhow::Result<()> {
+        ensure!(has_base, NeedsBase);
+        self.session
+            .findings
+            .update(damage, |known| known.finding.lost_from = None);
+        Ok(())
+    }
+
+    /// Copies the blocks of a hole; returns whether any node still has them.
+    async fn fill(&self, hole: &Hole) -> anyhow::Result<bool> {
+        let mut outcome = Ok(false);
+        let nodes = source::nodes(&self.session.registry, &self.session.options).await?;
+        for source in nodes
+            .iter()
+            .filter(|source| source.oldest_block <= *hole.heights.start())
+        {
+            match self.copy(hole, &source.node).await {
+                Ok(()) => return Ok(true),
+                Err(error) => {
+                    outcome = Err(error.context(format!("while reading from {}", source.node)));
+                }
+            }
+        }
+        outcome
+    }
+
+    async fn copy(&self, hole: &Hole, node: &NodeId) -> anyhow::Result<()> {
+        let (session, last) = (self.session, *hole.heights.end());
+        let mut writer = SegmentWriter::filling(
+            session.archive.clone(),
+            session.spec.clone(),
+            self.scrub.line.clone(),
+            hole,
+        );
+        let mut transfer = session.blocks(node, writer.begin_stream()).await?;
+        let mut stream = transfer.reader(session.options.cpu_percent);
+        while let Some(frame) = Frame::read(&mut stream)? {
+            for block in frame.blocks.into_iter().map(RawBlock::from) {
+                let height = block.proof.height();
+                writer.take(block)?;
+                if height == last {
+                    writer.flush()?;
+                    return Ok(());
+                }
+            }
+            if frame.is_at_head {
+                break;
+            }
+        }
+        bail!("its stream ended before block {last}")
+    }
+}

@@ -1,0 +1,178 @@
+//! Paces the archiver's scrub, and keeps its findings until they are repaired.
+
+use std::{
+    cell::{Cell, RefCell},
+    sync::{Mutex, MutexGuard},
+    thread,
+    time::{Duration, SystemTime},
+};
+
+use axolotl_archive::{Damage, Finding, Scrub};
+use axolotl_chain::Timelines;
+use axolotl_client::output;
+use axolotl_common::{
+    Height,
+    registry_api::{ArchiveProgress, VerifiedBlock},
+};
+use axolotl_service::duty_cycle::DutyCycle;
+
+use super::session::Session;
+
+/// Bytes that a scrub reads in a second; with the cost of requests, at most 20 objects.
+const RATE: f64 = (4 << 20) as f64;
+/// A pass is followed by a pause of this many times its paced duration: requests and egress cost money.
+const PAUSE_FACTOR: u32 = 19;
+/// Shorter waits are added up.
+const MIN_WAIT: Duration = Duration::from_millis(20);
+/// Most findings that wait for a repair. The next pass finds the others.
+const MAX_FINDINGS: usize = 1_000;
+
+/// Holds a reader to [`RATE`], and to its share of a core.
+pub(super) struct Pace {
+    cycle: RefCell<DutyCycle>,
+    owed: Cell<Duration>,
+    total: Cell<Duration>,
+}
+
+impl Pace {
+    pub(super) fn new(cpu_percent: u8) -> Self {
+        Self {
+            cycle: DutyCycle::new(cpu_percent).into(),
+            owed: Cell::default(),
+            total: Cell::default(),
+        }
+    }
+
+    pub(super) fn read(&self, bytes: usize) {
+        let cost = Duration::from_secs_f64(bytes as f64 / RATE);
+        self.total.update(|total| total + cost);
+        self.owed.update(|owed| owed + cost);
+        if self.owed.get() >= MIN_WAIT {
+            self.cycle
+                .borrow_mut()
+                .rest(|pause| thread::park_timeout(pause.max(self.owed.take())));
+        }
+    }
+}
+
+/// A finding that is not repaired yet.
+#[derive(Clone)]
+pub(super) struct Pending {
+    pub(super) finding: Finding,
+    /// When it was found, seconds since 1970.
+    pub(super) since: u64,
+    /// Why the last repair failed.
+    pub(super) failure: Option<String>,
+}
+
+/// What the scrub knows about one open archive.
+#[derive(Default)]
+pub(super) struct Findings(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    pending: Vec<Pending>,
+    verified: Option<VerifiedBlock>,
+}
+
+impl Findings {
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    /// Returns whether there was room for it.
+    fn add(&self, finding: Finding) -> bool {
+        let pending = &mut self.lock().pending;
+        if let Some(known) = pending
+            .iter_mut()
+            .find(|known| known.finding.damage == finding.damage)
+        {
+            known.finding = finding;
+        } else if pending.len() < MAX_FINDINGS {
+            let since = SystemTime::UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs();
+            pending.push(Pending {
+                finding,
+                since,
+                failure: None,
+            });
+        } else {
+            return false;
+        }
+        true
+    }
+
+    pub(super) fn pending(&self) -> Vec<Pending> {
+        self.lock().pending.clone()
+    }
+
+    pub(super) fn update(&self, damage: &Damage, change: impl FnMut(&mut Pending)) {
+        self.lock()
+            .pending
+            .iter_mut()
+            .filter(|known| known.finding.damage == *damage)
+            .for_each(change);
+    }
+
+    pub(super) fn remove(&self, damage: &Damage) {
+        self.lock()
+            .pending
+            .retain(|known| known.finding.damage != *damage);
+    }
+
+    /// Corrects a report. Damage is a failure while it costs the newest block, or once its repair has failed.
+    pub(super) fn amend(&self, progress: &mut ArchiveProgress, url: &str) {
+        let known = self.lock();
+        progress.verified.clone_from(&known.verified);
+        let loud = known
+            .pending
+            .iter()
+            .filter(|one| one.finding.lost_from.is_some() || one.failure.is_some());
+        if let Some(Pending {
+            finding, failure, ..
+        }) = loud.min_by_key(|one| one.finding.lost_from.unwrap_or(Height(u64::MAX)))
+        {
+            let repair = failure
+                .as_ref()
+                .map_or("it is being repaired".to_owned(), |why| {
+                    format!("its repair failed: {why}")
+                });
+            progress.failure = Some(format!("{url}: {}; {repair}", finding.cause));
+            progress.lost_from = finding.lost_from;
+            progress.archived.take_if(|_| finding.lost_from.is_some());
+        }
+    }
+}
+
+/// Reads the archive up to block `end`. Returns the pause that keeps the scrub within its cost.
+pub(super) fn pass(session: &Session, line: &Timelines, end: Height) -> Duration {
+    let (pace, findings) = (Pace::new(session.options.cpu_percent), &session.findings);
+    let scrub = Scrub {
+        archive: &session.archive,
+        spec: &session.spec,
+        line,
+        pace: &|bytes| pace.read(bytes),
+    };
+    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let is_complete = Cell::new(true);
+    let outcome = scrub.pass(
+        end,
+        &mut |finding| is_complete.set(findings.add(finding) && is_complete.get()),
+        || {
+            findings.lock().verified = is_complete
+                .get()
+                .then_some(VerifiedBlock { height: end, time });
+        },
+    );
+    if let Err(error) = &outcome {
+        output::note(&format!("warning: the scrub was interrupted: {error}"));
+    }
+    pace.total.get()
+        * if outcome.is_ok() && is_complete.get() {
+            PAUSE_FACTOR
+        } else {
+            1
+        }
+}
