@@ -545,6 +545,9 @@ pub struct StatusResponse {
     pub genesis_hash: Option<Hash>,
     /// Chain id, once the genesis is formed.
     pub chain_id: Option<u64>,
+    /// The authority key of this registry; absent in earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authority: Option<crate::Authority>,
     /// While the genesis forms: the nodes still missing.
     pub forming: Option<Notice>,
     /// Obstacles to the registry's work, and what an operator should know; empty when there are none.
@@ -688,6 +691,9 @@ pub struct Event {
     /// The node that the event concerns, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
+    /// Who made an administrative call: the name of the admin token, or `local` on the control socket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<String>,
     /// Stable code of what happened.
     #[serde(default)]
     pub code: String,

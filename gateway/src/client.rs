@@ -1,7 +1,6 @@
 //! Single HTTP calls to nodes and the registry. Only nodes of the pinned chain count as answering.
 
 use std::{
-    io,
     path::Path,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -19,8 +18,7 @@ use axolotl_service::{
     prefer::{MINIMAL, PREFER_HEADER},
     registry_urls::{RegistryUrls, Retry, SendError},
     request_id::{REQUEST_ID_HEADER, RequestId},
-    rpc_access::TokenFile,
-    user_file,
+    rpc_access::{TokenFile, TokenFileFault, read_plain_token},
 };
 use bytes::Bytes;
 use reqwest::{
@@ -76,7 +74,7 @@ struct Answer {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StatusError {
     #[error("READ_TOKEN_FILE cannot be read: {0}")]
-    TokenFile(#[from] io::Error),
+    TokenFile(#[from] TokenFileFault),
     #[error("it requires a token")]
     Unauthorized,
     #[error("{}", http_client::root_cause(.0))]
@@ -344,7 +342,7 @@ impl Client {
         cached: &mut CachedList,
     ) -> Result<NodeList, StatusError> {
         // Read each time: a registry that starts beside the gateway may not have made the file yet.
-        let token = token_file.map(user_file::read);
+        let token = token_file.map(read_plain_token);
         let token = token.transpose()?;
         let request = |url: &str| {
             let request = self.http.get(format!("{url}/status"));
@@ -355,7 +353,7 @@ impl Client {
                 request = request.header(IF_NONE_MATCH, tag.clone());
             }
             match &token {
-                Some(token) => request.bearer_auth(token.trim()),
+                Some(token) => request.bearer_auth(token.reveal()),
                 None => request,
             }
         };

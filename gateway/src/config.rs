@@ -130,8 +130,8 @@ pub struct GatewayArgs {
     /// TLS private key file (PEM).
     #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
     pub tls_key_file: Option<PathBuf>,
-    /// CA bundle (PEM) for HTTPS connections to the registry and nodes [default: the system's CAs].
-    #[arg(long, env = "CA_FILE", value_name = "FILE", add = Input::File, add = Security)]
+    /// CA bundle (PEM) for HTTPS connections to the registry and nodes [default: the system's CAs]. Reloaded without a restart.
+    #[arg(long, env = "CA_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
     pub ca: Option<PathBuf>,
     /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text", value_name = "FORM")]
@@ -195,9 +195,9 @@ impl Service for GatewayArgs {
             .ok()
             .filter(|_| self.nodes.is_empty());
         let tls = ServerTls::from_settings(self.tls_cert_file, self.tls_key_file);
-        let trust = self.ca.map_or(Ok(Trust::System), |file| {
-            Trust::from_file(&file, ca_hash_in)
-        });
+        let trust = self
+            .ca
+            .map_or(Ok(Trust::System), |file| Trust::following(file, ca_hash_in));
         if let Some(file) = self.read_token_file.as_deref().filter(|file| is_pipe(file)) {
             faults.invalid(
                 "READ_TOKEN_FILE",

@@ -10,9 +10,9 @@ use axolotl_common::{
     registry_api::{CatchUp, NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
-    bearer::BearerToken,
     host_names,
     http_server::{ConnectionLimits, Connections, HttpServer, share_of_open_files},
+    rpc_access::TokenFile,
 };
 use axum::{
     Json, Router,
@@ -165,7 +165,7 @@ pub fn router(
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
     metrics: MetricsSource,
-    read_token: Option<BearerToken>,
+    read_token: Option<TokenFile>,
 ) -> Router {
     Router::new()
         .route("/metrics", get(metrics_text))
@@ -193,7 +193,7 @@ fn is_for_foreign_page(headers: &HeaderMap) -> bool {
 
 /// Refuses requests that do not show the token, and those for pages of others.
 async fn readers_only(
-    State(token): State<Option<BearerToken>>,
+    State(token): State<Option<TokenFile>>,
     request: Request,
     next: Next,
 ) -> Response {

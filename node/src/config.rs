@@ -21,9 +21,8 @@ use axolotl_common::{Hash, NodeId, PublicKey, Zone, registry_api::Role};
 use axolotl_engine::sync::SyncMode;
 use axolotl_rpc::{Origins, RpcLimits};
 use axolotl_service::{
-    bearer::BearerToken,
     password,
-    rpc_access::RpcAccess,
+    rpc_access::{RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -67,7 +66,7 @@ pub struct NodeArgs {
     #[arg(long, env = "HTTP_PORT", default_value = "8080")]
     #[arg(value_parser = value::port(), add = Managed::PerNode)]
     http_port: u16,
-    /// File with the token required to read /metrics and /status; if unset, no token is required.
+    /// File with the token required to read /metrics and /status; if unset, no token is required. Reloaded without a restart.
     #[arg(long, env = "READ_TOKEN_FILE", add = Input::File, add = Security)]
     read_token_file: Option<PathBuf>,
     /// JSON-RPC port.
@@ -219,7 +218,7 @@ pub struct Config {
     /// Listen address of the read-only HTTP server.
     pub http: SocketAddr,
     /// Token that readers of metrics and status must show, if they must show one.
-    pub read_token: Option<BearerToken>,
+    pub read_token: Option<TokenFile>,
     /// File with the password of the node's key, if it has one.
     pub key_password_file: Option<PathBuf>,
     /// File for the reason of an end that is final.
@@ -339,7 +338,11 @@ impl Service for NodeArgs {
             p2p: SocketAddr::new(bind, self.port),
             http: SocketAddr::new(bind, self.http_port),
             rpc: SocketAddr::new(bind, self.rpc_port),
-            read_token: faults.content("READ_TOKEN_FILE", self.read_token_file.as_deref()),
+            read_token: faults.load(
+                "READ_TOKEN_FILE",
+                self.read_token_file.as_deref(),
+                TokenFile::open_plain,
+            ),
             end_message_file: self.end_message_file,
             disk_full_exit_code: self.disk_full_exit_code,
             key_password_file: self.key_password_file,

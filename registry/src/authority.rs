@@ -17,7 +17,7 @@ use axolotl_common::{
     tokens::Token,
 };
 use axolotl_service::{
-    bearer::{BearerToken, NoToken},
+    rpc_access::{TokenFile, TokenFileFault},
     user_file,
 };
 use zeroize::Zeroizing;
@@ -41,6 +41,14 @@ pub enum SecretError {
         /// Fault of the content.
         fault: ContentFault,
     },
+    /// A file of admin or read tokens cannot be used.
+    #[error("{path}: {fault}")]
+    Tokens {
+        /// File.
+        path: PathBuf,
+        /// Cause.
+        fault: TokenFileFault,
+    },
     /// The key file is missing or has another key, but the store belongs to this authority.
     #[error(
         "{path} does not hold the key of authority {expected}, to which the store belongs; \
@@ -60,9 +68,6 @@ pub enum ContentFault {
     /// The file holds no key, or it cannot be decrypted.
     #[error(transparent)]
     Key(#[from] KeyFileFault),
-    /// The file holds no token.
-    #[error(transparent)]
-    NoToken(NoToken),
     /// Other users may read the file.
     #[error("others may read it (mode {mode:o}); chmod 600 it")]
     Readable {
@@ -231,28 +236,26 @@ pub fn load_or_make_key(
     }
 }
 
-/// Reads a bearer token, such as the admin token; `None` when the file is not there.
+/// Reads a file of admin or read tokens; `None` when it is not there.
 ///
 /// # Errors
-/// When the file cannot be read or holds no token.
-pub fn read_bearer_token(path: &Path) -> Result<Option<BearerToken>, SecretError> {
-    let Some(text) = read_if_there(path)? else {
-        return Ok(None);
-    };
-    let token = text
-        .parse::<BearerToken>()
-        .map_err(|fault| SecretError::Content {
+/// When the file cannot be read, holds no token, or has an invalid line.
+pub fn read_bearer_token(path: &Path) -> Result<Option<TokenFile>, SecretError> {
+    match TokenFile::open_plain(path) {
+        Ok(tokens) => Ok(Some(tokens)),
+        Err(TokenFileFault::Io(error)) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(fault) => Err(SecretError::Tokens {
             path: path.to_owned(),
-            fault: ContentFault::NoToken(fault),
-        })?;
-    Ok(Some(token))
+            fault,
+        }),
+    }
 }
 
-/// Reads a bearer token; makes a random one when the file is not there.
+/// Reads such a file; creates it with a random token when it is not there.
 ///
 /// # Errors
 /// When the file can neither be read nor written.
-pub fn read_or_make_bearer_token(path: &Path) -> Result<BearerToken, SecretError> {
+pub fn read_or_make_bearer_token(path: &Path) -> Result<TokenFile, SecretError> {
     if let Some(token) = read_bearer_token(path)? {
         return Ok(token);
     }
@@ -324,15 +327,21 @@ mod tests {
         let token = read_or_make_bearer_token(&path).unwrap();
         assert_eq!(mode(&path), 0o400);
         let again = read_or_make_bearer_token(&path).unwrap();
-        assert!(token.matches(again.reveal()));
-        assert!(!token.matches("") && !token.matches(&"0".repeat(64)));
+        assert!(token.grant(again.outgoing().unwrap().reveal()).is_some());
+        assert!(token.grant("").is_none() && token.grant(&"0".repeat(64)).is_none());
 
         let given = dir.path().join("given");
         fs::write(&given, "a token of the operator\n").unwrap();
         assert!(read_or_make_bearer_token(&given).is_err(), "spaces");
-        fs::write(&given, "operators-own-token\n").unwrap();
-        let token = read_or_make_bearer_token(&given).unwrap();
-        assert!(token.matches("operators-own-token"));
+        for secret in [
+            "operators-own-token",
+            "#starts-like-a-comment",
+            "eth_looksLikeAMethod",
+        ] {
+            fs::write(&given, format!("\n {secret}\r\n")).unwrap();
+            let token = read_or_make_bearer_token(&given).unwrap();
+            assert!(token.grant(secret).is_some(), "{secret}");
+        }
     }
 
     #[test]

@@ -6,7 +6,10 @@
 //!
 //! The registry's certificate is made at its start and has no end: its key is in the memory of the process only, and is lost with it.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    path::Path,
+};
 
 use axolotl_common::{
     KeyPair,
@@ -20,11 +23,13 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::{
-    pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
+    pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject},
     sign::CertifiedKey,
 };
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
+
+use crate::authority::{SecretError, replace};
 
 /// A key of the curve P-256 in PKCS #8 (RFC 5958, RFC 5915): this, the secret number, [`PUBLIC`], the public point.
 const SECRET: [u8; 36] = [
@@ -87,6 +92,22 @@ impl CertificateAuthority {
         self.certificate.pem()
     }
 
+    /// Writes the certificate to a file, unless that holds one of this key: each signature differs, and would look like a new CA.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn publish(&self, path: &Path) -> Result<(), SecretError> {
+        let (text, key) = (
+            std::fs::read(path).unwrap_or_default(),
+            self.key.public_key_der(),
+        );
+        let found: Vec<_> = CertificateDer::pem_slice_iter(&text).collect();
+        match found.as_slice() {
+            [Ok(only)] if only.windows(key.len()).any(|part| part == key) => Ok(()),
+            _ => replace(path, 0o644, self.pem().as_bytes()),
+        }
+    }
+
     /// Returns a certificate for a registry at these names, and its key.
     ///
     /// # Errors
@@ -146,6 +167,22 @@ impl Derived {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_file_changes_only_with_the_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.pem");
+        let published = |seed: u8| {
+            let ca = Derived::of(&KeyPair::from_seed(&[seed; 32])).ca;
+            ca.publish(&path).unwrap();
+            std::fs::read_to_string(&path).unwrap()
+        };
+        let first = published(1);
+        assert_eq!(published(1), first);
+        assert_ne!(published(2), first);
+        std::fs::write(&path, &first[..first.len() - 40]).unwrap();
+        assert!(published(1).contains("END CERTIFICATE"));
+    }
 
     #[test]
     fn an_authority_key_has_one_ca() {

@@ -24,7 +24,7 @@ mod tests;
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, atomic::Ordering},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -42,7 +42,7 @@ use axolotl_registry_core::{
     instance::{Command, Found, Instance},
     plan::{Action, Plan},
 };
-use axolotl_service::bearer::BearerToken;
+use axolotl_service::rpc_access::TokenFile;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -56,7 +56,7 @@ use crate::{
     authority::SecretError,
     metrics::Metrics,
     signing::SigningCommand,
-    store::{MAX_EVENTS, Store, StoreError},
+    store::{MAX_EVENTS, Store, StoreError, admin_events},
 };
 
 /// Decisions that `/status` shows.
@@ -82,9 +82,9 @@ pub struct Setup {
     /// A second file for it.
     pub shared_token_file: Option<PathBuf>,
     /// Token that operators must show.
-    pub admin_token: BearerToken,
+    pub admin_token: TokenFile,
     /// Token that readers must show; `None`: anybody may read.
-    pub read_token: Option<BearerToken>,
+    pub read_token: Option<TokenFile>,
 }
 
 /// Why an input failed.
@@ -204,13 +204,26 @@ impl Registry {
     }
 
     /// Returns the admin token.
-    pub fn admin_token(&self) -> &BearerToken {
+    pub fn admin_token(&self) -> &TokenFile {
         &self.0.outside.admin_token
     }
 
     /// Returns the token that readers must show, if there is one.
-    pub fn read_token(&self) -> Option<&BearerToken> {
+    pub fn read_token(&self) -> Option<&TokenFile> {
         self.0.outside.read_token.as_ref()
+    }
+
+    /// Records which process is the supervised archiver, while one runs.
+    pub fn set_archiver(&self, pid: Option<u32>) {
+        self.0
+            .outside
+            .archiver
+            .store(pid.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Whether a process is the supervised archiver. A process in another PID namespace has the ID 0.
+    pub(crate) fn is_archiver(&self, pid: u32) -> bool {
+        pid != 0 && pid == self.0.outside.archiver.load(Ordering::Relaxed)
     }
 
     /// Whether a node with this key is, or was, on record.
@@ -471,7 +484,13 @@ impl Registry {
     /// Returns events after `id`, oldest first, a limited number at a time.
     pub async fn events_after(&self, id: u64) -> Result<Vec<Event>, ServiceError> {
         self.for_readers()
-            .run(move |owned, _| Ok(owned.store.events_after(id, EVENTS_PER_READ)?))
+            .run(move |owned, _| {
+                Ok(admin_events::merged_after(
+                    &owned.store,
+                    id,
+                    EVENTS_PER_READ,
+                )?)
+            })
             .await
     }
 }

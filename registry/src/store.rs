@@ -5,7 +5,7 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | name | format version, store id, genesis (written once), foreign genesis, … |
+//! | `meta` | name | format version, store id, genesis (written once), foreign genesis, administrative events, … |
 //! | `nodes` | label | [`NodeRecord`] |
 //! | `managed` | label | [`ManagedRecord`]: desired state, spawn intent and instance |
 //! | `records` | number | signed epoch records after the genesis, each written once |
@@ -39,6 +39,7 @@ use axolotl_registry_core::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
+pub(crate) mod admin_events;
 mod backend;
 mod copy;
 mod counter;
@@ -46,6 +47,7 @@ mod durability;
 mod embedded;
 mod error;
 mod migration;
+pub mod rotation;
 pub mod shared;
 pub mod transfer;
 mod writes;
@@ -67,6 +69,8 @@ const LEDGER: &str = "recovery";
 const LEASE: &str = "lease";
 /// Key in `meta` of the last join token that was made from a shared secret.
 const IMPORTED_TOKEN: &str = "imported_join_token";
+/// Key in `meta` of the appointment of the authority key.
+const APPOINTMENT: &str = "appointment";
 /// Version of this layout.
 const FORMAT: u32 = 3;
 /// In place of the version while a backup or another store is written into the store.
@@ -331,7 +335,7 @@ impl Store {
         Ok(self.get_meta("store_id")?.unwrap_or_default())
     }
 
-    /// Returns the authority's public key, as of the first start.
+    /// Returns the authority's public key, as of the first start or the last [`rotation`].
     ///
     /// # Errors
     /// When the store fails.
@@ -367,18 +371,23 @@ impl Store {
         self.commit(batch)
     }
 
+    /// Returns the stored appointment. A single registry may have a newer one in a file.
+    pub fn appointment(&self) -> Result<Option<Box<Appointment>>, StoreError> {
+        self.get_meta(APPOINTMENT)
+    }
+
     /// Returns the newer of an appointment from a file and the stored one, which it stores. Replicas without the file get it this way.
     pub fn share_appointment(
         &mut self,
         own: Option<Box<Appointment>>,
     ) -> Result<Option<Box<Appointment>>, StoreError> {
-        let stored: Option<Box<Appointment>> = self.get_meta("appointment")?;
+        let stored = self.appointment()?;
         if Appointment::generation_of(own.as_deref())
             <= Appointment::generation_of(stored.as_deref())
         {
             return Ok(stored.or(own));
         }
-        self.put_meta("appointment", &own)?;
+        self.put_meta(APPOINTMENT, &own)?;
         Ok(own)
     }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod actors;
 mod backup;
 mod codes;
 mod continuous_backup;

@@ -20,7 +20,7 @@ async fn registry() -> (tempfile::TempDir, TestRegistry, Calls) {
 }
 
 /// Reads a stream until it holds `wanted`; returns all of it.
-async fn read_until(response: &mut reqwest::Response, wanted: &str) -> String {
+pub(crate) async fn read_until(response: &mut reqwest::Response, wanted: &str) -> String {
     let mut text = String::new();
     while !text.contains(wanted) {
         let chunk = tokio::time::timeout(Duration::from_secs(10), response.chunk()).await;

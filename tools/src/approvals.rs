@@ -83,10 +83,10 @@ impl ChangesArgs {
     }
 }
 
-/// Creates a key file; `shown` returns the line with its public key.
+/// Creates a key file; `shown` returns the lines with its public key.
 pub(crate) fn new_key(
     args: &NewKeyArgs,
-    shown: fn(PublicKey) -> (&'static str, String),
+    shown: fn(PublicKey) -> Vec<(&'static str, String)>,
 ) -> anyhow::Result<()> {
     let key = KeyPair::generate();
     let text = Zeroizing::new(format!("{}\n", hex::encode(*key.seed())));
@@ -94,10 +94,13 @@ pub(crate) fn new_key(
     let public = key.public();
     match args.output.json {
         true => output::print_json(&json!({ "file": args.file, "public_key": public })),
-        false => output::print(&table::facts(&[
-            ("Key file", args.file.display().to_string()),
-            shown(public),
-        ])),
+        false => output::print(&table::facts(
+            &[
+                vec![("Key file", args.file.display().to_string())],
+                shown(public),
+            ]
+            .concat(),
+        )),
     }
 }
 

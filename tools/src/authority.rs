@@ -28,7 +28,7 @@ pub struct AuthorityArgs {
 /// What can be decided with offline keys.
 #[derive(Subcommand, Clone, Debug)]
 pub enum AuthorityCommand {
-    /// Create an offline key. Keep the file on an offline machine; the public key goes into the genesis.
+    /// Create an authority key, or an offline key. Keep the latter on an offline machine; its public key goes into the genesis.
     NewKey(NewKeyArgs),
     /// List pending validator set changes and what each is waiting for.
     Changes(ChangesArgs),
@@ -134,7 +134,10 @@ pub struct AcceptLossArgs {
 pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         AuthorityCommand::NewKey(args) => new_key(&args, |key| {
-            ("For a genesis", format!("--offline-key {key}"))
+            vec![
+                ("Public key", key.to_string()),
+                ("If it is an offline key", format!("--offline-key {key}")),
+            ]
         })?,
         AuthorityCommand::Changes(args) => {
             args.show(sources, |_| true, "No change of the validators waits.\n")

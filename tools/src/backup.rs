@@ -223,7 +223,7 @@ impl Outcome {
             ("Registry", registry.to_owned()),
         ];
         if manifest.has_authority_key == Some(false) {
-            let advice = "not included, since AUTHORITY_COMMAND signs; a restore needs the key file as --authority-key";
+            let advice = "not included, since AUTHORITY_COMMAND signs; a restore needs that signer";
             facts.push(("Authority key", advice.to_owned()));
         }
         let removed = self.removed.iter();

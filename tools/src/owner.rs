@@ -215,7 +215,7 @@ pub struct ApproveRestartArgs {
 pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         OwnerCommand::NewKey(args) => {
-            new_key(&args, |key| ("Owner key", key.to_string()))?;
+            new_key(&args, |key| vec![("Owner key", key.to_string())])?;
         }
         OwnerCommand::Endorse(args) => {
             let Approver { spec, key } = args.signer.read()?;

@@ -104,7 +104,7 @@ Nodes reject the restored registry until an operator runs `take-over`: see docs/
   axolotl registry take-over
 Never run this while the old registry may be alive. `axolotl status` shows which registry the nodes follow.")]
     TakeOver(OperatorArgs),
-    /// Create, move or recover the store in etcd that replicas of the registry share.
+    /// Create, move or recover the store in etcd that replicas share, or change a store's authority key.
     #[command(subcommand)]
     Store(StoreCommand),
     /// Run a proxy that allows only the Docker API calls a registry needs, protecting the host if the registry is
@@ -242,12 +242,14 @@ fn admin_token(mut args: TokenArgs, sources: &Sources) -> anyhow::Result<String>
         args.follow(&ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?);
     }
     let path = args.path();
-    let token = read_bearer_token(&path)?.with_context(|| {
-        format!(
-            "{}: there is no token yet; the registry creates it on first start (--data-dir \
+    let token = read_bearer_token(&path)?
+        .and_then(|file| file.outgoing())
+        .with_context(|| {
+            format!(
+                "{}: there is no token yet; the registry creates it on first start (--data-dir \
              names its directory)",
-            path.display()
-        )
-    })?;
+                path.display()
+            )
+        })?;
     Ok(format!("{}\n", token.reveal()))
 }

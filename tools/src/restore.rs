@@ -108,7 +108,7 @@ pub struct RestoreArgs {
     /// Appointment of the authority key, from `axolotl authority appoint`.
     #[arg(long, value_name = "FILE", help_heading = CONSENT)]
     appointment: Option<PathBuf>,
-    /// For a restart: file with the authority key, if neither registry nor backup has it.
+    /// For a restart: file with the authority key, unless the registry or backup has it, or AUTHORITY_COMMAND signs.
     #[arg(long, value_name = "FILE", help_heading = CONSENT)]
     authority_key: Option<PathBuf>,
     /// Validators after a restart, 1 to 10 [default: as before].
@@ -460,7 +460,7 @@ async fn prepare(
         survey,
         plan,
     };
-    let report = Report::new(
+    let mut report = Report::new(
         &restore.survey,
         &restore.plan,
         restore
@@ -496,8 +496,10 @@ async fn prepare(
         args.site.remember(&settings.sources)?;
     }
     if needs_staging {
-        restore.stage(&staging).await?;
-
+        restore
+            .stage(&staging)
+            .await
+            .map_err(|error| report.fail(error, args.output.json))?;
         staging.mark_ready()?;
         site.publish(&staging, &restore.up, &settings.sources)?;
     }

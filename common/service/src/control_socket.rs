@@ -13,7 +13,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axum::{Router, http::StatusCode, routing::put};
+use axum::{
+    Router,
+    extract::{ConnectInfo, connect_info::Connected},
+    http::StatusCode,
+    routing::put,
+    serve::IncomingStream,
+};
 use tokio::{
     net::{UnixListener, UnixSocket},
     time::sleep,
@@ -28,6 +34,8 @@ const SOCKET: &str = "control.sock";
 const BACKLOG: u32 = 128;
 /// Path of the call that changes what is logged.
 pub const LOG_LEVEL: &str = "/log-level";
+/// Name of a caller of the socket in logs and events.
+pub const LOCAL_ACTOR: &str = "local";
 
 /// Path at which a node says which blocks it holds.
 pub const HOLDINGS: &str = "/holdings";
@@ -64,6 +72,25 @@ impl SocketPath {
     }
 }
 
+/// The process at the other end of the socket, as the kernel reports it. Requests carry it as [`ConnectInfo`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SocketPeer {
+    /// Its user.
+    pub uid: Option<u32>,
+    /// Its process ID.
+    pub pid: Option<u32>,
+}
+
+impl Connected<IncomingStream<'_, UnixListener>> for SocketPeer {
+    fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Self {
+        let peer = stream.io().peer_cred().ok();
+        Self {
+            uid: peer.map(|peer| peer.uid()),
+            pid: peer.and_then(|peer| u32::try_from(peer.pid()?).ok()),
+        }
+    }
+}
+
 /// Returns the socket of the process that runs on a data directory.
 ///
 /// # Errors
@@ -85,7 +112,9 @@ pub async fn serve(data_dir: PathBuf, routes: Router, ending: CancellationToken)
             return ending.cancelled().await;
         }
     };
-    let routes = routes.route(LOG_LEVEL, put(set_filter));
+    let routes = routes
+        .route(LOG_LEVEL, put(set_filter))
+        .into_make_service_with_connect_info::<SocketPeer>();
     let serving =
         axum::serve(listener, routes).with_graceful_shutdown(ending.clone().cancelled_owned());
     let late = async {
@@ -120,10 +149,18 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
     socket.listen(BACKLOG)
 }
 
-async fn set_filter(filter: String) -> Result<(), (StatusCode, String)> {
+async fn set_filter(
+    ConnectInfo(peer): ConnectInfo<SocketPeer>,
+    filter: String,
+) -> Result<(), (StatusCode, String)> {
     let filter = filter.trim();
     let set = telemetry::set_filter(filter);
     set.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
-    tracing::warn!(filter, "what is logged was changed until the next start");
+    tracing::warn!(
+        filter,
+        actor = LOCAL_ACTOR,
+        uid = peer.uid,
+        "what is logged was changed until the next start"
+    );
     Ok(())
 }

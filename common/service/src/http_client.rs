@@ -11,7 +11,7 @@ use std::{
     fmt, io,
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
 use reqwest::{ClientBuilder, Response, Url};
@@ -19,7 +19,7 @@ use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, InvalidMessage,
     PeerIncompatible, RootCertStore, SignatureScheme,
     client::{
-        ResolvesClientCert, WebPkiServerVerifier,
+        ResolvesClientCert, Resumption, WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
     crypto::{verify_tls12_signature, verify_tls13_signature},
@@ -51,6 +51,8 @@ pub enum Trust {
     Authorities(Arc<RootCertStore>),
     /// The registry whose CA has this hash. It is asked for at each handshake; without one, those of [`Self::System`].
     Registry(Arc<Pin>),
+    /// Those that the function names at each handshake.
+    Reloaded(Arc<dyn Fn() -> Trust + Send + Sync>),
     /// All. For questions to a server at an address of this machine, which its certificate does not name.
     Everybody,
 }
@@ -61,6 +63,7 @@ impl fmt::Debug for Trust {
             Self::System => "System",
             Self::Authorities(_) => "Authorities(…)",
             Self::Registry(_) => "Registry(…)",
+            Self::Reloaded(_) => "Reloaded(…)",
             Self::Everybody => "Everybody",
         })
     }
@@ -118,6 +121,35 @@ impl Trust {
             path: path.to_owned(),
         })?;
         Ok(Self::Registry(Arc::new(move || Some(hash))))
+    }
+
+    /// As [`Self::from_file`], but each handshake reads the file again, unless it is a pipe.
+    ///
+    /// # Errors
+    /// When the file cannot be read or names no CA now.
+    pub fn following(
+        path: PathBuf,
+        hash_in: fn(&str) -> Option<[u8; 32]>,
+    ) -> Result<Self, CertificateFault> {
+        let first = Self::from_file(&path, hash_in)?;
+        Ok(first.reloaded_by(move || {
+            let read = path.is_file().then(|| Self::from_file(&path, hash_in))?;
+            read.inspect_err(|fault| tracing::warn!("the previous CAs stay in use: {fault}"))
+                .ok()
+        }))
+    }
+
+    /// Returns trust that `read` replaces at each handshake. While that returns `None`, the last value stays.
+    #[must_use]
+    pub fn reloaded_by(self, read: impl Fn() -> Option<Self> + Send + Sync + 'static) -> Self {
+        let last = Mutex::new(self);
+        Self::Reloaded(Arc::new(move || {
+            let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(current) = read() {
+                *last = current;
+            }
+            last.clone()
+        }))
     }
 }
 
@@ -205,6 +237,9 @@ impl ServerCertVerifier for Trust {
                 },
                 None => shown.verify_either(system(), server_name),
             },
+            Self::Reloaded(current) => {
+                current().verify_server_cert(end_entity, intermediates, server_name, &[], now)
+            }
             Self::Everybody => Ok(ServerCertVerified::assertion()),
         }
     }
@@ -254,10 +289,12 @@ pub fn identified(trust: Trust, identity: Option<ClientIdentity>) -> ClientBuild
         .expect("ring has cipher suites for both versions")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(trust));
-    let config = match identity {
+    let mut config = match identity {
         Some(identity) => config.with_client_cert_resolver(Arc::new(identity)),
         None => config.with_no_client_auth(),
     };
+    // A resumed session checks no certificate, and so would outlive a replaced CA or identity.
+    config.resumption = Resumption::disabled();
     reqwest::Client::builder()
         .tls_backend_preconfigured(config)
         .dns_resolver(dns::Resolver)

@@ -6,6 +6,8 @@
 //! 7519) signed with HMAC-SHA256 within the last minute, as clients of geth's and Besu's Engine API make them.
 //!
 //! A call must be allowed by the server's list of methods, and by that of its token.
+//!
+//! Admin and read tokens use the same [`TokenFile`].
 
 mod grant;
 mod methods;
@@ -30,7 +32,7 @@ pub use self::{
     grant::Grant,
     methods::{AllowedMethods, NoMethods, UnknownMethod},
     metrics::TokenMetrics,
-    token_file::{TokenFile, read_client_token, unknown_methods},
+    token_file::{TokenFile, read_client_token, read_plain_token, unknown_methods},
     token_list::{TokenFileFault, TokenLineFault},
 };
 use crate::{basic_auth, bearer, origins::Origins};

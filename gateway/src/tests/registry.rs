@@ -31,7 +31,7 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
         json!({ "node1": listed("node1", &own, true), "node2": listed("node2", &stranger, false) }),
     );
     let guarded = async move |headers: HeaderMap| match headers.get("authorization") {
-        Some(shown) if shown == "Bearer for-readers" => Ok(Json(status)),
+        Some(shown) if shown == "Bearer new-secret-of-readers" => Ok(Json(status)),
         _ => Err(StatusCode::UNAUTHORIZED),
     };
     let (registry, _, _) = serve(Router::new().route("/status", get(guarded)));
@@ -42,7 +42,11 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
         args.read_token_file = Some(file.clone());
     })
     .await;
-    std::fs::write(file, "for-readers\n").unwrap();
+    std::fs::write(
+        file,
+        "default new-secret-of-readers *\ndefault old-secret-of-readers\n",
+    )
+    .unwrap();
     let nodes = &client.gateway.relay.nodes;
     until("a node is found", || nodes.count() > 0).await;
     assert_eq!(nodes.all().len(), 1);

@@ -120,6 +120,13 @@ impl Listeners {
                 token,
             )
         };
+        if let Some(tokens) = config.read_token.clone() {
+            let following = shutdown.clone().run_until_cancelled_owned(tokens.follow());
+            self.tasks.spawn(async {
+                following.await;
+                Ok(())
+            });
+        }
         // The user of the control socket needs no token.
         let (own, public) = (routes(None), routes(config.read_token.clone()));
         let own = own.merge(drain::route(self.registry.as_ref(), status));

@@ -208,8 +208,11 @@ impl RegistryClient {
     ) -> Result<Self, ClientError> {
         let urls = urls.parse()?;
         let file = join_token_file.clone();
-        let ca = move || token_in(file.as_deref()).ok()??.ca();
-        let http = trusting(Trust::Registry(Arc::new(ca)))
+        let trust = Trust::System.reloaded_by(move || {
+            let ca = token_in(file.as_deref()).ok()??.ca()?;
+            Some(Trust::Registry(Arc::new(move || Some(ca))))
+        });
+        let http = trusting(trust)
             .connect_timeout(CALL_TIMEOUT)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())

@@ -1,6 +1,6 @@
 //! [`Core`]: the registry's knowledge and decisions, with one method for each input.
 
-use axolotl_common::Appointment;
+use axolotl_common::{Appointment, Authority};
 use axolotl_common::{
     Epoch, ForkChange, Member, NodeId, ProcessId, PublicKey, Signature,
     genesis::GenesisError,
@@ -43,6 +43,7 @@ use crate::{
     recovery::Recovery,
     state::State,
     types::{
+        admin_call::AdminCall,
         backup::StoredBackup,
         call::{CallError, Signed},
         disks::{DiskEvent, ShortVolume},
@@ -580,6 +581,10 @@ impl Core {
             let plan = core.current_plan(at.now);
             warnings.extend(plan.alerts());
             let mut overview = Overview {
+                authority: Some(Authority {
+                    generation: core.state.generation,
+                    key: core.authority_key(),
+                }),
                 warnings,
                 replicas: core.reports.control.replicas.clone(),
                 plan: plan.shown(),
@@ -714,6 +719,11 @@ impl Core {
             true => Vec::new(),
             false => volumes::short(&self.state, now),
         }
+    }
+
+    /// Records an administrative call, before it is handled.
+    pub fn admin_called(&mut self, at: Moment, call: AdminCall) -> Outcome<()> {
+        self.turn(at, |_, out| out.event(&Occurrence::AdminCall(call)))
     }
 
     /// The runtime accepted a request to expand a node's volume to so many bytes.

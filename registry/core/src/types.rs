@@ -1,5 +1,6 @@
 //! Plain data: settings, stored records, reasons, events and effects.
 
+pub mod admin_call;
 pub mod backup;
 pub mod call;
 pub mod disks;

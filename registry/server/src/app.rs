@@ -1,5 +1,6 @@
 //! Puts the parts together: store, secrets, runtime, reconciler, HTTP.
 
+mod access_tokens;
 mod listeners;
 mod runtimes;
 
@@ -8,7 +9,7 @@ use std::{net::SocketAddr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 use anyhow::{Context, bail};
 use axolotl_common::PublicKey;
 use axolotl_registry::{
-    authority::{load_or_make_key, read_or_make_bearer_token},
+    authority::load_or_make_key,
     duties::Duties,
     http::{self, Api},
     join_token,
@@ -22,7 +23,7 @@ use axolotl_service::{control_socket, password};
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 
-pub(crate) use self::listeners::Listeners;
+pub(crate) use self::{access_tokens::AccessTokens, listeners::Listeners};
 use crate::{
     adopt::{appointment_path, read_appointment},
     archiver,
@@ -36,6 +37,7 @@ pub struct App {
     address: SocketAddr,
     tls_address: Option<SocketAddr>,
     tasks: JoinSet<()>,
+    tokens: AccessTokens,
 }
 
 impl App {
@@ -47,7 +49,8 @@ impl App {
         Box::pin(async {
             create_data_dir(&config.data_dir)?;
             let store = open_store(&config).await?;
-            Self::start_on(config, store).await
+            let tokens = AccessTokens::open(&config)?;
+            Self::start_on(config, store, tokens).await
         })
     }
 
@@ -55,11 +58,12 @@ impl App {
     pub(crate) fn start_on(
         config: Config,
         store: Store,
+        tokens: AccessTokens,
     ) -> BoxFuture<'static, anyhow::Result<Self>> {
-        Box::pin(Self::open(config, store))
+        Box::pin(Self::open(config, store, tokens))
     }
 
-    async fn open(config: Config, mut store: Store) -> anyhow::Result<Self> {
+    async fn open(config: Config, mut store: Store, tokens: AccessTokens) -> anyhow::Result<Self> {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
         let Prepared {
@@ -76,7 +80,10 @@ impl App {
         }
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
-        let appointment = read_appointment(&appointment_path(&config.data_dir))?;
+        // A replica that missed a rotation, and was given the new key, still has the appointment of the old one.
+        let stored = store.appointment()?.map_or(0, |stored| stored.generation);
+        let appointment = read_appointment(&appointment_path(&config.data_dir))?
+            .filter(|own| own.key == authority.public() || own.generation >= stored);
         if let Some(appointment) = appointment.as_ref().filter(|a| a.key != authority.public()) {
             bail!(
                 "{}: it appoints {}, not the authority key of this registry; restore the file or the key",
@@ -89,9 +96,6 @@ impl App {
             true => store.share_appointment(appointment)?,
             false => appointment,
         };
-        let admin_token = read_or_make_bearer_token(&config.admin_token_file)?;
-        let read_token = config.read_token_file.as_deref();
-        let read_token = read_token.map(read_or_make_bearer_token).transpose()?;
         let listeners = Listeners::bind(&config, &derived.ca)?;
         let (address, tls_address) = listeners.addresses();
 
@@ -116,8 +120,8 @@ impl App {
             signing: config.signing.clone(),
             join_token_file: own,
             shared_token_file: shared,
-            admin_token: admin_token.clone(),
-            read_token,
+            admin_token: tokens.admin.clone(),
+            read_token: tokens.read.clone(),
         };
         let registry = {
             let opened = tokio::task::spawn_blocking(move || Registry::open(store, setup));
@@ -160,7 +164,7 @@ impl App {
         );
         tasks.spawn(api.publish_live());
         let router = http::router(api);
-        let own = http::operators_router(&admin_token, router.clone());
+        let own = http::operators_router(&tokens.admin, router.clone());
         let ending = registry.ending().clone();
         tasks.spawn(control_socket::serve(config.data_dir.clone(), own, ending));
         if let Some(command) = config.archiver {
@@ -186,6 +190,7 @@ impl App {
             address,
             tls_address,
             tasks,
+            tokens,
         })
     }
 
@@ -217,6 +222,8 @@ impl App {
 
     fn run(mut self, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
+            // The block captures only the fields that it names.
+            let _tokens = self.tokens;
             let ending = self.registry.ending().clone();
             tokio::select! {
                 () = stop => tracing::info!("the registry is shutting down; its nodes keep running"),

@@ -18,7 +18,6 @@ use tokio::{
     process::{ChildStderr, Command},
     time::{sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
 
 /// Delay of the first restart; it doubles with each further one.
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
@@ -59,7 +58,9 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
     let mut backoff = FIRST_BACKOFF;
     while !ending.is_cancelled() {
         let started = Instant::now();
-        let cause = match run(&command, ending).await {
+        let exit = run(&command, &registry).await;
+        registry.set_archiver(None);
+        let cause = match exit {
             Ok(None) => return,
             Ok(Some((status, Some(line)))) => {
                 format!("the archiver exited ({status}); its last message: {line}")
@@ -96,7 +97,7 @@ async fn genesis(registry: &Registry) -> Result<(), ServiceError> {
 /// Runs the archiver once. Returns its exit status and last line; `None` if the registry ended first.
 async fn run(
     command: &ArchiverCommand,
-    ending: &CancellationToken,
+    registry: &Registry,
 ) -> io::Result<Option<(ExitStatus, Option<String>)>> {
     let mut child = Command::new(&command.program)
         // Under the name `axolotl-registry` the program has other commands.
@@ -110,6 +111,7 @@ async fn run(
         // A replica that loses its term drops this task.
         .kill_on_drop(true)
         .spawn()?;
+    registry.set_archiver(child.id());
     tracing::info!(pid = child.id(), "started the archiver");
     // Waiting for the child would close it.
     let input = child.stdin.take();
@@ -118,7 +120,7 @@ async fn run(
         let line = forward_log(errors).await;
         child.wait().await.map(|status| (status, line))
     });
-    if let Some(exit) = ending.run_until_cancelled(&mut exited).await {
+    if let Some(exit) = registry.ending().run_until_cancelled(&mut exited).await {
         return exit.map(Some);
     }
     drop(input);

@@ -150,11 +150,12 @@ pub struct ServeArgs {
     #[arg(long, env = "KEEP_REPLACED", default_value = "24h")]
     #[arg(value_parser = value::time_from(Duration::ZERO))]
     pub keep_replaced: Duration,
-    /// File with the admin token [default: <DATA_DIR>/admin_token]; created if missing.
+    /// File with the admin token, or lines of `NAME SECRET` [default: <DATA_DIR>/admin_token]; created if missing. Reloaded
+    /// without a restart.
     #[arg(long, env = "ADMIN_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
     pub admin_token_file: Option<PathBuf>,
     /// File with the token required to read /status, /events, /metrics and similar endpoints; created if missing. If
-    /// unset, no token is required.
+    /// unset, no token is required. Reloaded without a restart.
     #[arg(long, env = "READ_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
     pub read_token_file: Option<PathBuf>,
     /// File with the authority key [default: <DATA_DIR>/authority_key]; created on first start.

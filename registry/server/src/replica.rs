@@ -29,13 +29,13 @@ use axolotl_registry::{
     },
     store::{self, Store},
 };
-use axolotl_service::{bearer::BearerToken, watchdog::Watchdog};
+use axolotl_service::{rpc_access::TokenFile, watchdog::Watchdog};
 use sha2::{Digest, Sha256};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
-    app::{authority_key, create_data_dir},
+    app::{AccessTokens, authority_key, create_data_dir},
     config::{Config, ReplicaConfig, RuntimeKind},
 };
 
@@ -52,8 +52,7 @@ struct Replica {
     own: Announcement,
     authority: PublicKey,
     derived: Derived,
-    admin_token: BearerToken,
-    read_token: Option<BearerToken>,
+    tokens: AccessTokens,
     leadership: watch::Sender<Leadership>,
     halt: watch::Sender<Option<Halt>>,
     metrics: ReplicaMetrics,
@@ -82,7 +81,7 @@ pub(crate) async fn serve(
     let lookout = Lookout {
         http: standby::client(&replica)?,
         own: settings.url.clone(),
-        token: replica.read_token.clone(),
+        token: replica.tokens.read.clone(),
         cache: replica.config.data_dir.join("known_nodes.json"),
         leadership: replica.leadership.subscribe(),
         halt: replica.halt.clone(),
@@ -139,10 +138,13 @@ impl Replica {
         let read_token = read_token.transpose()?;
         let machine = fs::read_to_string(BOOT_ID).context(BOOT_ID)?;
         let machine = machine.trim().to_owned();
-        let tokens = Sha256::new()
-            .chain_update(authority.public().0)
-            .chain_update(admin_token.reveal())
-            .chain_update(read_token.as_ref().map_or("", BearerToken::reveal));
+        let mut tokens = Sha256::new().chain_update(authority.public().0);
+        for secret in std::iter::once(&admin_token)
+            .chain(&read_token)
+            .flat_map(TokenFile::secrets)
+        {
+            tokens.update(secret.reveal());
+        }
         let own = Announcement {
             url: settings.url.to_string(),
             runtime: describe_runtime(&config, &machine),
@@ -155,8 +157,7 @@ impl Replica {
             own,
             authority: authority.public(),
             derived: authority.derive().await?,
-            admin_token,
-            read_token,
+            tokens: AccessTokens::follow(admin_token, read_token),
             leadership: watch::Sender::new(Leadership::Vacant),
             halt: watch::Sender::default(),
             metrics: ReplicaMetrics::default(),

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::{
     Api, REQUEST_TIMEOUT,
     admission::{Caller, Place},
+    audit::Actor,
     error::{ApiError, RequestFault},
     reader::may_read,
 };
@@ -170,7 +171,10 @@ impl FromRequest<Api> for Call {
 
 /// Marks a request that came by the control socket, from the user who runs the registry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OnControlSocket;
+pub(super) struct OnControlSocket {
+    /// The caller, on the machine of that socket.
+    pub(super) uid: Option<u32>,
+}
 
 /// A call of an operator: without the admin token the body is not read.
 #[derive(Debug)]
@@ -181,9 +185,10 @@ impl FromRequest<Api> for OperatorCall {
 
     async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
         own_page(request.headers())?;
-        admin(request.headers(), api)?;
+        let actor = Actor::of(&request, api)?;
         let call = arrived(request, api, Some(Caller::Known)).await?;
         call.mutating()?;
+        actor.record(&call.parts, &call.body, api).await?;
         Ok(Self(call))
     }
 }
@@ -264,15 +269,6 @@ fn own_page(headers: &HeaderMap) -> Result<(), RequestFault> {
     Err(RequestFault::ForeignPage {
         origin: origin.to_owned(),
     })
-}
-
-/// Checks the admin token.
-fn admin(headers: &HeaderMap, api: &Api) -> Result<(), RequestFault> {
-    if api.registry.admin_token().is_shown(headers) {
-        Ok(())
-    } else {
-        Err(RequestFault::AdminToken)
-    }
 }
 
 impl Call {

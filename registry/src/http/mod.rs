@@ -11,6 +11,7 @@
 //! that never end, idle connections and clients that do not read cannot block heartbeats.
 
 mod admission;
+mod audit;
 mod backups;
 mod call;
 mod control;

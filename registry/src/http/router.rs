@@ -2,16 +2,20 @@
 
 use std::future::ready;
 
-use axolotl_service::{bearer::BearerToken, http_server::Connection};
+use axolotl_service::{
+    http_server::Connection,
+    rpc_access::{Grant, TokenFile},
+};
 use axum::{
     Router,
-    body::Bytes,
+    body::{Body, Bytes, HttpBody},
     extract::{Request, State},
     http::{Method, StatusCode, Uri, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
     routing::get,
 };
+use futures::StreamExt;
 use tracing::Instrument;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -19,6 +23,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use super::{
     Api, REQUEST_TIMEOUT,
     admission::Place,
+    audit::socket_peer,
     backups,
     call::{self, OnControlSocket, Signer},
     control, dashboard,
@@ -115,12 +120,16 @@ pub fn router(api: Api) -> Router {
 }
 
 /// Returns the [`router`] for callers who are operators by the way on which they call: their requests get the admin token here.
-pub fn operators_router(admin_token: &BearerToken, router: Router) -> Router {
-    let token = admin_token.header();
+pub fn operators_router(admin_token: &TokenFile, router: Router) -> Router {
+    let tokens = admin_token.clone();
     router.layer(middleware::map_request(move |mut request: Request| {
-        let headers = request.headers_mut();
-        headers.insert(header::AUTHORIZATION, token.clone());
-        request.extensions_mut().insert(OnControlSocket);
+        if let Some(token) = tokens.outgoing() {
+            request
+                .headers_mut()
+                .insert(header::AUTHORIZATION, token.header());
+        }
+        let uid = socket_peer(request.extensions()).and_then(|peer| peer.uid);
+        request.extensions_mut().insert(OnControlSocket { uid });
         ready(request)
     }))
 }
@@ -133,6 +142,24 @@ async fn not_found(uri: Uri) -> ApiError {
 async fn wrong_method(method: Method, uri: Uri) -> ApiError {
     let (path, method) = (uri.path().to_owned(), method.to_string());
     RequestFault::Method { path, method }.into()
+}
+
+/// Returns the grant of the admin or read token on which a request relies.
+fn grant_of(request: &Request, api: &Api) -> Option<Grant> {
+    let (registry, headers) = (&api.registry, request.headers());
+    let admin = registry.admin_token().grant_shown(headers);
+    admin
+        .or_else(|| registry.read_token()?.grant_shown(headers))
+        .filter(|_| socket_peer(request.extensions()).is_none())
+}
+
+/// Ends a stream when its token is revoked.
+fn until_revoked(body: Body, grant: Option<Grant>) -> Body {
+    let Some(grant) = grant.filter(|_| body.size_hint().exact().is_none()) else {
+        return body;
+    };
+    let revoked = async move { grant.withdrawn(None).await };
+    Body::from_stream(body.into_data_stream().take_until(revoked))
 }
 
 /// Times and counts each request, and names it in the log.
@@ -149,15 +176,18 @@ async fn around(State(api): State<Api>, mut request: Request, next: Next) -> Res
     let vouched = request.headers().get(super::standby::ON_SOCKET);
     let secret = vouched.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     if secret.is_some_and(|shown| api.registry.replica_secret().matches(shown)) {
-        request.extensions_mut().insert(OnControlSocket);
+        let uid = request.headers().get(super::standby::SOCKET_UID);
+        let uid = uid.and_then(|value| value.to_str().ok()?.parse().ok());
+        request.extensions_mut().insert(OnControlSocket { uid });
     }
+    let grant = grant_of(&request, &api);
     let foreign = host::own_host(request.headers(), &api.hosts);
     let work = async {
         if let Err(fault) = foreign {
             return ApiError::from(fault).into_response();
         }
         match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
-            Ok(response) => response,
+            Ok(response) => response.map(|body| until_revoked(body, grant)),
             Err(_) => ApiError::from(RequestFault::TooSlow).into_response(),
         }
     };

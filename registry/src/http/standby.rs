@@ -10,6 +10,7 @@ use axolotl_service::{
     bearer::BearerToken,
     http_client::{is_loopback, root_cause},
     http_server::{BodyBudget, Connection},
+    rpc_access::TokenFile,
 };
 use axum::{
     Extension, Router,
@@ -35,6 +36,8 @@ use crate::replica::{Leadership, metrics::ReplicaMetrics};
 const FORWARDED: HeaderName = HeaderName::from_static("axolotl-forwarded");
 /// Carries the replicas' secret, on a request that came through a standby's control socket.
 pub(super) const ON_SOCKET: HeaderName = HeaderName::from_static("axolotl-control-socket");
+/// Carries the user on that socket; counts only beside [`ON_SOCKET`].
+pub(super) const SOCKET_UID: HeaderName = HeaderName::from_static("axolotl-control-uid");
 /// Headers about one connection (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [HeaderName; 6] = [
     header::CONNECTION,
@@ -59,9 +62,9 @@ pub struct Forwarder {
     /// The standby's own metrics.
     pub metrics: ReplicaMetrics,
     /// Also lets a caller read the metrics.
-    pub admin_token: BearerToken,
+    pub admin_token: TokenFile,
     /// What readers of the metrics must show, if anything.
-    pub read_token: Option<BearerToken>,
+    pub read_token: Option<TokenFile>,
     /// See [`crate::replica::secret`].
     pub secret: BearerToken,
 }
@@ -141,11 +144,13 @@ async fn forward(
     target.set_query(parts.uri.query());
     let mut headers = end_to_end(parts.headers);
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
+    headers.remove(SOCKET_UID);
     // With the secret, an eavesdropper could ask for a backup of the authority key.
-    if parts.extensions.get::<OnControlSocket>().is_some()
+    if let Some(caller) = parts.extensions.get::<OnControlSocket>()
         && (url.scheme() == "https" || is_loopback(url.as_str()))
     {
         headers.insert(ON_SOCKET, forwarder.secret.header());
+        headers.extend(caller.uid.map(|uid| (SOCKET_UID, HeaderValue::from(uid))));
     }
     let is_heartbeat = parts.method == Method::POST && parts.uri.path() == "/health";
     let is_of_node = is_heartbeat || parts.uri.path() == "/control";

@@ -8,8 +8,8 @@ use axolotl_common::{
 };
 use axolotl_registry_core::types::remedy::Remedy;
 use axolotl_service::{
-    bearer::BearerToken,
     http_client::{is_loopback, read_body},
+    rpc_access::TokenFile,
 };
 use futures::future::join_all;
 use reqwest::Url;
@@ -93,7 +93,7 @@ pub struct Lookout {
     /// The URL of this replica.
     pub own: Url,
     /// The read token, if there is one.
-    pub token: Option<BearerToken>,
+    pub token: Option<TokenFile>,
     /// Caches the nodes, for a replica that returns alone after a power cut.
     pub cache: PathBuf,
     /// Who is active.
@@ -176,7 +176,12 @@ impl Lookout {
             .http
             .get(server.join("status").ok()?)
             .timeout(CALL_TIMEOUT);
-        if let Some(token) = self.token.as_ref().filter(|_| with_token) {
+        if let Some(token) = self
+            .token
+            .as_ref()
+            .filter(|_| with_token)
+            .and_then(TokenFile::outgoing)
+        {
             request = request.bearer_auth(token.reveal());
         }
         let body = read_body(request.send().await.ok()?, MAX_STATUS_BYTES)

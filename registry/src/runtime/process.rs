@@ -100,11 +100,12 @@ pub struct ProcessOptions {
 }
 
 impl ProcessOptions {
-    /// Returns the digest of the children's settings. Unlike containers, children see each edit of their token file.
+    /// Returns the digest of the children's settings. Unlike containers, children see each edit of their token files.
     fn digest(&self) -> String {
         let mut files = self.files.clone();
         for file in &mut files {
-            file.is_reloaded |= file.setting == "RPC_TOKEN_FILE";
+            file.is_reloaded |=
+                file.setting == "RPC_TOKEN_FILE" || file.setting == "READ_TOKEN_FILE";
         }
         settings_digest(&self.environment, &files)
     }

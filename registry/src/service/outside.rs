@@ -3,14 +3,17 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{OnceLock, PoisonError, RwLock, atomic::AtomicBool},
-    time::Instant,
+    sync::{
+        OnceLock, PoisonError, RwLock,
+        atomic::{AtomicBool, AtomicU32},
+    },
+    time::{Instant, SystemTime},
 };
 
 use axolotl_common::{PublicKey, tokens::TokenKey};
 use axolotl_registry_core::check_access;
 use axolotl_registry_core::{Core, Count, Effect, Moment, Now, stored::Write};
-use axolotl_service::bearer::BearerToken;
+use axolotl_service::rpc_access::TokenFile;
 use axolotl_storage::genesis_file::staged;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +24,7 @@ use crate::{
     join_token,
     metrics::Metrics,
     signing::SigningCommand,
-    store::{Store, StoreError},
+    store::{Store, StoreError, admin_events},
 };
 
 /// State that is used without the lock.
@@ -35,9 +38,11 @@ pub(super) struct Outside {
     pub(super) signing_fails: AtomicBool,
     pub(super) join_token_file: PathBuf,
     shared_token_file: Option<PathBuf>,
-    pub(super) admin_token: BearerToken,
-    pub(super) read_token: Option<BearerToken>,
+    pub(super) admin_token: TokenFile,
+    pub(super) read_token: Option<TokenFile>,
     pub(super) authority: PublicKey,
+    /// Process ID of the supervised archiver, or 0.
+    pub(super) archiver: AtomicU32,
     pub(super) started: Instant,
     pub(super) started_ms: u64,
     pub(super) metrics: Metrics,
@@ -64,6 +69,7 @@ impl Outside {
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
             authority: setup.core.authority.public(),
+            archiver: AtomicU32::new(0),
             started: Instant::now(),
             started_ms: wall_ms(),
             metrics: Metrics::new(),
@@ -106,7 +112,10 @@ impl Outside {
                 Effect::Event(event) => {
                     story::log(&event, previous.as_ref());
                     self.metrics.event(&event);
-                    store.put_event(&event)?;
+                    match event.actor {
+                        Some(_) => admin_events::put(store, &event, SystemTime::now())?,
+                        None => store.put_event(&event)?,
+                    }
                     self.newest_event.send_replace(event.id);
                     previous = Some(event);
                 }

@@ -30,6 +30,7 @@ pub(super) fn log(event: &Event, previous: Option<&Event>) {
     let (kind, code, message) = (event.kind.as_str(), &event.code, &event.message);
     // Under this number GET /events and the dashboard have it.
     let number = event.id;
+    let actor = event.actor.as_deref();
     let is_warning = matches!(
         event.kind,
         EventKind::Unhealthy | EventKind::Failure | EventKind::Recovery | EventKind::Warning
@@ -37,7 +38,7 @@ pub(super) fn log(event: &Event, previous: Option<&Event>) {
     match (is_warning, is_minor(event, previous)) {
         (true, false) => tracing::warn!(event = kind, number, code, "{message}"),
         (true, minor) => tracing::warn!(event = kind, number, code, minor, "{message}"),
-        (false, false) => tracing::info!(event = kind, number, code, "{message}"),
+        (false, false) => tracing::info!(event = kind, number, code, actor, "{message}"),
         (false, minor) => tracing::info!(event = kind, number, code, minor, "{message}"),
     }
 }

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use axolotl_common::PublicKey;
+use axolotl_common::{Appointment, PublicKey};
 use axolotl_registry_core::{
     stored::StartRecord,
     types::ledger::{Ledger, Provenance},
@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use strum::VariantArray;
 
 use super::{
-    FORMAT, LEASE, LEDGER, Store, StoreError, UNFINISHED,
+    APPOINTMENT, FORMAT, LEASE, LEDGER, Store, StoreError, UNFINISHED,
     backend::{Batch, Table},
     decode,
     writes::start_key,
@@ -36,6 +36,14 @@ pub struct StoreCopy {
 }
 
 impl StoreCopy {
+    /// Returns the stored appointment.
+    pub fn appointment(&self) -> Result<Option<Box<Appointment>>, StoreError> {
+        let mut meta = self.trees.get("meta").into_iter().flatten();
+        meta.find(|(key, _)| *key == hex::encode(APPOINTMENT))
+            .map(|(_, value)| decode("meta", value.get().as_bytes()))
+            .transpose()
+    }
+
     fn check_format(&self) -> Result<(), StoreError> {
         match self.format {
             FORMAT => Ok(()),
@@ -46,6 +54,10 @@ impl StoreCopy {
     /// Returns the copy without events, which are most of it and only history.
     pub fn without_events(mut self) -> Self {
         self.trees.remove("events");
+        if let Some(meta) = self.trees.get_mut(Table::Meta.name()) {
+            let prefix = hex::encode(super::admin_events::PREFIX);
+            meta.retain(|(key, _)| !key.starts_with(&prefix));
+        }
         self
     }
 }

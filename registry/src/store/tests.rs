@@ -15,12 +15,13 @@ use axolotl_registry_core::{
 
 use super::*;
 
-fn event(id: u64) -> Event {
+pub(super) fn event(id: u64) -> Event {
     Event {
         id,
         time: String::new(),
         kind: EventKind::Started,
         node: None,
+        actor: None,
         code: "registry_started".into(),
         message: format!("event {id}"),
         data: None,

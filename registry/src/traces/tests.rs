@@ -15,6 +15,7 @@ fn event(second: u64, code: &str, node: Option<u64>, data: Value) -> Event {
         time: humantime::format_rfc3339_millis(time).to_string(),
         kind: EventKind::Decision,
         node: node.map(NodeId::numbered),
+        actor: None,
         code: code.to_owned(),
         data: Some(data),
         message: String::new(),

@@ -591,6 +591,13 @@ pub(crate) fn occurrences() -> Vec<Notice> {
         Occurrence::JoinTokenReplaced,
         Occurrence::TokenIssued { id: token() },
         Occurrence::TokenRevoked { id: token() },
+        Occurrence::AdminCall(axolotl_registry_core::types::admin_call::AdminCall {
+            actor: "ann".into(),
+            uid: None,
+            method: "POST".into(),
+            path: "/scale".into(),
+            body: None,
+        }),
         Occurrence::ShuttingDown { stopping: four() },
     ])
 }

@@ -4,6 +4,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     num::NonZeroUsize,
     path::{Path, PathBuf},
+    str::FromStr,
     time::Duration,
 };
 
@@ -12,10 +13,10 @@ use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
     basic_auth::redacted,
-    bearer::BearerToken,
+    bearer::{BearerToken, NoToken},
     http_client::{Trust, is_loopback},
     registry_urls::{InvalidUrl, RegistryUrls},
-    rpc_access::{Unauthorized, read_client_token},
+    rpc_access::{Unauthorized, read_client_token, read_plain_token},
     user_file,
 };
 use axolotl_settings::value;
@@ -93,13 +94,48 @@ impl RpcTokenArgs {
     }
 }
 
+/// The first token of a file of admin or read tokens.
+#[derive(Clone, Debug)]
+pub struct ClientToken {
+    file: Option<PathBuf>,
+    at_start: BearerToken,
+}
+
+impl FromStr for ClientToken {
+    type Err = NoToken;
+
+    /// Returns a token that never changes.
+    fn from_str(secret: &str) -> Result<Self, NoToken> {
+        Ok(Self {
+            file: None,
+            at_start: secret.parse()?,
+        })
+    }
+}
+
+impl ClientToken {
+    /// Reads the file again, so that a long-running command outlasts a rotation. A pipe is read only once.
+    pub fn current(&self) -> BearerToken {
+        let read = self
+            .file
+            .as_deref()
+            .filter(|file| file.is_file())
+            .map(read_plain_token);
+        read.and_then(Result::ok)
+            .unwrap_or_else(|| self.at_start.clone())
+    }
+}
+
 /// Reads the token in the file that a flag names.
 ///
 /// # Errors
 /// When the file cannot be read or holds no token.
-pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<BearerToken> {
-    let read = || anyhow::Ok(user_file::read(file)?.parse::<BearerToken>()?);
-    read().with_context(|| format!("{flag} {}", file.display()))
+pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<ClientToken> {
+    let at_start = read_plain_token(file).with_context(|| format!("{flag} {}", file.display()))?;
+    Ok(ClientToken {
+        file: Some(file.to_owned()),
+        at_start,
+    })
 }
 
 /// Parses a time with its unit.
@@ -188,7 +224,7 @@ impl RegistryArgs {
     ///
     /// # Errors
     /// When an entry is not a URL, or a file cannot be used.
-    pub fn client(&self, urls: &str, token: Option<BearerToken>) -> anyhow::Result<RegistryClient> {
+    pub fn client(&self, urls: &str, token: Option<ClientToken>) -> anyhow::Result<RegistryClient> {
         let urls: RegistryUrls = urls
             .parse()
             .map_err(|InvalidUrl(url)| not_an_address("--registry", &url))?;
@@ -278,6 +314,17 @@ pub(crate) fn not_an_address(option: &str, url: &str) -> Usage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_sends_the_token_that_is_first_now() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (old, new) = ("the-old-secret-of-ann", "the-new-secret-of-ann");
+        std::fs::write(&file, format!("ann {old}\nann {new} *")).unwrap();
+        let token = read_token("--admin-token-file", file.path()).unwrap();
+        assert!(token.current().matches(old));
+        std::fs::write(&file, format!("ann {new}\nann {old} *")).unwrap();
+        assert!(token.current().matches(new));
+    }
 
     #[test]
     fn addresses_that_cannot_be_asked_are_refused_with_the_reason() {

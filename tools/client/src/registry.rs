@@ -12,7 +12,6 @@ use std::{
 use anyhow::{Context, anyhow};
 use axolotl_common::registry_api::{NodeStatus, Problem, StatusResponse};
 use axolotl_service::{
-    bearer::BearerToken,
     control_socket::SocketPath,
     http_client::{self, Trust, is_loopback},
     registry_urls::{NO_REPLICA_ADVICE, RegistryUrls, Retry, SendError},
@@ -22,7 +21,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::http::cause;
+use crate::{http::cause, options::ClientToken};
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -61,7 +60,7 @@ impl Fetched {
 pub struct RegistryClient {
     http: Client,
     urls: RegistryUrls,
-    token: Option<BearerToken>,
+    token: Option<ClientToken>,
     socket: Option<Arc<SocketPath>>,
     timeout: Duration,
 }
@@ -71,7 +70,7 @@ impl RegistryClient {
     pub fn new(
         urls: RegistryUrls,
         trust: Trust,
-        token: Option<BearerToken>,
+        token: Option<ClientToken>,
     ) -> anyhow::Result<Self> {
         Ok(Self {
             http: http_client::trusting(trust).no_proxy().build()?,
@@ -203,7 +202,7 @@ impl RegistryClient {
         let request = |url: &str| {
             let mut request = self.http.request(method.clone(), format!("{url}{path}"));
             if let Some(token) = &self.token {
-                request = request.bearer_auth(token.reveal());
+                request = request.bearer_auth(token.current().reveal());
             }
             match &body {
                 Some(body) => request.json(body),

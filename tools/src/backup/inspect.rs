@@ -177,9 +177,9 @@ fn archive(
         )?)
     };
     match registry() {
-        Ok((None, _)) => output::note(
-            "warning: AUTHORITY_COMMAND signs, so a restore needs the key file as --authority-key",
-        ),
+        Ok((None, _)) => {
+            output::note("warning: AUTHORITY_COMMAND signs, so a restore needs that signer");
+        }
         outcome => faults.extend(
             outcome
                 .err()

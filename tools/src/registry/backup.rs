@@ -82,7 +82,14 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
         AuthorityKey::Here(key) => Some(key),
         AuthorityKey::Outside(_) => None,
     };
-    let appointment = read_appointment(&appointment_path(data_dir))?;
+    // A replica that was given only the key has no file, or an old one.
+    let appointment = [
+        store.appointment()?,
+        read_appointment(&appointment_path(data_dir))?,
+    ]
+    .into_iter()
+    .flatten()
+    .max_by_key(|appointment| appointment.generation);
     let bytes = encrypted(&password, key, appointment, store, None);
     // A bare name has no directory that could be synced.
     let file = std::path::absolute(&args.file)?;

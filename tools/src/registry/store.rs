@@ -1,4 +1,6 @@
-//! `axolotl registry store …`: creates, moves and recovers a store in etcd.
+//! `axolotl registry store …`: creates, moves and recovers a store in etcd, and changes the authority of any store.
+
+mod appoint;
 
 use std::{fs, io::ErrorKind, time::Duration};
 
@@ -37,7 +39,7 @@ use super::flags::SecretArgs;
 /// How long a command waits for the leases of killed replicas to expire.
 const VACATE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(3);
 
-/// Commands about a store in etcd.
+/// Commands about a store.
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
     /// Create the store for a new chain in etcd, and the authority key and admin token if they are missing.
@@ -60,6 +62,11 @@ If it is interrupted, run it again.")]
     },
     /// Accept a store after etcd was restored from a snapshot. Nodes then reject the registry until `take-over`.
     Recover(StoreCommandArgs),
+    /// Replace the authority key of a stopped registry by an appointed one, in its store and in DATA_DIR.
+    #[command(after_help = "Example:
+  axolotl registry store appoint --authority-key new.key --appointment appointment.json
+Stop all replicas, run it on each, and start them. If it is interrupted, run it again.")]
+    Appoint(appoint::AppointArgs),
 }
 
 /// Where a store is.
@@ -82,15 +89,19 @@ pub struct StoreCommandArgs {
     pub secrets: SecretArgs,
 }
 
+impl StoreCommandArgs {
+    fn etcd(&self) -> anyhow::Result<Etcd> {
+        Ok(Etcd::new(&self.store.read_required()?)?)
+    }
+}
+
 /// Runs a command; returns what it prints.
 pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
-    let (StoreCommand::Init(args) | StoreCommand::Move { args, .. } | StoreCommand::Recover(args)) =
-        command;
-    let etcd = Etcd::new(&args.store.read_required()?)?;
     match command {
-        StoreCommand::Init(_) => init(&etcd, &args.secrets).await,
-        StoreCommand::Move { to, .. } => move_store(&etcd, &args.secrets, *to).await,
-        StoreCommand::Recover(_) => recover(&etcd).await,
+        StoreCommand::Init(args) => init(&args.etcd()?, &args.secrets).await,
+        StoreCommand::Move { to, args } => move_store(&args.etcd()?, &args.secrets, *to).await,
+        StoreCommand::Recover(args) => recover(&args.etcd()?).await,
+        StoreCommand::Appoint(args) => appoint::run(args).await,
     }
 }
 
@@ -216,6 +227,14 @@ async fn exclusively(
     etcd: &Etcd,
     change: impl FnOnce(Store) -> anyhow::Result<()> + Send + 'static,
 ) -> anyhow::Result<()> {
+    as_leader(etcd, |tables| change(Store::shared(tables.superseding()))).await
+}
+
+/// Waits until no replica runs, and holds the leader key during a change.
+async fn as_leader<T: Send + 'static>(
+    etcd: &Etcd,
+    change: impl FnOnce(SharedTables) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
     let deadline = Instant::now() + VACATE_TIMEOUT;
     loop {
         let replicas = Roster::read(etcd).await?.replicas;
@@ -236,15 +255,14 @@ async fn exclusively(
         let Some(since) = candidacy.campaign().await? else {
             bail!("{etcd} is in use; stop all replicas first");
         };
-        let tables = SharedTables::load(etcd).await?.superseding();
-        let store = Store::shared(tables.written_by(Writer {
+        let tables = SharedTables::load(etcd).await?.written_by(Writer {
             since,
             lease: candidacy.lease(),
             ended: ended.clone(),
             witness: None,
             runtime: Handle::current(),
-        }));
-        spawn_blocking(move || change(store)).await?
+        });
+        spawn_blocking(move || change(tables)).await?
     };
     let renewing = async {
         while candidacy.renew().await? {

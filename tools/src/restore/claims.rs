@@ -13,7 +13,7 @@ use axolotl_client::output::{self, Usage};
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_registry::store;
 use axolotl_settings::{Role, Sources, saved::SavedSettings};
-use axolotl_storage::files::{At, create_private_dir, sync_dir, write_atomic};
+use axolotl_storage::files::{At, create_private_dir, remove_if_there, sync_dir, write_atomic};
 
 use super::{
     Restore, RestoreArgs, backup::Backup, report::Report, restart, settings::lacking, site::Site,
@@ -23,11 +23,16 @@ use crate::{
     local::{Environment, home::WORK},
     settings::{Settings, report},
     snapshot::restart::read_json,
-    up::staging::Staging,
+    up::{
+        new_site::{UnapprovedRestart, probe_authority_command},
+        staging::Staging,
+    },
 };
 
 /// The chart's values for `--old-site-is-off` and `--accept-data-loss`.
 const CONSENTS: [&str; 2] = ["restore.oldSiteIsOff=true", "restore.acceptDataLoss=true"];
+/// The file in the work directory that stands in for `AUTHORITY_KEY_FILE`.
+const KEY_COPY: &str = "authority_key";
 
 /// Prints the plan and, with both consents, fills the claims that are mounted in `mounts`.
 pub(super) async fn fill(
@@ -37,15 +42,17 @@ pub(super) async fn fill(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let claims = Claims::under(mounts);
-    claims.check_empty()?;
     // There the staged validator outlives a Job that lacks approvals, and needs no copy.
     let home = claims.node.join(WORK);
     args.site.home = Some(home.clone());
     use_registry_files(&mut args, &mut settings.sources, &home);
     let staging = Staging::of(&args.site)?;
+    let validator = staging.node(&NodeId::numbered(1));
+    claims.roll_back(&validator)?;
+    claims.check_empty()?;
     let mut report = Box::pin(stage(&args, &settings, environment, &staging)).await?;
     if !args.dry_run {
-        claims.publish(&staging.node(&NodeId::numbered(1)), &staging.registry())?;
+        claims.publish(&validator, &staging.registry())?;
         output::note("Restored node1 and the registry, which will add the other validators.");
         report.restored = true;
     }
@@ -66,9 +73,11 @@ fn use_registry_files(args: &mut RestoreArgs, sources: &mut Sources, home: &Path
     args.access.password_file = file("BACKUP_PASSWORD_FILE");
     args.access.credentials_file = file("BACKUP_CREDENTIALS_FILE");
     if let Some(key) = file(KEY) {
-        args.authority_key = Some(key);
+        if key.exists() || file("AUTHORITY_COMMAND").is_none() {
+            args.authority_key.get_or_insert(key);
+        }
         // Adoption writes the key, and a mounted Secret is read-only.
-        sources.set(KEY, home.join("authority_key").display().to_string());
+        sources.set(KEY, home.join(KEY_COPY).display().to_string());
     }
 }
 
@@ -90,9 +99,6 @@ async fn stage(
     let saved = backup
         .as_ref()
         .map(|backup| backup.settings().cloned().unwrap_or_default());
-    let needs_approvals = backup
-        .as_ref()
-        .is_some_and(|backup| backup.spec.authorities.offline.is_some());
     let mut survey = Survey::take(&site, None, backup, (args, &up), sources, work.path()).await?;
     let plan = survey.plan(args)?;
     // With --json, the caller asks for the consents in its own terms.
@@ -101,15 +107,11 @@ async fn stage(
     } else {
         CONSENTS.to_vec()
     };
-    let report = Report::new(&survey, &plan, needs);
+    let mut report = Report::new(&survey, &plan, needs);
     report.show(args.output.json)?;
     saved
         .iter()
         .try_for_each(|saved| check_settings(saved, sources))?;
-    if args.dry_run {
-        restart::check_unowned(&plan.end)?;
-        return Ok(report);
-    }
     let restore = Restore {
         args,
         up,
@@ -118,6 +120,17 @@ async fn stage(
         survey,
         plan,
     };
+    if args.dry_run {
+        restart::check_unowned(&restore.plan.end)?;
+        // Without a backup, the key file and the appointment may arrive only once the survivors are stopped.
+        if args.authority_key.is_none()
+            && probe_authority_command(&restore.up).await?.is_some()
+            && restore.survey.backup.is_some()
+        {
+            restart::signer(&restore).await?;
+        }
+        return Ok(report);
+    }
     restart::check(&restore).await?;
     ensure!(
         args.old_site_is_off && args.accept_data_loss,
@@ -130,21 +143,22 @@ async fn stage(
         take_approvals(file, staging)?;
     }
     let staged = restart::stage(&restore, staging).await;
-    if staged.is_err()
+    if let Err(error) = &staged
         && !args.output.json
         && let Some(signed) = staging.restart()?
     {
         output::note(
             "The claim of node1 keeps this restart for the next install; delete that claim to discard it.",
         );
-        if needs_approvals {
+        if error.is::<UnapprovedRestart>() {
             output::note(
                 "Holders of offline keys approve this record; pass the result with --set-file restore.approvals=FILE:",
             );
             output::note(&serde_json::to_string(&signed)?);
         }
     }
-    staged.map(|()| report)
+    staged.map_err(|error| report.fail(error, args.output.json))?;
+    Ok(report)
 }
 
 /// Refuses values with which the chain would lose protection, spares or history.
@@ -204,15 +218,33 @@ impl Claims {
     }
 
     fn check_empty(&self) -> anyhow::Result<()> {
-        // Storage systems add directories such as `.snapshot`.
-        let is_data =
-            |name: &String| name != WORK && name != "lost+found" && !name.starts_with('.');
         for (owner, claim) in [("node1", &self.node), ("the registry", &self.registry)] {
             ensure!(
-                !names_in(claim)?.iter().any(is_data),
+                data_in(claim)?.is_empty(),
                 "the claim of {owner} holds data, which a restore never overwrites. If an earlier restore has finished, install \
                  without restore.source; otherwise use empty claims (docs/kubernetes.md)"
             );
+        }
+        Ok(())
+    }
+
+    /// Undoes an interrupted [`Self::publish`]. The staged validator must survive: a key signs only one record for each epoch.
+    fn roll_back(&self, node: &Path) -> anyhow::Result<()> {
+        let copy = self.registry.join(WORK);
+        if !node.exists()
+            || !store::directory(&copy).exists()
+            || store::directory(&self.registry).exists()
+        {
+            return Ok(());
+        }
+        for (claim, staged) in [(&self.registry, copy.as_path()), (&self.node, node)] {
+            for name in data_in(claim)? {
+                let place = staged.join(&name);
+                if !place.exists() {
+                    fs::rename(claim.join(name), &place).at("move to", &place)?;
+                }
+            }
+            sync_dir(staged)?;
         }
         Ok(())
     }
@@ -226,6 +258,15 @@ impl Claims {
             fs::remove_dir_all(&copy).at("remove", &copy)?;
         }
         copy_tree(registry, &copy)?;
+        // No interruption may leave the authority key on the validator's claim. A repeated restore stages the registry again.
+        let spent = self.node.join(WORK).join("spent");
+        if spent.exists() {
+            fs::remove_dir_all(&spent).at("remove", &spent)?;
+        }
+        fs::rename(registry, &spent)
+            .and_then(|()| fs::remove_dir_all(&spent))
+            .at("remove", registry)?;
+        remove_if_there(&self.node.join(WORK).join(KEY_COPY))?;
         for (from, claim) in [(node, &self.node), (copy.as_path(), &self.registry)] {
             let mut names = names_in(from)?;
             names.sort_by_key(|name| from.join(name) == store::directory(from));
@@ -234,13 +275,21 @@ impl Claims {
                 fs::rename(from.join(name), &place).at("move to", &place)?;
                 sync_dir(claim)?;
             }
-            // On the validator's claim it holds the authority key.
+        }
+        for claim in [&self.node, &self.registry] {
             let rest = claim.join(WORK);
             fs::remove_dir_all(&rest).at("remove", &rest)?;
             sync_dir(claim)?;
         }
         Ok(())
     }
+}
+
+fn data_in(claim: &Path) -> anyhow::Result<Vec<String>> {
+    let mut names = names_in(claim)?;
+    // Storage systems add directories such as `.snapshot`.
+    names.retain(|name| name != WORK && name != "lost+found" && !name.starts_with('.'));
+    Ok(names)
 }
 
 fn names_in(directory: &Path) -> anyhow::Result<Vec<String>> {

@@ -4,14 +4,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axolotl_chain::Position;
 use axolotl_client::{output, table};
-use axolotl_common::{Epoch, Hash, Height};
+use axolotl_common::{Epoch, Hash, Height, authority::OfflineKeys};
 use serde::Serialize;
 
 use super::{
     plan::{Flaw, Procedure},
     survey::{Plan, Survey},
 };
-use crate::backup::inspect::block_time;
+use crate::{backup::inspect::block_time, up::new_site::UnapprovedRestart};
 
 /// The output of `axolotl restore`.
 #[derive(Serialize)]
@@ -26,6 +26,10 @@ pub(super) struct Report {
     /// Of a restart: the lowest block that comes back, and the new epoch.
     oldest_block: Option<Height>,
     epoch: Option<Epoch>,
+    offline_keys: Option<OfflineKeys>,
+    /// The files for their holders, once only approvals are missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    to_approve: Option<UnapprovedRestart>,
     /// The flags that give the consent for this plan.
     pub(super) needs: Vec<&'static str>,
     /// Whether it was carried out.
@@ -103,6 +107,14 @@ impl Report {
             genesis_hash: plan.end.genesis,
             oldest_block: first.map(|holdings| holdings.oldest_block),
             epoch: plan.epoch,
+            offline_keys: match &survey.backup {
+                Some(backup) => backup.spec.authorities.offline.clone(),
+                None => survey
+                    .disks
+                    .iter()
+                    .find_map(|disk| disk.state.offline_keys.clone()),
+            },
+            to_approve: None,
             needs,
             restored: false,
             certified: survey.certified(&plan.end).map(|one| one.height),
@@ -117,6 +129,16 @@ impl Report {
             false => output::print(&self.text())?,
         }
         Ok(())
+    }
+
+    /// Returns the error of a failed restore. If only approvals are missing, a script first gets the report, with the files.
+    pub(super) fn fail(&mut self, error: anyhow::Error, is_json: bool) -> anyhow::Error {
+        self.to_approve = error.downcast_ref().cloned();
+        if is_json && self.to_approve.is_some() {
+            // A closed pipe must not replace the error: it would count as success.
+            let _ = output::print_json(&*self);
+        }
+        error
     }
 
     fn text(&self) -> String {

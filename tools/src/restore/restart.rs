@@ -8,7 +8,8 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_chain::{Chain, GenesisState, Position, StorageOptions};
 use axolotl_client::output;
-
+use axolotl_common::{Appointment, PublicKey};
+use axolotl_registry::signing::AuthorityKey;
 use axolotl_registry_server::adopt::{appointment_path, carry_over, read_appointment};
 use axolotl_settings::Role;
 use axolotl_storage::files::{At, copy_text, create_private_dir, write_atomic};
@@ -21,7 +22,7 @@ use crate::{
         restart::{check_authority, read_json},
     },
     up::{
-        new_site::{NewSite, Signer, node_password, read_authority_key},
+        new_site::{NewSite, Signer, node_password, probe_authority_command, read_authority_key},
         old_site,
         staging::Staging,
     },
@@ -54,59 +55,86 @@ pub(super) async fn check(restore: &Restore<'_>) -> anyhow::Result<()> {
             disk.name
         );
     }
-    let signer = signer(restore)?;
-    if let Some(backup) = &survey.backup {
-        check_authority(
-            &backup.spec,
-            None,
-            signer.key.public(),
-            signer.appointment.as_ref(),
-        )?;
-    }
+    signer(restore).await?;
     if survey.stores.is_empty() {
         old_site::warn_if_unnamed(&restore.args.old_node);
     }
     restore.ensure_alone().await
 }
 
-/// Finds the authority key: the one that was named, the surviving registry's, or the backup's.
-fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
-    let (args, registry, backup) = (
-        restore.args,
-        restore.survey.registry.as_deref(),
-        restore.survey.registry_backup(),
-    );
+/// Finds the authority key: the one that was named, that of `AUTHORITY_COMMAND`, the surviving registry's, or the backup's.
+async fn authority_key(restore: &Restore<'_>) -> anyhow::Result<AuthorityKey> {
+    let (named, survey) = (restore.args.authority_key.as_ref(), &restore.survey);
+    if named.is_none()
+        && let Some(command) = probe_authority_command(&restore.up).await?
+    {
+        return Ok(AuthorityKey::Outside(command));
+    }
     let setting = restore
         .up
         .plan
         .text(Role::Registry, "AUTHORITY_KEY_FILE")
         .map(PathBuf::from);
     let own = setting
-        .or_else(|| Some(registry?.join("authority_key")))
+        .or_else(|| Some(survey.registry.as_ref()?.join("authority_key")))
         .filter(|file| file.exists());
-    let key = match args.authority_key.as_ref().or(own.as_ref()) {
+    Ok(AuthorityKey::Here(match named.or(own.as_ref()) {
         Some(file) => read_authority_key(&restore.up, file)?,
-        None => backup
-            .and_then(|backup| backup.key.clone())
-            .context("the authority key is lost; name a backup that has it, or --authority-key")?,
+        None => survey.registry_backup().and_then(|backup| backup.key.clone()).context(
+            "the authority key is lost; name a backup that has it, pass --authority-key, or set AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY",
+        )?,
+    }))
+}
+
+/// Finds the newest appointment of a key: in the registry, the backup and the chain's records, or else beside the key's file.
+fn appointment_of(restore: &Restore<'_>, key: PublicKey) -> anyhow::Result<Option<Appointment>> {
+    let survey = &restore.survey;
+    let read = |directory: Option<&Path>| {
+        directory.map_or(Ok(None), |directory| {
+            read_appointment(&appointment_path(directory))
+        })
     };
-    let own = registry
-        .map(|directory| read_appointment(&appointment_path(directory)))
-        .transpose()?
-        .flatten();
-    let mut kept = own
+    let is_current =
+        |one: &Appointment| one.key == key && one.generation >= restore.plan.end.generation;
+    let used = read(survey.registry.as_deref())?
         .into_iter()
-        .chain(backup.and_then(|backup| backup.contents.appointment.clone()));
-    let named = args.appointment.as_deref().map(read_json).transpose()?;
-    let appointment =
-        named.or_else(|| kept.find(|kept| kept.key == key.public()).map(|kept| *kept));
-    let generation = appointment
-        .as_ref()
-        .map_or(0, |appointment| appointment.generation);
+        .chain(
+            survey
+                .registry_backup()
+                .and_then(|backup| backup.contents.appointment.clone()),
+        )
+        .chain(
+            survey
+                .disks
+                .iter()
+                .filter_map(|disk| disk.state.appointment.clone()),
+        )
+        .map(|one| *one)
+        .filter(is_current)
+        .max_by_key(|one| one.generation);
+    if used.is_some() {
+        return Ok(used);
+    }
+    // Last, since that file may still be collecting approvals.
+    let beside = read(restore.args.authority_key.as_deref().and_then(Path::parent))?;
+    Ok(beside.map(|one| *one).filter(is_current))
+}
+
+/// Returns the key that signs the restart, checked against the backup's genesis.
+pub(super) async fn signer(restore: &Restore<'_>) -> anyhow::Result<Signer> {
+    let key = authority_key(restore).await?;
+    let appointment = match &restore.args.appointment {
+        Some(file) => Some(read_json(file)?),
+        None => appointment_of(restore, key.public())?,
+    };
+    let generation = Appointment::generation_of(appointment.as_ref());
     ensure!(
         generation >= restore.plan.end.generation,
         "this authority key was replaced; name its successor with --authority-key and --appointment"
     );
+    if let Some(backup) = &restore.survey.backup {
+        check_authority(&backup.spec, None, key.public(), appointment.as_ref())?;
+    }
     Ok(Signer { key, appointment })
 }
 
@@ -202,7 +230,11 @@ impl Inputs {
 
 /// Stages the new validators and their registry. The site is stopped.
 pub(super) async fn stage(restore: &Restore<'_>, staging: &Staging) -> anyhow::Result<()> {
-    let (inputs, signer, end) = (Inputs::of(restore)?, signer(restore)?, &restore.plan.end);
+    let (inputs, signer, end) = (
+        Inputs::of(restore)?,
+        signer(restore).await?,
+        &restore.plan.end,
+    );
     let ((_, spec), snapshot) = (genesis_of(&inputs.genesis)?, restore.work.join(CHAIN));
     check_authority(
         &spec,

@@ -34,7 +34,7 @@ use crate::{
     },
     up::{
         UpArgs,
-        new_site::{key_password, key_path},
+        new_site::{key_password, key_path, probe_authority_command},
         old_site,
         ready::needs_take_over,
         staging::Staging,
@@ -84,6 +84,7 @@ pub(super) async fn check_registry(restore: &Restore<'_>) -> anyhow::Result<()> 
             )
         })?;
     }
+    probe_authority_command(&restore.up).await?;
     for url in &restore.args.old_node {
         if let Some(sign) = old_site::sign_of_life(restore.plan.end.genesis, url, true).await? {
             bail!("the old site is not off: {sign}");

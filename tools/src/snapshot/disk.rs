@@ -1,14 +1,16 @@
 //! Looks at a node's data directory, whether or not the node runs.
 
-use std::path::Path;
+use std::{fs::File, io::BufReader, path::Path};
 
 use anyhow::{Context, ensure};
 use axolotl_chain::Holdings;
 use axolotl_client::registry::RegistryClient;
-use axolotl_common::Height;
+use axolotl_common::{Appointment, Epoch, Height, authority::OfflineKeys};
 use axolotl_consensus::{LossSign, SignedVote, highest_votes};
 use axolotl_service::control_socket::{self, HOLDINGS};
-use axolotl_storage::{DataDir, data_dir::VolumeIdentity, files::At};
+use axolotl_storage::{
+    DataDir, data_dir::VolumeIdentity, files::At, genesis_file::staged::GENESIS_FILE,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{open_stopped, regain_stopped};
@@ -25,6 +27,11 @@ pub(crate) struct DiskState {
     /// Of a stopped node. A running one has compared its log with its peers' and the registry's evidence.
     #[serde(default)]
     pub(crate) log: Option<LogState>,
+    #[serde(default)]
+    pub(crate) offline_keys: Option<OfflineKeys>,
+    /// Of a stopped node: that of the authority which signed its newest record.
+    #[serde(default)]
+    pub(crate) appointment: Option<Box<Appointment>>,
 }
 
 /// What a consensus log shows.
@@ -71,11 +78,17 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             is_running: true,
             has_votes: !is_unfit,
             log: None,
+            offline_keys: offline_keys(&path.join(GENESIS_FILE))?,
+            appointment: None,
         });
     }
     let (directory, chain) = open_stopped(path, password)?;
     let (previous, startup) = regain_stopped(&directory, &chain)?;
     let (head, lost) = (chain.head(), startup.amnesia.votes.map(|lost| lost.sign));
+    // A damaged record must not hide the disk's blocks; --appointment makes up for it.
+    let last_change = chain
+        .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
+        .unwrap_or_default();
     let certified = head.certificate.iter().flat_map(|one| one.precommits());
     Ok(DiskState {
         identity: VolumeIdentity {
@@ -88,6 +101,8 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             && lost <= Some(LossSign::ShortLog)
             && startup.amnesia.seal < Some(head.validators.epoch())
             && has_readable_records(&directory),
+        offline_keys: chain.spec().authorities.offline.clone(),
+        appointment: last_change.and_then(|change| change.signed.appointment),
         log: Some(LogState {
             reached: startup.reached,
             own: startup.end.own,
@@ -99,6 +114,23 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
                 .collect(),
         }),
     })
+}
+
+/// Reads the offline keys of a genesis. It skips the accounts, whose root may take minutes.
+fn offline_keys(genesis: &Path) -> anyhow::Result<Option<OfflineKeys>> {
+    #[derive(Deserialize)]
+    struct Document {
+        axolotl: Section,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Section {
+        offline_keys: Option<OfflineKeys>,
+    }
+    let file = BufReader::new(File::open(genesis).at("open", genesis)?);
+    let document: Document =
+        serde_json::from_reader(file).with_context(|| genesis.display().to_string())?;
+    Ok(document.axolotl.offline_keys)
 }
 
 /// Whether the small records without which a node refuses to start can be read.

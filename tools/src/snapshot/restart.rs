@@ -14,7 +14,7 @@ use axolotl_client::{
 };
 use axolotl_common::PublicKey;
 use axolotl_common::{
-    Appointment, Epoch, Hash, Height, KeyPair, Member, SignedRecord,
+    Appointment, Epoch, Hash, Height, Member, SignedRecord,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
     owners::{Endorsement, OwnedSeat, Ownership, Tenure, check_succession, complete_charter},
     recovery::{RestartFault, old_validator, restart_record},
@@ -22,6 +22,8 @@ use axolotl_common::{
 };
 use axolotl_genesis::read_validator;
 use axolotl_ledger::ChainSpec;
+use axolotl_registry::signing::AuthorityKey;
+use axolotl_registry_server::config::SigningArgs;
 use axolotl_service::user_file;
 use axolotl_storage::DataDir;
 use clap::{Args, Subcommand};
@@ -45,7 +47,7 @@ pub enum RestartCommand {
     --validator node1,0xKEY,0xVOLUME --validator node2,0xKEY,0xVOLUME
 `axolotl keys show` prints the line of each validator. Where the genesis names offline keys, their holders then approve
 the record: axolotl authority approve-restart")]
-    Sign(SignArgs),
+    Sign(Box<SignArgs>),
     /// Apply the restart record to a new node's data directory, before its first start.
     #[command(after_help = "Example, on each machine:
   axolotl snapshot import --genesis genesis.json --data-dir data chain.snapshot
@@ -70,9 +72,11 @@ pub struct SignArgs {
     /// On a chain with owners: a file that `axolotl owner endorse --out` wrote. Repeat for each validator.
     #[arg(long = "endorsement", value_name = "FILE")]
     pub endorsements: Vec<PathBuf>,
-    /// File with the authority key of the chain.
+    /// File with the authority key of the chain, unless AUTHORITY_COMMAND signs.
     #[arg(long, value_name = "FILE")]
-    pub authority_key: PathBuf,
+    pub authority_key: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) signing: SigningArgs,
     /// Appointment of the authority key, if it is not the one in the genesis: see `axolotl authority appoint`.
     #[arg(long, value_name = "FILE")]
     pub appointment: Option<PathBuf>,
@@ -106,7 +110,10 @@ pub struct ApplyArgs {
 /// When the record has no place on the chain, or a file cannot be read or written.
 pub(super) fn run(command: &RestartCommand) -> anyhow::Result<()> {
     match command {
-        RestartCommand::Sign(args) => sign(args),
+        RestartCommand::Sign(args) => tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?
+            .block_on(sign(args)),
         RestartCommand::Apply(args) => apply(args),
     }
 }
@@ -191,7 +198,11 @@ pub(crate) struct Restart {
 
 impl Restart {
     /// Signs the record that continues `chain` above its head.
-    pub(crate) fn sign(self, chain: &Chain, key: &KeyPair) -> anyhow::Result<SignedRecord> {
+    pub(crate) async fn sign(
+        self,
+        chain: &Chain,
+        key: &AuthorityKey,
+    ) -> anyhow::Result<SignedRecord> {
         let head = chain.head();
         let base = (head.height(), Hash(head.hash.0));
         let mut record = restart_record(&head.validators, base, self.validators);
@@ -225,9 +236,14 @@ impl Restart {
             self.appointment.as_ref(),
         );
         check_succession(&chain.spec().chain, &head.validators, &record)?;
+        let message = record.sign_bytes(&chain.spec().chain);
+        let signature = match key {
+            AuthorityKey::Here(key) => key.sign(&message),
+            AuthorityKey::Outside(command) => command.sign(&message).await?,
+        };
         Ok(SignedRecord {
             appointment: self.appointment.map(Box::new),
-            ..record.sign(&chain.spec().chain, key)
+            ..record.with_signature(signature)
         })
     }
 }
@@ -268,8 +284,20 @@ pub(crate) fn activate(
     Ok(matches!(activated?, Activated::Now { .. }))
 }
 
-fn sign(args: &SignArgs) -> anyhow::Result<()> {
-    let key = read_key(&args.authority_key)?;
+async fn sign(args: &SignArgs) -> anyhow::Result<()> {
+    let (key, name) = match (&args.authority_key, args.signing.command()) {
+        (Some(file), _) => (
+            AuthorityKey::Here(read_key(file)?),
+            file.display().to_string(),
+        ),
+        (None, Some(command)) => (
+            AuthorityKey::Outside(command),
+            "AUTHORITY_PUBLIC_KEY".to_owned(),
+        ),
+        (None, None) => bail!(Usage(
+            "specify --authority-key, or --authority-command and --authority-public-key".to_owned()
+        )),
+    };
     let endorsement = |file: &PathBuf| match read_signed(file)? {
         EndorsementRequest::Endorse(endorsement) => Ok(endorsement),
         EndorsementRequest::Revoke(_) => {
@@ -296,8 +324,8 @@ fn sign(args: &SignArgs) -> anyhow::Result<()> {
         key.public(),
         restart.appointment.as_ref(),
     )
-    .with_context(|| args.authority_key.display().to_string())?;
-    let signed = restart.sign(&chain, &key)?;
+    .context(name)?;
+    let signed = restart.sign(&chain, &key).await?;
     let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);
     write_new(&args.file, text.as_bytes(), 0o644)?;

@@ -212,7 +212,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
         })
     };
     let sign = |accept_data_loss| {
-        restart(RestartCommand::Sign(SignArgs {
+        restart(RestartCommand::Sign(Box::new(SignArgs {
             endorsements: Vec::new(),
             file: place.path("restart.json"),
             data_dir: place.path("new"),
@@ -222,12 +222,13 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
                 public_key: new.public_key,
                 volume_id: new.volume_id,
             }],
-            authority_key: place.path("authority"),
+            authority_key: Some(place.path("authority")),
+            signing: Default::default(),
             appointment: None,
             epoch: None,
             accept_data_loss,
             output: OutputArgs { json: true },
-        }))
+        })))
     };
     let error = sign(false).unwrap_err();
     assert!(error.is::<Usage>(), "{error:?}");

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use axolotl_client::{
     output::{self, Usage},
     password::PasswordArgs,
 };
 use axolotl_common::Hash;
+use axolotl_registry::signing::AuthorityKey;
 use axolotl_settings as settings;
 use clap::Args;
 
@@ -53,7 +54,7 @@ pub(super) struct FromSnapshotArgs {
         conflicts_with = "authority_key"
     )]
     password_file: Option<PathBuf>,
-    /// File with the authority key of the chain, unless the backup has it; KEY_PASSWORD_FILE decrypts it.
+    /// File with the authority key of the chain, unless the backup has it or AUTHORITY_COMMAND signs; KEY_PASSWORD_FILE decrypts it.
     #[arg(long, value_name = "FILE", requires = "from_snapshot")]
     authority_key: Option<PathBuf>,
     /// Appointment of the authority key, if it is not the one in the genesis.
@@ -98,7 +99,7 @@ pub(super) async fn prepare(home: &Home, args: &UpArgs) -> anyhow::Result<()> {
     };
     let options = &args.restart;
     check_home(home)?;
-    let signer = signer(args, backup.as_ref())?;
+    let signer = signer(args, backup.as_ref()).await?;
     args.note(&format!("Verifying {} …", snapshot.display()));
     let verified = snapshot::verify(&genesis, &snapshot)?;
     verified.check_authority(signer.key.public(), signer.appointment.as_ref())?;
@@ -144,11 +145,18 @@ fn check_home(home: &Home) -> anyhow::Result<()> {
 }
 
 /// Reads the authority key: first, so that a wrong password fails before the long steps.
-fn signer(args: &UpArgs, backup: Option<&Single>) -> anyhow::Result<Signer> {
+async fn signer(args: &UpArgs, backup: Option<&Single>) -> anyhow::Result<Signer> {
     let options = &args.restart;
-    let (key, appointment) = match (&options.authority_key, backup) {
-        (Some(file), _) => (new_site::read_authority_key(args, file)?, None),
-        (None, Some(backup)) => {
+    let given = match &options.authority_key {
+        Some(file) => Some(AuthorityKey::Here(new_site::read_authority_key(
+            args, file,
+        )?)),
+        None => new_site::probe_authority_command(args)
+            .await?
+            .map(AuthorityKey::Outside),
+    };
+    let (saved, appointment) = match backup.filter(|_| options.authority_key.is_none()) {
+        Some(backup) => {
             let setting = args
                 .plan
                 .text(settings::Role::Registry, "BACKUP_PASSWORD_FILE")
@@ -157,12 +165,13 @@ fn signer(args: &UpArgs, backup: Option<&Single>) -> anyhow::Result<Signer> {
                 password_file: options.password_file.clone().or(setting),
                 password_fd: None,
             };
-            let (key, appointment) = backup.authority(&source.existing("the backup")?)?;
-            let absent = "the backup has no authority key, since AUTHORITY_COMMAND signed; name it with --authority-key";
-            (key.context(absent)?, appointment)
+            backup.authority(&source.existing("the backup")?)?
         }
-        (None, None) => bail!(Usage("a snapshot file needs --authority-key".to_owned())),
+        None => (None, None),
     };
+    let key = given.or(saved.map(AuthorityKey::Here)).ok_or_else(|| {
+        Usage("the snapshot comes without the authority key; pass --authority-key, or set AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY".to_owned())
+    })?;
     let named = options.appointment.as_deref().map(read_json).transpose()?;
     Ok(Signer {
         key,

@@ -10,6 +10,7 @@ use axolotl_common::{
     recovery::{RestartFault, check_restart},
 };
 use axolotl_ledger::ChainSpec;
+use axolotl_registry::signing::{AuthorityKey, SigningCommand};
 use axolotl_registry_server::adopt::{Credentials, adopt, adopt_outside, adopt_restart};
 use axolotl_service::{
     password::{Password, of_keys},
@@ -19,6 +20,7 @@ use axolotl_settings::Role;
 use axolotl_storage::files::{
     copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic,
 };
+use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::{UpArgs, staging::Staging};
@@ -34,8 +36,52 @@ use crate::{
 
 /// The key that signs the restart.
 pub(crate) struct Signer {
-    pub(crate) key: KeyPair,
+    pub(crate) key: AuthorityKey,
     pub(crate) appointment: Option<Appointment>,
+}
+
+/// A staged restart that lacks only approvals. Both files stay until it is finished or discarded.
+#[derive(Clone, Debug, Serialize, thiserror::Error)]
+#[error(
+    "the restart needs the approval of {needed} offline keys, and has {have}. Each holder runs:\n  axolotl authority \
+     approve-restart --genesis {} --key KEY --file {}\nThen repeat this command",
+    quoted(&.genesis.to_string_lossy()),
+    quoted(&.record.to_string_lossy())
+)]
+pub(crate) struct UnapprovedRestart {
+    record: PathBuf,
+    genesis: PathBuf,
+    #[serde(skip)]
+    needed: usize,
+    #[serde(skip)]
+    have: usize,
+}
+
+/// Returns the registry's `AUTHORITY_COMMAND`, if it has one, once that has signed what the registry needs to start.
+pub(crate) async fn probe_authority_command(
+    args: &UpArgs,
+) -> anyhow::Result<Option<SigningCommand>> {
+    let setting = |name| {
+        args.plan
+            .text(Role::Registry, name)
+            .filter(|text| !text.is_empty())
+    };
+    let (program, key) = match (
+        setting("AUTHORITY_COMMAND"),
+        setting("AUTHORITY_PUBLIC_KEY"),
+    ) {
+        // The registry runs in the home.
+        (Some(program), Some(key)) => (args.site.home()?.join(program), key),
+        (None, None) => return Ok(None),
+        _ => bail!("AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together"),
+    };
+    // Only the registry's container has it.
+    if args.site.docker && !program.exists() {
+        return Ok(None);
+    }
+    let command = SigningCommand::new(program, key.trim().parse().context("AUTHORITY_PUBLIC_KEY")?);
+    command.derive().await?;
+    Ok(Some(command))
 }
 
 /// Returns what the registry encrypts the authority key with.
@@ -141,7 +187,7 @@ impl NewSite<'_> {
             epoch: self.epoch,
             appointment: self.signer.appointment.clone(),
         };
-        let text = serde_json::to_vec_pretty(&restart.sign(&chain, &self.signer.key)?)?;
+        let text = serde_json::to_vec_pretty(&restart.sign(&chain, &self.signer.key).await?)?;
         Ok(write_atomic(&staging.record(), &text)?)
     }
 
@@ -168,14 +214,12 @@ impl NewSite<'_> {
             (Err(RestartFault::NotApproved), Some(offline)) => {
                 let genesis = staging.path().join(GENESIS);
                 copy_text(self.genesis, &genesis)?;
-                let [genesis, record] =
-                    [genesis, staging.record()].map(|file| quoted(&file.to_string_lossy()));
-                bail!(
-                    "the restart needs the approval of {} offline keys, and has {}. Each holder runs:\n  axolotl authority \
-                     approve-restart --genesis {genesis} --key KEY --file {record}\nThen repeat this command",
-                    offline.threshold,
-                    signed.approvals.len()
-                )
+                bail!(UnapprovedRestart {
+                    record: staging.record(),
+                    genesis,
+                    needed: offline.threshold,
+                    have: signed.approvals.len()
+                })
             }
             (checked, _) => Ok(checked?),
         }
@@ -207,17 +251,21 @@ impl NewSite<'_> {
             records: None,
             restart: Some(&record),
         };
-        let document = if let Some(key) =
-            self.args.plan.text(Role::Registry, "AUTHORITY_PUBLIC_KEY")
-        {
-            adopt_outside(&data, self.genesis, key.trim().parse()?, credentials)?
-        } else {
-            let (password, place) = (key_password(self.args)?, key_path(self.args, self.staging)?);
-            let password = password.as_deref().map(String::as_str);
-            write_atomic(&key, key_file::write(&signer.key, password).as_bytes())?;
-            let adopted = adopt(&data, &place, self.genesis, &key, credentials, password);
-            remove_if_there(&key)?;
-            adopted?
+        let outside = self.args.plan.text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
+        let document = match (&signer.key, outside) {
+            (AuthorityKey::Outside(command), _) => {
+                adopt_outside(&data, self.genesis, command.public(), credentials)?
+            }
+            (_, Some(key)) => adopt_outside(&data, self.genesis, key.trim().parse()?, credentials)?,
+            (AuthorityKey::Here(pair), None) => {
+                let (password, place) =
+                    (key_password(self.args)?, key_path(self.args, self.staging)?);
+                let password = password.as_deref().map(String::as_str);
+                write_atomic(&key, key_file::write(pair, password).as_bytes())?;
+                let adopted = adopt(&data, &place, self.genesis, &key, credentials, password);
+                remove_if_there(&key)?;
+                adopted?
+            }
         };
         adopt_restart(&data, &document, &record)
     }

@@ -113,3 +113,47 @@ fn a_file_names_authorities_or_a_hash() {
         "{fault}"
     );
 }
+
+#[tokio::test]
+async fn a_client_follows_its_ca_file_and_keeps_the_last_good_one() {
+    let cas = [Authority::new(), Authority::new()];
+    let servers = cas
+        .each_ref()
+        .map(|ca| Running::start(ca, "127.0.0.1", FAR));
+    let [old, new] = cas.each_ref().map(|ca| ca.certificate.pem());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), &old).unwrap();
+    let trust = Trust::following(file.path().to_owned(), |_| None).unwrap();
+    // A client for each server, which could resume its sessions.
+    let clients = [(); 2].map(|()| {
+        let builder = trusting(trust.clone()).no_proxy().timeout(DEADLINE);
+        builder.pool_max_idle_per_host(0).build().unwrap()
+    });
+    for (content, trusted) in [
+        (old.clone(), [true, false]),
+        (format!("{old}{new}"), [true, true]),
+        (new, [false, true]),
+        ("damaged".to_owned(), [false, true]),
+    ] {
+        std::fs::write(file.path(), &content).unwrap();
+        for ((client, server), trusted) in clients.iter().zip(&servers).zip(trusted) {
+            let url = format!("https://127.0.0.1:{}/", server.address.port());
+            let answer = client.get(url).send().await;
+            assert_eq!(answer.is_ok(), trusted, "{content}: {answer:?}");
+        }
+    }
+}
+
+#[test]
+fn an_identity_follows_one_file_with_key_and_certificate() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let [old, new] = [Authority::new(), Authority::new()];
+    let pems = |ca: &Authority| [ca.key.serialize_pem(), ca.certificate.pem()];
+    std::fs::write(file.path(), pems(&old).concat()).unwrap();
+    let identity = ClientIdentity::from_files(file.path().into(), file.path().into()).unwrap();
+    let shown = || identity.resolve(&[], &[]).unwrap().cert[0].clone();
+    assert_eq!(&shown(), old.certificate.der());
+    let [key, certificate] = pems(&new);
+    std::fs::write(file.path(), [certificate, key].concat()).unwrap();
+    assert_eq!(&shown(), new.certificate.der());
+}

@@ -11,13 +11,17 @@ use std::{
     time::Duration,
 };
 
+use axum::http::HeaderMap;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     Grant, TokenMetrics, UnknownMethod,
-    token_list::{TokenFileFault, TokenList},
+    token_list::{TokenFileFault, TokenFormat, TokenList},
 };
-use crate::{bearer::BearerToken, user_file};
+use crate::{
+    bearer::{self, BearerToken},
+    user_file,
+};
 
 /// Largest file, bytes: 4 KiB for each token of a full one.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -31,14 +35,30 @@ const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 /// # Errors
 /// When the file cannot be read or has no valid line.
 pub fn read_client_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
-    let list = TokenList::parse_at_start(&user_file::read_up_to(path, MAX_FILE_BYTES)?);
+    read_outgoing(path, TokenFormat::Methods)
+}
+
+/// Returns the first token of a file of admin or read tokens, which is the one that clients send.
+///
+/// # Errors
+/// When the file cannot be read or has no valid line.
+pub fn read_plain_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
+    read_outgoing(path, TokenFormat::Plain)
+}
+
+fn read_outgoing(path: &Path, format: TokenFormat) -> Result<BearerToken, TokenFileFault> {
+    let list = TokenList::parse_at_start(&user_file::read_up_to(path, MAX_FILE_BYTES)?, format);
     let secret = list.outgoing().map(|token| token.secret.clone());
     secret.ok_or(list.fault.unwrap_or(TokenFileFault::Empty))
 }
 
 /// Returns the entries of a file that match no method. Leaves a pipe unread, and faults to [`TokenFile::open`].
 pub fn unknown_methods(path: &Path, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
-    TokenList::parse(&read_regular(path).unwrap_or_default()).unknown_methods(exists)
+    TokenList::parse(
+        &read_regular(path).unwrap_or_default(),
+        TokenFormat::Methods,
+    )
+    .unknown_methods(exists)
 }
 
 struct Entry {
@@ -58,6 +78,7 @@ struct Inner {
     path: Option<PathBuf>,
     /// The content at the start.
     first: String,
+    format: TokenFormat,
     current: RwLock<Current>,
     metrics: TokenMetrics,
 }
@@ -77,24 +98,53 @@ impl FromStr for TokenFile {
 
     /// Returns tokens that never change.
     fn from_str(content: &str) -> Result<Self, TokenFileFault> {
-        Self::new(None, content.to_owned())
+        Self::new(None, content.to_owned(), TokenFormat::Methods)
     }
 }
 
 impl TokenFile {
-    /// Reads a file.
+    /// Reads a file of JSON-RPC tokens.
     ///
     /// # Errors
     /// When it cannot be read, has no token, or has an invalid line.
     pub fn open(path: &Path) -> Result<Self, TokenFileFault> {
-        let regular = fs::metadata(path)?.is_file().then(|| path.to_owned());
-        Self::new(regular, user_file::read_up_to(path, MAX_FILE_BYTES)?)
+        Self::read(path, TokenFormat::Methods)
     }
 
-    fn new(path: Option<PathBuf>, first: String) -> Result<Self, TokenFileFault> {
+    /// Reads a file of admin or read tokens, whose lines list no methods.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_plain(path: &Path) -> Result<Self, TokenFileFault> {
+        Self::read(path, TokenFormat::Plain)
+    }
+
+    /// Returns the admin or read tokens of a file's content, which never change.
+    ///
+    /// # Errors
+    /// When it has no token, or has an invalid line.
+    pub fn parse_plain(content: &str) -> Result<Self, TokenFileFault> {
+        Self::new(None, content.to_owned(), TokenFormat::Plain)
+    }
+
+    fn read(path: &Path, format: TokenFormat) -> Result<Self, TokenFileFault> {
+        let regular = fs::metadata(path)?.is_file().then(|| path.to_owned());
+        Self::new(
+            regular,
+            user_file::read_up_to(path, MAX_FILE_BYTES)?,
+            format,
+        )
+    }
+
+    fn new(
+        path: Option<PathBuf>,
+        first: String,
+        format: TokenFormat,
+    ) -> Result<Self, TokenFileFault> {
         let file = Self(Arc::new(Inner {
             path,
             first: first.clone(),
+            format,
             current: RwLock::default(),
             metrics: TokenMetrics::default(),
         }));
@@ -102,8 +152,28 @@ impl TokenFile {
         Ok(file)
     }
 
-    /// Returns the rights of a secret. Compares it with every token, each in constant time.
+    /// Returns the rights of a secret.
     pub fn grant(&self, shown: &str) -> Option<Grant> {
+        self.find(shown, |entry| entry.grant.clone())
+    }
+
+    /// Returns the name of the bearer token that a request shows, if it is one of these.
+    pub fn name_shown(&self, headers: &HeaderMap) -> Option<String> {
+        self.find(bearer::shown(headers)?, |entry| entry.name.clone())
+    }
+
+    /// Returns the rights of the bearer token that a request shows, if it is one of these.
+    pub fn grant_shown(&self, headers: &HeaderMap) -> Option<Grant> {
+        self.grant(bearer::shown(headers)?)
+    }
+
+    /// Returns whether a request shows one of these tokens as its bearer token.
+    pub fn is_shown(&self, headers: &HeaderMap) -> bool {
+        self.grant_shown(headers).is_some()
+    }
+
+    /// Compares a secret with every token, each in constant time.
+    fn find<T>(&self, shown: &str, part: impl Fn(&Entry) -> T) -> Option<T> {
         let current = self
             .0
             .current
@@ -112,7 +182,7 @@ impl TokenFile {
         let mut found = None;
         for entry in &current.entries {
             if entry.secret.matches(shown) {
-                found = Some(entry.grant.clone());
+                found = Some(part(entry));
             }
         }
         found
@@ -128,16 +198,35 @@ impl TokenFile {
         current.outgoing.clone()
     }
 
+    /// Returns every secret that is accepted now.
+    pub fn secrets(&self) -> Vec<BearerToken> {
+        let current = self
+            .0
+            .current
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        current
+            .entries
+            .iter()
+            .map(|entry| entry.secret.clone())
+            .collect()
+    }
+
     /// Returns the metrics, which the caller registers.
     pub fn metrics(&self) -> &TokenMetrics {
         &self.0.metrics
+    }
+
+    /// Applies each change of a file that lists no methods; never ends.
+    pub async fn follow(self) {
+        self.keep_current(|_| true).await;
     }
 
     /// Applies each change of the file, and warns of entries for which no method `exists`; never ends.
     pub async fn keep_current(self, exists: fn(&str) -> bool) {
         let warn = |content: &str| {
             let file = self.0.path.as_deref().and_then(Path::to_str);
-            for unknown in TokenList::parse(content).unknown_methods(exists) {
+            for unknown in TokenList::parse(content, self.0.format).unknown_methods(exists) {
                 tracing::warn!(file, "the token file {unknown}");
             }
         };
@@ -158,7 +247,7 @@ impl TokenFile {
             warn(applied.as_deref().unwrap_or_default());
             let file = path.display();
             match self.apply(content) {
-                Ok(()) => tracing::info!(%file, "reloaded the JSON-RPC tokens"),
+                Ok(()) => tracing::info!(%file, "reloaded the tokens"),
                 Err(fault) => {
                     tracing::warn!(%file, "token file: {fault}; every token without a valid line is revoked, and a restart would fail");
                 }
@@ -170,10 +259,10 @@ impl TokenFile {
     fn apply(&self, content: io::Result<String>) -> Result<(), TokenFileFault> {
         let list = match content {
             Ok(content) if content.trim() == self.0.first.trim() => {
-                TokenList::parse_at_start(&content)
+                TokenList::parse_at_start(&content, self.0.format)
             }
             // A `#` that an edit put before the only secret revokes it.
-            Ok(content) => TokenList::parse(&content),
+            Ok(content) => TokenList::parse(&content, self.0.format),
             Err(error) => TokenList {
                 tokens: Vec::new(),
                 fault: Some(error.into()),

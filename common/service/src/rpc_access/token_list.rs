@@ -2,6 +2,8 @@
 //!
 //! The first token may be a secret alone, which may call everything. No other part is optional, and a name is shorter than
 //! any secret, so that a line which lost a part neither gains methods nor makes its public name a secret.
+//!
+//! Admin and read tokens have no methods to gain, so their lines may end after the secret: [`TokenFormat::Plain`].
 
 use std::io;
 
@@ -14,6 +16,15 @@ const MAX_TOKENS: usize = 256;
 const MAX_NAME_LEN: usize = MIN_TOKEN_LEN - 1;
 /// The name of a secret that stands alone.
 const DEFAULT_NAME: &str = "default";
+
+/// What follows the secret in a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TokenFormat {
+    /// The JSON-RPC methods that the token may call.
+    Methods,
+    /// Nothing, or `*`.
+    Plain,
+}
 
 /// What is wrong with a token file. Never quotes the file.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +51,11 @@ pub enum TokenLineFault {
     /// A part is missing.
     #[error("expected NAME SECRET METHODS, with `*` for all methods")]
     Form,
+    /// A line of an admin or read token lacks a part, or lists methods.
+    #[error(
+        "expected NAME SECRET or NAME SECRET *; only JSON-RPC tokens can be limited to methods"
+    )]
+    PlainForm,
     /// The name is malformed.
     #[error("name: expected up to {MAX_NAME_LEN} ASCII letters, digits, `-`, `_` or `.`")]
     Name,
@@ -75,9 +91,9 @@ pub(super) struct TokenList {
 
 impl TokenList {
     /// As [`Self::parse`], but a file of one word is a secret even if it starts with `#`, as a generated password may.
-    pub(super) fn parse_at_start(content: &str) -> Self {
+    pub(super) fn parse_at_start(content: &str, format: TokenFormat) -> Self {
         let Ok(secret) = content.parse::<BearerToken>() else {
-            return Self::parse(content);
+            return Self::parse(content, format);
         };
         let token = NamedToken {
             line: 1,
@@ -91,13 +107,13 @@ impl TokenList {
         }
     }
 
-    pub(super) fn parse(content: &str) -> Self {
+    pub(super) fn parse(content: &str, format: TokenFormat) -> Self {
         let mut list = Self::default();
         for (line, text) in (1_usize..).zip(content.lines()) {
             // Concatenated files keep their byte order marks.
             let words = text.trim_start_matches('\u{feff}').split_whitespace();
             let words: Vec<&str> = words.take_while(|word| !word.starts_with('#')).collect();
-            if let Err(fault) = list.add(line, &words) {
+            if let Err(fault) = list.add(line, &words, format) {
                 list.fault
                     .get_or_insert(TokenFileFault::Line { line, fault });
             }
@@ -108,11 +124,19 @@ impl TokenList {
         list
     }
 
-    fn add(&mut self, line: usize, words: &[&str]) -> Result<(), TokenLineFault> {
+    fn add(
+        &mut self,
+        line: usize,
+        words: &[&str],
+        format: TokenFormat,
+    ) -> Result<(), TokenLineFault> {
         let is_first = self.tokens.is_empty() && self.fault.is_none();
+        let is_plain = format == TokenFormat::Plain;
         let (name, secret, methods) = match words {
             [] => return Ok(()),
             [secret] if is_first => (DEFAULT_NAME, *secret, "*".to_owned()),
+            [name, secret] | [name, secret, "*"] if is_plain => (*name, *secret, "*".to_owned()),
+            _ if is_plain => return Err(TokenLineFault::PlainForm),
             [_] | [_, _] => return Err(TokenLineFault::Form),
             [name, secret, methods @ ..] => (*name, *secret, methods.join(" ")),
         };

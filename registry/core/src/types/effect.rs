@@ -115,6 +115,7 @@ impl Output {
             time: rfc3339(self.at.wall_ms),
             kind: what.kind(),
             node: what.node().cloned(),
+            actor: what.actor().map(str::to_owned),
             code: what.code().to_owned(),
             data: what.data(),
             message: what.to_string(),

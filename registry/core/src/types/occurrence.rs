@@ -14,6 +14,7 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
+    admin_call::AdminCall,
     disks::DiskEvent,
     instance::Crash,
     kept::DataStep,
@@ -327,6 +328,8 @@ pub enum Occurrence {
         /// The token.
         id: TokenId,
     },
+    /// An administrative call arrived; it may still be refused.
+    AdminCall(AdminCall),
     /// The operator stops everything.
     ShuttingDown {
         /// Nodes to be stopped, in this order.
@@ -454,8 +457,17 @@ impl Occurrence {
             | Self::JoinTokenReplaced
             | Self::TokenIssued { .. }
             | Self::TokenRevoked { .. }
+            | Self::AdminCall(_)
             | Self::Waiting(_) => EventKind::Decision,
             Self::Recovery(_) => EventKind::Recovery,
+        }
+    }
+
+    /// Returns who made the call, if the event is an administrative one.
+    pub fn actor(&self) -> Option<&str> {
+        match self {
+            Self::AdminCall(call) => Some(&call.actor),
+            _ => None,
         }
     }
 
@@ -516,6 +528,7 @@ impl Occurrence {
             | Self::JoinTokenReplaced
             | Self::TokenIssued { .. }
             | Self::TokenRevoked { .. }
+            | Self::AdminCall(_)
             | Self::Recovery(_)
             | Self::Waiting(_) => None,
         }
@@ -706,6 +719,7 @@ impl fmt::Display for Occurrence {
                 f.write_str("the join token was rotated: the old one is no longer valid")
             }
             Self::TokenIssued { id } => write!(f, "{id} was issued for one validator"),
+            Self::AdminCall(call) => write!(f, "{call}"),
             Self::TokenRevoked { id } => write!(f, "{id} was revoked"),
             Self::ShuttingDown { stopping } => {
                 match stopping.as_slice() {

@@ -47,6 +47,7 @@ pub(crate) fn upgrade_shown(state: &State) -> Option<UpgradeStatus> {
 /// What `/status` shows besides the state of the nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overview {
+    pub(crate) authority: Option<axolotl_common::Authority>,
     /// The replicas of the registry.
     pub(crate) replicas: Vec<ReplicaStatus>,
     /// Obstacles and warnings.
@@ -309,6 +310,7 @@ pub(crate) fn status(state: &State, now: Now, overview: Overview) -> StatusRespo
             .membership
             .chain()
             .map(|chain| chain.document.chain().id.0),
+        authority: overview.authority,
         forming: forming::awaited(state).as_ref().map(Notice::from),
         warnings,
         plan: overview.plan,

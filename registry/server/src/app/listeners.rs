@@ -3,7 +3,7 @@
 use std::{io::ErrorKind, net::SocketAddr};
 
 use anyhow::Context;
-use axolotl_registry::{authority::replace, ca::CertificateAuthority, http};
+use axolotl_registry::{ca::CertificateAuthority, http};
 use axolotl_service::{
     http_server,
     tls::{Expiry, ServerTls},
@@ -66,7 +66,7 @@ fn listen_with_tls(
     let names = config.hosts.names();
     let certificate = ca.issue(names).context("a certificate for TLS_PORT")?;
     let tls = ServerTls::new(move || Ok(certificate.clone()))?;
-    replace(&config.data_dir.join("ca.pem"), 0o644, ca.pem().as_bytes())?;
+    ca.publish(&config.data_dir.join("ca.pem"))?;
     Ok((listener, tls))
 }
 

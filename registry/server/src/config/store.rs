@@ -82,7 +82,7 @@ impl StoreArgs {
             let fault = "STORE_CA_FILE, STORE_CERT_FILE and STORE_KEY_FILE need a STORE_URL that begins with etcds://";
             faults.conflict(&["STORE_URL"], fault);
         }
-        let trust = ca.map_or(Ok(Trust::System), |file| Trust::from_file(&file, |_| None));
+        let trust = ca.map_or(Ok(Trust::System), |file| Trust::following(file, |_| None));
         let trust = trust.map_err(|fault| faults.add(format!("STORE_CA_FILE: {fault}")));
         let identity = match (certificate, key) {
             (None, None) => Ok(None),

@@ -94,7 +94,10 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
 }
 
 async fn get(replica: &Replica, http: &reqwest::Client, url: Url) -> anyhow::Result<Response> {
-    let request = http.get(url).bearer_auth(replica.admin_token.reveal());
+    let Some(token) = replica.tokens.admin.outgoing() else {
+        anyhow::bail!("ADMIN_TOKEN_FILE holds no valid token");
+    };
+    let request = http.get(url).bearer_auth(token.reveal());
     Ok(timeout(READ_TIMEOUT, request.send())
         .await??
         .error_for_status()?)

@@ -31,7 +31,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{Replica, files};
-use crate::app::Listeners;
+use crate::app::{AccessTokens, Listeners};
 
 /// Timeout for connecting to the active replica.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -61,12 +61,12 @@ pub(super) async fn run(
         leadership: replica.leadership.subscribe(),
         halt: replica.halt.subscribe(),
         metrics: replica.metrics.clone(),
-        admin_token: replica.admin_token.clone(),
-        read_token: replica.read_token.clone(),
+        admin_token: replica.tokens.admin.clone(),
+        read_token: replica.tokens.read.clone(),
         secret: secret(&replica.derived.tokens),
     });
     let (mut tasks, closing) = (JoinSet::new(), CancellationToken::new());
-    let own = operators_router(&replica.admin_token, router.clone());
+    let own = operators_router(&replica.tokens.admin, router.clone());
     tasks.spawn(control_socket::serve(
         replica.config.data_dir.clone(),
         own,
@@ -215,11 +215,37 @@ impl Standby<'_> {
             "the active replica is on another machine, but announces {url}; set TLS_PORT and REPLICA_URL on every replica"
         );
         if own.tokens != other.tokens {
-            tracing::warn!(
-                "the admin or read token differs from that of {url}, so calls will fail after a failover; copy the token files"
-            );
+            tokio::spawn(check_tokens(
+                client(self.replica)?,
+                url,
+                self.replica.tokens.clone(),
+            ));
         }
         Ok(following)
+    }
+}
+
+/// Warns if the active replica refuses this one's tokens. Announcements tell only what the files held at each start.
+async fn check_tokens(http: reqwest::Client, active: Url, tokens: AccessTokens) {
+    // A replica that was just elected does not listen yet.
+    sleep(LEASE_TTL).await;
+    for (path, file) in [("/tokens", Some(tokens.admin)), ("/status", tokens.read)] {
+        let mut url = active.clone();
+        url.set_path(path);
+        let mut request = http.get(url).timeout(CONNECT_TIMEOUT);
+        if let Some(token) = file.and_then(|file| file.outgoing()) {
+            request = request.bearer_auth(token.reveal());
+        }
+        if request
+            .send()
+            .await
+            .is_ok_and(|response| response.status() == reqwest::StatusCode::UNAUTHORIZED)
+        {
+            tracing::warn!(
+                "the admin or read token differs from that of {active}, so calls will fail after a failover; copy the token files"
+            );
+            return;
+        }
     }
 }
 

@@ -190,7 +190,12 @@ impl Term {
 
     async fn run_on(&self, mut store: Store) -> anyhow::Result<()> {
         store.drop_unwitnessed(&self.replica.witness.get())?;
-        let app = App::start_on(self.replica.config.clone(), store).await?;
+        let app = App::start_on(
+            self.replica.config.clone(),
+            store,
+            self.replica.tokens.clone(),
+        )
+        .await?;
         let registry = app.registry().clone();
         registry.metrics().add_replica(&self.replica.metrics);
         let reporting = async {

@@ -237,6 +237,15 @@ pub(super) fn check(mut open: impl FnMut() -> Store) {
     let ids = store.events_after(0, usize::MAX).unwrap().into_iter();
     let expected = (22..=full + 20).chain([full + 25]);
     assert!(ids.map(|event| event.id).eq(expected));
+
+    let call = Event {
+        actor: Some("ann".to_owned()),
+        time: "2027-01-02T03:04:05Z".to_owned(),
+        ..event(1)
+    };
+    admin_events::put(&mut store, &call, std::time::UNIX_EPOCH).unwrap();
+    drop(store);
+    assert_eq!(admin_events::merged_after(&open(), 0, 1).unwrap(), [call]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod ansible;
 mod ansible_plan;
+mod authority_rotation;
 mod backups;
 mod browser;
 mod cannot_heal;

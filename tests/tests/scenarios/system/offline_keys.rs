@@ -29,7 +29,7 @@ const AGAIN: Duration = Duration::from_secs(60);
 const WATCHED: Duration = Duration::from_secs(10);
 
 /// Runs `axolotl` in the cluster's directory; returns what it prints.
-async fn axolotl(cluster: &Cluster, words: &[&str]) -> anyhow::Result<String> {
+pub(super) async fn axolotl(cluster: &Cluster, words: &[&str]) -> anyhow::Result<String> {
     let output = Command::new(binaries::axolotl()?)
         .args(words)
         .current_dir(cluster.home())
@@ -45,7 +45,11 @@ async fn axolotl(cluster: &Cluster, words: &[&str]) -> anyhow::Result<String> {
 }
 
 /// Waits until the validators are these many, none of them `gone`.
-async fn wait_validators(cluster: &Cluster, count: usize, gone: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_validators(
+    cluster: &Cluster,
+    count: usize,
+    gone: &str,
+) -> anyhow::Result<()> {
     wait::until(&format!("{count} validators"), AGAIN, async || {
         let labels = cluster.validators().await?;
         let is_done = labels.len() == count && !labels.iter().any(|label| label == gone);
@@ -76,7 +80,7 @@ async fn start(flags: &[&str]) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-async fn new_key(cluster: &Cluster, file: &str) -> anyhow::Result<String> {
+pub(super) async fn new_key(cluster: &Cluster, file: &str) -> anyhow::Result<String> {
     let made = axolotl(cluster, &["authority", "new-key", file, "--json"]).await?;
     let made: Value = serde_json::from_str(&made)?;
     Ok(made["public_key"].as_str().context("no key")?.to_owned())

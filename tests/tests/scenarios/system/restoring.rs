@@ -11,6 +11,7 @@ mod observers;
 mod procedures;
 mod repairs;
 mod shares;
+mod signers;
 
 use std::fs;
 

@@ -20,9 +20,14 @@ fn store_at(url: &str) -> Variables {
 }
 
 /// Runs `axolotl registry …` with the cluster's variables and further ones. Returns its output, or fails with its errors.
-async fn registry(cluster: &Cluster, words: &str, more: &Variables) -> anyhow::Result<String> {
+pub(super) async fn registry(
+    cluster: &Cluster,
+    words: &str,
+    more: &Variables,
+) -> anyhow::Result<String> {
     let mut command = Command::new(binaries::axolotl()?);
     command.arg("registry").args(words.split(' ')).env_clear();
+    command.current_dir(cluster.home());
     command.envs(cluster.registry_env()).envs(more.clone());
     let output = command.kill_on_drop(true).output();
     let output = tokio::time::timeout(START, output).await;
@@ -32,7 +37,7 @@ async fn registry(cluster: &Cluster, words: &str, more: &Variables) -> anyhow::R
     Ok(said)
 }
 
-async fn refused(
+pub(super) async fn refused(
     cluster: &Cluster,
     words: &str,
     more: &Variables,

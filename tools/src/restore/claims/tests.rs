@@ -26,3 +26,22 @@ fn only_empty_claims_are_filled_and_nothing_else_stays() {
     assert_eq!(names_in(&claims.registry).unwrap().len(), 2);
     assert_eq!(fs::read(claims.registry.join("store/db")).unwrap(), b"data");
 }
+
+#[test]
+fn an_interrupted_move_returns_the_validator_to_staging() {
+    let mounts = tempfile::tempdir().unwrap();
+    let claims = Claims::under(mounts.path());
+    let staged = claims.node.join(WORK).join("data");
+    fs::create_dir_all(&staged).unwrap();
+    fs::create_dir_all(&claims.registry).unwrap();
+    fs::write(claims.node.join("node.key"), "key").unwrap();
+    fs::write(claims.registry.join("appointment.json"), "{}").unwrap();
+    // No move has started, so these files are not the restore's.
+    claims.roll_back(&staged).unwrap();
+    claims.check_empty().unwrap_err();
+
+    fs::create_dir_all(store::directory(&claims.registry.join(WORK))).unwrap();
+    claims.roll_back(&staged).unwrap();
+    claims.check_empty().unwrap();
+    assert_eq!(fs::read(staged.join("node.key")).unwrap(), b"key");
+}

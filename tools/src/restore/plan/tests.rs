@@ -122,6 +122,8 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<Disk> {
             is_running: false,
             has_votes: fate != NoVotes,
             log: None,
+            offline_keys: None,
+            appointment: None,
         };
         Disk {
             name: node.to_string(),

@@ -14,12 +14,15 @@ fn a_file_of_one_word_is_a_token_for_everything() {
         "#a-token-of-clients",
         "eth_token_of_clients",
     ] {
-        let list = TokenList::parse_at_start(&format!(" {secret}\n\n"));
+        let list = TokenList::parse_at_start(&format!(" {secret}\n\n"), TokenFormat::Methods);
         assert_eq!(names(&list), ["default"]);
         let token = list.outgoing().unwrap();
         assert!(token.secret.matches(secret) && token.methods.is_all());
     }
-    let extended = TokenList::parse("a-token-of-clients\nshop secret-of-the-shop eth_\n");
+    let extended = TokenList::parse(
+        "a-token-of-clients\nshop secret-of-the-shop eth_\n",
+        TokenFormat::Methods,
+    );
     assert_eq!(names(&extended), ["default", "shop"]);
 }
 
@@ -27,6 +30,7 @@ fn a_file_of_one_word_is_a_token_for_everything() {
 fn comments_and_white_space_do_not_count() {
     let list = TokenList::parse(
         "# Partners\r\n\r\n shop\tsecret#of-the-shop  eth_, net_version # until May\r\n\u{feff}007 secret-of-the-admin *",
+        TokenFormat::Methods,
     );
     assert!(list.fault.is_none(), "{list:?}");
     assert_eq!(names(&list), ["shop", "007"]);
@@ -51,7 +55,10 @@ fn a_faulty_line_grants_nothing_and_is_named_without_its_secret() {
         ),
         ("shop secret-of-the-admin *", TokenLineFault::Repeated),
     ] {
-        let list = TokenList::parse(&format!("admin secret-of-the-admin *\n\n{text}\n"));
+        let list = TokenList::parse(
+            &format!("admin secret-of-the-admin *\n\n{text}\n"),
+            TokenFormat::Methods,
+        );
         assert_eq!(names(&list), ["admin"], "{text}");
         assert!(!format!("{list:?}").contains("secret-of"));
         assert_eq!(
@@ -66,9 +73,35 @@ fn the_number_of_tokens_is_bounded() {
     let lines: Vec<String> = (0..=MAX_TOKENS)
         .map(|n| format!("n{n} {n:016} *"))
         .collect();
-    let list = TokenList::parse(&lines.join("\n"));
+    let list = TokenList::parse(&lines.join("\n"), TokenFormat::Methods);
     assert_eq!(
         (list.tokens.len(), list.fault.is_some()),
         (MAX_TOKENS, true)
     );
+}
+
+#[test]
+fn a_plain_line_ends_after_its_secret_or_a_star() {
+    let valid =
+        "the-first-secret-alone\nann the-old-secret-of-ann # laptop\nann the-new-secret-of-ann *\n";
+    assert!(TokenList::parse(valid, TokenFormat::Plain).fault.is_none());
+    for (text, expected) in [
+        ("bob the-secret-of-bob eth_", TokenLineFault::PlainForm),
+        ("bob the-secret-of-bob * *", TokenLineFault::PlainForm),
+        ("the-secret-of-bob", TokenLineFault::PlainForm),
+        ("the-secret-of-bob *", TokenLineFault::Name),
+        ("bob *", TokenLineFault::Form),
+    ] {
+        let list = TokenList::parse(&format!("{valid}{text}"), TokenFormat::Plain);
+        let names: Vec<&str> = list
+            .tokens
+            .iter()
+            .map(|token| token.name.as_str())
+            .collect();
+        assert_eq!(names, ["default", "ann", "ann"]);
+        assert!(
+            matches!(list.fault, Some(TokenFileFault::Line { line: 4, fault }) if fault == expected),
+            "{text}"
+        );
+    }
 }

@@ -1,0 +1,38 @@
+//! The admin and read tokens of a process, which a replica keeps from one role to the next.
+
+use std::sync::Arc;
+
+use axolotl_registry::authority::{SecretError, read_or_make_bearer_token};
+use axolotl_service::rpc_access::TokenFile;
+use tokio::task::JoinSet;
+
+use crate::config::Config;
+
+/// Tokens that follow their files until the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct AccessTokens {
+    pub(crate) admin: TokenFile,
+    pub(crate) read: Option<TokenFile>,
+    _following: Arc<JoinSet<()>>,
+}
+
+impl AccessTokens {
+    pub(crate) fn follow(admin: TokenFile, read: Option<TokenFile>) -> Self {
+        let files = read.iter().chain([&admin]).cloned();
+        Self {
+            _following: Arc::new(files.map(TokenFile::follow).collect()),
+            admin,
+            read,
+        }
+    }
+
+    /// Follows the files of a single registry, and creates those that are missing.
+    pub(super) fn open(config: &Config) -> Result<Self, SecretError> {
+        let admin = read_or_make_bearer_token(&config.admin_token_file)?;
+        let read = config
+            .read_token_file
+            .as_deref()
+            .map(read_or_make_bearer_token);
+        Ok(Self::follow(admin, read.transpose()?))
+    }
+}

@@ -1,0 +1,165 @@
+//! Gives the store of a stopped registry another authority key, in one batch.
+//!
+//! Starts, ballots and provenance stay. So nodes judge the next start like any restart: they accept it only if the store lists the
+//! last start that they met, and an old copy gains nothing from an appointment.
+
+use std::collections::BTreeSet;
+
+use axolotl_common::{
+    Appointment, Epoch, PublicKey, crypto::random_bytes, genesis::GenesisError, tokens::TokenId,
+};
+use axolotl_registry_core::stored::Stored;
+
+use super::{
+    APPOINTMENT, LEASE, Store, StoreError,
+    backend::{Batch, Table},
+};
+
+/// Key in `meta` of the authority keys that were replaced. Earlier releases ignore it.
+const RETIRED: &str = "retired_authorities";
+
+/// Why the authority is not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RotationError {
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The stored genesis is invalid.
+    #[error(transparent)]
+    Genesis(#[from] GenesisError),
+    /// There is no genesis yet.
+    #[error("the store holds no chain; check STORE_URL and --data-dir")]
+    NoChain,
+    /// Nodes would refuse the appointment.
+    #[error(
+        "the appointment lacks the approval of this chain's offline keys or owners; complete it with `axolotl authority appoint` or `axolotl owner appoint`"
+    )]
+    NotApproved,
+    /// Nodes would still obey the old key, or refuse the new one.
+    #[error("the authority already has generation {0}; appoint the key with a higher --generation")]
+    NotNewer(u64),
+    /// The key would revive an old CA and old tokens.
+    #[error(
+        "{0} is or was this chain's authority key; create one with `axolotl authority new-key`"
+    )]
+    UsedKey(PublicKey),
+    /// The key that would be deleted may be the only one of another chain.
+    #[error(
+        "the data directory holds the key of {0}, which is no authority known to this store; check STORE_URL and --data-dir"
+    )]
+    ForeignKey(PublicKey),
+    /// Validators may be sealed.
+    #[error(
+        "a recovery is in progress; start the registry with its old key, and repeat this when the recovery has ended"
+    )]
+    Recovering,
+    /// Validators would refuse the record from now on, and the registry would wait for it.
+    #[error(
+        "the record of epoch {0}, signed by the old key, is pending; start the registry with that key, and repeat this when the change is in force"
+    )]
+    Pending(Epoch),
+}
+
+/// What a registry's data directory holds before the rotation.
+#[derive(Debug, Default)]
+pub struct Installed {
+    /// The key in its key file.
+    pub key: Option<PublicKey>,
+    /// The appointment in its file.
+    pub appointment: Option<Box<Appointment>>,
+}
+
+/// Makes the appointed key the store's authority. Returns `false` if it already is.
+pub fn rotate(
+    store: &mut Store,
+    new: &Appointment,
+    installed: &Installed,
+) -> Result<bool, RotationError> {
+    store.check_usable()?;
+    let stored = store.load()?;
+    let genesis = stored.genesis.as_ref().ok_or(RotationError::NoChain)?;
+    let document = genesis.read()?;
+    let authorities = document.axolotl().authorities();
+    let in_force = stored.records.get(&stored.epoch.in_force);
+    let owners = in_force
+        .unwrap_or(&genesis.record)
+        .record
+        .ownership
+        .as_deref();
+    if new.is_padded()
+        || authorities
+            .appointed(&document.chain(), owners, Some(new))
+            .is_none()
+    {
+        return Err(RotationError::NotApproved);
+    }
+
+    let shared = store.appointment()?;
+    let own = installed.appointment.as_deref();
+    let known: Vec<&Appointment> = stored
+        .records
+        .values()
+        .filter_map(|signed| signed.appointment.as_deref())
+        .chain(shared.as_deref())
+        .chain(own.filter(|own| Some(own.key) == stored.authority))
+        .collect();
+    let generation = known.iter().map(|old| old.generation).max().unwrap_or(0);
+    let mut used: BTreeSet<PublicKey> = store.get_meta(RETIRED)?.unwrap_or_default();
+    used.extend(
+        known
+            .iter()
+            .map(|old| old.key)
+            .chain(authorities.first)
+            .chain(stored.authority),
+    );
+    if let Some(key) = installed
+        .key
+        .filter(|key| *key != new.key && !used.contains(key))
+    {
+        return Err(RotationError::ForeignKey(key));
+    }
+    if stored.authority == Some(new.key) && new.generation == generation {
+        return Ok(false);
+    }
+    if new.generation <= generation {
+        return Err(RotationError::NotNewer(generation));
+    }
+    if used.contains(&new.key) {
+        return Err(RotationError::UsedKey(new.key));
+    }
+    check_at_rest(&stored)?;
+    store.commit(changes(&stored, new, &used))?;
+    Ok(true)
+}
+
+fn check_at_rest(stored: &Stored) -> Result<(), RotationError> {
+    if stored.ledger.intent.is_some() || stored.ledger.heal_above.is_some() {
+        return Err(RotationError::Recovering);
+    }
+    stored
+        .epoch
+        .pending
+        .map_or(Ok(()), |epoch| Err(RotationError::Pending(epoch)))
+}
+
+fn changes(stored: &Stored, new: &Appointment, retired: &BTreeSet<PublicKey>) -> Batch {
+    let mut batch = Batch::default();
+    batch.put_meta("authority", &new.key);
+    batch.put_meta(APPOINTMENT, new);
+    batch.put_meta(RETIRED, retired);
+    // The secret of an imported join token would outlive the key.
+    batch.put_meta("join_token", &TokenId::Issued(random_bytes()));
+    for unused in stored
+        .tokens
+        .values()
+        .filter(|token| token.used_by.is_none())
+    {
+        batch.remove(Table::Tokens, unused.id.to_string());
+    }
+    // This write makes witnesses trust the lease. Without one, no recovery starts before a quorum has met the new authority.
+    batch.remove(Table::Meta, LEASE);
+    batch
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,189 @@
+//! What a rotation changes, and when it changes nothing.
+
+use axolotl_common::{
+    Approval, KeyPair, Member, NodeId, VolumeId,
+    genesis::{GenesisDocument, dev_genesis},
+    recovery::StartId,
+};
+use axolotl_registry_core::{
+    stored::{StoredEpoch, StoredGenesis, Write},
+    types::{
+        ledger::{Intent, Ledger, Provenance},
+        node::NodeRecord,
+    },
+};
+use tempfile::TempDir;
+
+use super::*;
+
+/// Seeds of the authority key in the genesis, and of the offline keys.
+const FIRST: u8 = 10;
+const HOLDERS: [u8; 2] = [91, 92];
+
+fn key(seed: u8) -> KeyPair {
+    KeyPair::from_seed(&[seed; 32])
+}
+
+fn document() -> GenesisDocument {
+    let members = [1u8, 2, 3, 4].map(|seed| Member {
+        node_id: NodeId::numbered(seed.into()),
+        public_key: key(seed).public(),
+        volume_id: VolumeId([seed; 16]),
+    });
+    let keys = HOLDERS.map(|seed| key(seed).public());
+    let chain = serde_json::json!({
+        "validators": members, "authorityKey": key(FIRST).public(), "offlineKeys": { "keys": keys, "threshold": 2 },
+    });
+    GenesisDocument::from_value(dev_genesis(&serde_json::from_value(chain).unwrap(), 1)).unwrap()
+}
+
+fn appointment(seed: u8, generation: u64) -> Appointment {
+    let mut new = Appointment {
+        generation,
+        key: key(seed).public(),
+        approvals: Vec::new(),
+    };
+    let (chain, decision) = (document().chain(), new.decision());
+    new.approvals = HOLDERS
+        .map(|seed| Approval::new(&chain, &decision, &key(seed)))
+        .into();
+    new
+}
+
+fn formed() -> (TempDir, Store) {
+    let (dir, document) = (tempfile::tempdir().unwrap(), document());
+    let mut store = Store::open(&dir.path().join("store")).unwrap();
+    let signature = key(FIRST).sign(&document.epoch().sign_bytes(&document.chain()));
+    let start = Stored::default().next_start(StartId([1; 16]), 5);
+    store
+        .set_lease(Ledger::default().next(start.start()))
+        .unwrap();
+    for write in [
+        Write::Authority(key(FIRST).public()),
+        Write::Start(start),
+        Write::JoinToken(TokenId::Issued([1; 8])),
+        Write::Nodes(vec![NodeRecord::of_member(
+            &document.axolotl().validators[0],
+            1,
+        )]),
+        Write::Genesis(Box::new(StoredGenesis {
+            document: document.value().clone(),
+            hash: None,
+            record: document.epoch().with_signature(signature),
+        })),
+    ] {
+        store.write(&write).unwrap();
+    }
+    (dir, store)
+}
+
+fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> RotationError {
+    let writes = store.writes();
+    let error = rotate(store, new, installed).unwrap_err();
+    assert_eq!(store.writes(), writes, "{error}");
+    error
+}
+
+#[test]
+fn one_write_changes_key_token_and_lease_and_nothing_else() {
+    let (_dir, mut store) = formed();
+    let restored = Ledger {
+        provenance: Provenance::Restored,
+        ..Ledger::default()
+    };
+    store.write(&Write::Ledger(restored)).unwrap();
+    let (before, writes, new) = (store.load().unwrap(), store.writes(), appointment(11, 1));
+    let installed = Installed {
+        key: before.authority,
+        appointment: None,
+    };
+    assert!(rotate(&mut store, &new, &installed).unwrap());
+    assert!(!rotate(&mut store, &new, &installed).unwrap());
+    assert_eq!(store.writes(), writes + 1);
+    let join_token = store.join_token().unwrap();
+    assert_ne!(join_token, before.join_token);
+    let expected = Stored {
+        authority: Some(new.key),
+        join_token,
+        ..before
+    };
+    assert_eq!(store.load().unwrap(), expected);
+    assert_eq!(store.lease().unwrap(), None);
+    assert_eq!(
+        store.copy().unwrap().appointment().unwrap(),
+        Some(Box::new(new))
+    );
+}
+
+#[test]
+fn only_an_approved_newer_appointment_of_a_new_key_is_accepted() {
+    let ((_dir, mut store), none) = (formed(), Installed::default());
+    rotate(&mut store, &appointment(11, 1), &none).unwrap();
+    rotate(&mut store, &appointment(12, 2), &none).unwrap();
+    let mut partial = appointment(13, 3);
+    partial.approvals.pop();
+    let mut refused = |new, installed| refusal(&mut store, &new, installed);
+    assert!(matches!(
+        refused(partial, &none),
+        RotationError::NotApproved
+    ));
+    for old in [appointment(11, 1), appointment(13, 2)] {
+        assert!(matches!(refused(old, &none), RotationError::NotNewer(2)));
+    }
+    for seed in [FIRST, 11, 12] {
+        assert!(matches!(
+            refused(appointment(seed, 3), &none),
+            RotationError::UsedKey(_)
+        ));
+    }
+    let renewed = Installed {
+        key: None,
+        appointment: Some(Box::new(appointment(12, 5))),
+    };
+    assert!(matches!(
+        refused(appointment(13, 3), &renewed),
+        RotationError::NotNewer(5)
+    ));
+    let foreign = Installed {
+        key: Some(key(77).public()),
+        appointment: None,
+    };
+    assert!(matches!(
+        refused(appointment(12, 2), &foreign),
+        RotationError::ForeignKey(_)
+    ));
+}
+
+#[test]
+fn a_pending_record_or_a_recovery_prevents_a_rotation() {
+    let ((_dir, mut store), none, new) = (formed(), Installed::default(), appointment(11, 1));
+    let epoch = StoredEpoch {
+        in_force: Epoch(0),
+        pending: Some(Epoch(1)),
+    };
+    store.write(&Write::Epoch(epoch)).unwrap();
+    assert!(matches!(
+        refusal(&mut store, &new, &none),
+        RotationError::Pending(Epoch(1))
+    ));
+    let open = Ledger::default().with(Intent {
+        ballot: store.lease().unwrap().unwrap(),
+        epoch: Epoch(0),
+        sealing: true,
+        asking: false,
+        consent: false,
+        forced: false,
+        take_over: false,
+    });
+    let given_up = Ledger {
+        heal_above: Some(Epoch(0)),
+        ..Ledger::default()
+    };
+    for ledger in [open, given_up] {
+        store.write(&Write::Ledger(ledger)).unwrap();
+        assert!(matches!(
+            refusal(&mut store, &new, &none),
+            RotationError::Recovering
+        ));
+    }
+}

@@ -1,0 +1,229 @@
+//! Two replicas on etcd change their authority key under load. Nodes and the gateway, which use TLS, keep running.
+
+use std::fs;
+
+use anyhow::{Context, ensure};
+use axolotl_client::accounts::Account;
+use axolotl_common::registry_api::{NodeState, StatusResponse};
+use axolotl_tests::{
+    Cluster, Load, Options, Timers, cluster::START, etcd::EtcdCluster, ports::free_port, wait,
+};
+
+use super::{
+    offline_keys::{axolotl, new_key, wait_validators},
+    store_in_etcd::{refused, registry},
+};
+
+struct Site {
+    /// The replica whose home also holds the nodes and the gateway.
+    first: Cluster,
+    second: Cluster,
+    urls: String,
+}
+
+impl Site {
+    /// Starts the replicas and four validators.
+    async fn start(etcd: &EtcdCluster) -> anyhow::Result<Self> {
+        let ports = [free_port()?, free_port()?];
+        let url = |port: u16| format!("https://127.0.0.1:{port}");
+        let [first, second] = ports.map(|port| {
+            let settings = [
+                ("STORE_URL", etcd.url("chain")),
+                ("RUNTIME", "none".to_owned()),
+                ("TLS_BIND_ADDR", "127.0.0.1".to_owned()),
+                ("TLS_PORT", port.to_string()),
+                ("REPLICA_URL", url(port)),
+                ("GENESIS_TEMPLATE_FILE", "chain.json".to_owned()),
+            ];
+            let mut registry_env = vec![Timers::Short.variable()];
+            registry_env.extend(settings.map(|(name, value)| (name.to_owned(), value)));
+            Cluster::prepare(Options {
+                nodes: 4,
+                registry_env,
+            })
+        });
+        let mut site = Self {
+            first: first?,
+            second: second?,
+            urls: ports.map(url).join(","),
+        };
+        let (key, account) = (
+            new_key(&site.first, "offline.key").await?,
+            Account::dev(0).address(),
+        );
+        site.run(&format!("genesis template --chain-id 4242 --out chain.json --offline-key {key} --fund {account}=1000ether")).await?;
+        site.operate("store init").await?;
+        fs::create_dir(site.second.registry_data())?;
+        site.share(&[
+            "chain.json",
+            "registry/authority_key",
+            "registry/admin_token",
+        ])?;
+        site.first.restart_registry().await?;
+        site.second.restart_registry().await?;
+        for number in 1..=4 {
+            site.add(&format!("node{number}")).await?;
+        }
+        site.first.wait_healthy(4, START).await?;
+        site.first.wait_rpc(4, START).await?;
+        Ok(site)
+    }
+
+    async fn run(&self, line: &str) -> anyhow::Result<String> {
+        axolotl(&self.first, &line.split(' ').collect::<Vec<_>>()).await
+    }
+
+    async fn operate(&self, words: &str) -> anyhow::Result<String> {
+        registry(&self.first, words, &Vec::new()).await
+    }
+
+    /// Copies files to the second replica's home.
+    fn share(&self, names: &[&str]) -> anyhow::Result<()> {
+        for name in names {
+            fs::copy(self.first.home().join(name), self.second.home().join(name))?;
+        }
+        Ok(())
+    }
+
+    /// Atomically replaces a file in the home by one of the registry.
+    fn distribute(&self, name: &str, to: &str) -> anyhow::Result<()> {
+        let part = self.first.home().join("part");
+        fs::copy(self.first.registry_data().join(name), &part)?;
+        Ok(fs::rename(part, self.first.home().join(to))?)
+    }
+
+    /// Starts a node that may become a validator.
+    async fn add(&mut self, label: &str) -> anyhow::Result<()> {
+        let (mut node, token) = (self.first.hand(label)?, format!("{label}.token"));
+        self.distribute("join_token", &token)?;
+        let settings = [
+            ("NODE_ID", label),
+            ("REGISTRY_URL", &self.urls),
+            ("JOIN_TOKEN_FILE", &token),
+        ];
+        node.env = settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        self.first.start_hand(&node)?;
+        self.wait_for(label, |_| true).await?;
+        self.operate(&format!("nodes approve {label}"))
+            .await
+            .map(drop)
+    }
+
+    async fn wait_for(&self, label: &str, wanted: fn(NodeState) -> bool) -> anyhow::Result<()> {
+        wait::until(&format!("the state of {label}"), START, async || {
+            let status: StatusResponse = self.first.get("/status").await?;
+            let node = status.nodes.values().find(|node| node.id.as_str() == label);
+            ensure!(node.is_some_and(|node| wanted(node.state)), "{node:?}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Waits until a node's stored list bars a key, signed under this generation.
+    async fn wait_barred(&self, label: &str, key: &str, generation: u64) -> anyhow::Result<()> {
+        wait::until(&format!("the bars of {label}"), START, async || {
+            let text = fs::read(self.first.home().join(label).join("records").join("bars"))?;
+            let text = String::from_utf8_lossy(&text);
+            let is_current =
+                generation == 0 || text.contains(&format!("\"generation\":{generation}"));
+            ensure!(is_current && text.contains(key), "{text}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Changes the key on both replicas, and starts them again.
+    async fn rotate(&mut self) -> anyhow::Result<()> {
+        let (key, none) = (new_key(&self.first, "new.key").await?, Vec::new());
+        self.run(&format!("authority appoint {key} --generation 1 --genesis node1/genesis.json --key offline.key --file new.json")).await?;
+        self.share(&["new.key", "new.json"])?;
+        let appoint = "store appoint --authority-key new.key --appointment new.json";
+        self.second.kill_registry().await?;
+        refused(&self.second, appoint, &none, "stop all replicas").await?;
+        self.first.kill_registry().await?;
+        self.operate(appoint).await?;
+        refused(&self.second, "serve", &none, "belongs to authority").await?;
+        for replica in [&self.second, &self.first] {
+            let said = registry(replica, appoint, &none).await?;
+            ensure!(said.contains("already belongs"), "{said}");
+        }
+        // As on a replica that is added later.
+        fs::remove_file(self.first.registry_data().join("appointment.json"))?;
+        self.first.restart_registry().await?;
+        self.second.restart_registry().await?;
+        let shown = self
+            .second
+            .status()
+            .await?
+            .authority
+            .context("no authority")?;
+        ensure!(
+            shown.generation == 1 && shown.key.to_string() == key,
+            "{shown:?}"
+        );
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_change_their_key_under_load_and_keep_bars_and_healing() -> anyhow::Result<()> {
+    let etcd = EtcdCluster::start()?;
+    let mut site = Site::start(&etcd).await?;
+    site.distribute("ca.pem", "ca.pem")?;
+    let settings = [("REGISTRY_URL", site.urls.as_str()), ("CA_FILE", "ca.pem")];
+    let gateway = site
+        .first
+        .start_gateway_with(free_port()?, &settings)
+        .await?;
+    let load = Load::start(&[gateway], 1).await?;
+    site.add("node5").await?;
+    site.add("node6").await?;
+    let epoch = site.first.wait_healthy(6, START).await?.epoch;
+    let barred = site.first.key_of("node6")?.to_string();
+    let outcast = site
+        .first
+        .node_processes()
+        .remove("node6")
+        .context("no node6")?;
+    site.first.kill("node6").await?;
+    site.operate("nodes revoke node6").await?;
+    site.operate("nodes remove node6").await?;
+    site.wait_barred("node1", &barred, 0).await?;
+
+    site.rotate().await?;
+    // The tokens come late, and first to the spare, which could take a seat.
+    site.wait_for("node1", |state| state == NodeState::Failed)
+        .await?;
+    for label in ["node5", "node1", "node2", "node3", "node4"] {
+        load.wait_for_more(3, START).await?;
+        site.distribute("join_token", &format!("{label}.token"))?;
+        site.wait_for(label, |state| state == NodeState::Healthy)
+            .await?;
+        site.wait_barred(label, &barred, 1).await?;
+    }
+    site.distribute("ca.pem", "ca.pem")?;
+    let status = site.first.status().await?;
+    ensure!(status.epoch == epoch, "{status:?}");
+
+    site.distribute("join_token", "node6.token")?;
+    site.first.start_again(&outcast)?;
+    wait::until("the refusal of node6", START, async || {
+        let log = site.first.log("node6-again")?;
+        ensure!(log.contains("is barred"), "{log}");
+        Ok(())
+    })
+    .await?;
+
+    site.first.kill("node2").await?;
+    wait_validators(&site.first, 4, "node2").await?;
+    site.add("node7").await?;
+    site.wait_for("node7", |state| state == NodeState::Healthy)
+        .await?;
+    load.wait_for_more(3, START).await?;
+    site.first.nothing_lost(load).await?;
+    site.second.kill_registry().await?;
+    site.second.finish().await?;
+    site.first.finish().await
+}

@@ -1,0 +1,173 @@
+//! `axolotl registry store appoint`: changes the authority in the store, then the files in the data directory.
+//!
+//! The key file comes last, and a registry whose key is not the store's does not start. So an interrupted run is repeated.
+
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_common::{Appointment, key_file};
+use axolotl_registry::{
+    authority::{read_key, replace},
+    replica::witness::{self, WitnessError, WitnessFile},
+    service::wall_ms,
+    signing::AuthorityKey,
+    store::{
+        self, Store,
+        rotation::{Installed, rotate},
+    },
+};
+use axolotl_registry_core::failover::Witness;
+use axolotl_registry_server::adopt::{appointment_path, read_appointment};
+use axolotl_service::password;
+use clap::Args;
+
+use super::{StoreCommandArgs, as_leader};
+
+/// Arguments of `store appoint`.
+#[derive(Debug, Args)]
+pub struct AppointArgs {
+    /// File with the new authority key, unless AUTHORITY_COMMAND signs with it.
+    #[arg(long, value_name = "FILE")]
+    authority_key: Option<PathBuf>,
+    /// Appointment of that key, from `axolotl authority appoint` or `axolotl owner appoint`.
+    #[arg(long, value_name = "FILE")]
+    appointment: PathBuf,
+    #[command(flatten)]
+    registry: StoreCommandArgs,
+}
+
+impl AppointArgs {
+    /// Returns the new key and its appointment.
+    async fn read(&self, password: Option<&str>) -> anyhow::Result<(AuthorityKey, Appointment)> {
+        let missing = |file: &Path| format!("{}: there is no such file", file.display());
+        let key = match (&self.authority_key, self.registry.secrets.signing.command()) {
+            (Some(file), None) => {
+                AuthorityKey::Here(read_key(file, password)?.with_context(|| missing(file))?)
+            }
+            (None, Some(command)) => AuthorityKey::Outside(command),
+            _ => bail!(
+                "specify the new key with exactly one of --authority-key and AUTHORITY_COMMAND"
+            ),
+        };
+        let file = &self.appointment;
+        let appointment = read_appointment(file)?.with_context(|| missing(file))?;
+        ensure!(
+            appointment.key == key.public(),
+            "{}: it appoints {}, but the new key is {}",
+            file.display(),
+            appointment.key,
+            key.public()
+        );
+        // No registry could start with a signer that fails this.
+        key.derive().await?;
+        Ok((key, *appointment))
+    }
+}
+
+/// Runs the command; returns what it prints.
+pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
+    let secrets = &args.registry.secrets;
+    let (data_dir, key_path) = (
+        &secrets.token.data_dir,
+        std::path::absolute(secrets.key_path())?,
+    );
+    let password = password::of_keys(secrets.key_password_file.as_deref())?;
+    let password = password.as_ref().map(|password| password.as_str());
+    let (key, appointment) = args.read(password).await?;
+    ensure!(
+        data_dir.is_dir(),
+        "{}: no registry found; specify its directory with --data-dir",
+        data_dir.display()
+    );
+    let witness = WitnessFile::open(data_dir)?;
+    let installed = Installed {
+        key: read_key(&key_path, password)?.map(|old| old.public()),
+        appointment: read_appointment(&appointment_path(data_dir))?,
+    };
+    let has_old_key = installed.key.is_some_and(|old| old != appointment.key);
+    let is_changed = change_store(
+        &args.registry,
+        witness.get(),
+        appointment.clone(),
+        installed,
+    )
+    .await?;
+
+    for derived in ["join_token", "ca.pem"] {
+        remove(&data_dir.join(derived))?;
+    }
+    let text = serde_json::to_vec_pretty(&appointment)?;
+    replace(&appointment_path(data_dir), 0o644, &text)?;
+    match &key {
+        AuthorityKey::Here(key) => {
+            replace(&key_path, 0o600, key_file::write(key, password).as_bytes())?;
+        }
+        AuthorityKey::Outside(_) if has_old_key => remove(&key_path)?,
+        AuthorityKey::Outside(_) => {}
+    }
+    Ok(format!(
+        "The store {} belongs to authority {}, generation {}, and {} is ready for it.\nRun this on every replica and start them. \
+         Then give nodes the new join_token, and gateways and tools the new ca.pem.\n",
+        if is_changed { "now" } else { "already" },
+        appointment.key,
+        appointment.generation,
+        data_dir.display()
+    ))
+}
+
+/// Rotates the store in etcd or in the data directory. Returns whether it has changed.
+async fn change_store(
+    args: &StoreCommandArgs,
+    mut seen: Witness,
+    appointment: Appointment,
+    installed: Installed,
+) -> anyhow::Result<bool> {
+    let data_dir = &args.secrets.token.data_dir;
+    let directory = store::directory(data_dir);
+    let local = directory
+        .is_dir()
+        .then(|| Store::open_any(&directory))
+        .transpose()?;
+    if args.store.store_url.is_none() {
+        let Some(mut local) = local.filter(|_| !witness::path(data_dir).exists()) else {
+            bail!(
+                "{}: it holds no store; set STORE_URL, or correct --data-dir",
+                data_dir.display()
+            );
+        };
+        return Ok(rotate(&mut local, &appointment, &installed)?);
+    }
+    if let Some(local) = local {
+        ensure!(
+            local.is_vacant()? || local.is_moved()?,
+            "STORE_URL is set, but {} holds the store of a chain; unset STORE_URL, or move that store first",
+            data_dir.display()
+        );
+    }
+    // The write supersedes nothing, or it would make replicas accept a restored snapshot of etcd.
+    as_leader(&args.etcd()?, move |tables| {
+        let now = wall_ms();
+        seen.observe(tables.position(), now..now)
+            .map_err(WitnessError::from)?;
+        Ok(rotate(
+            &mut Store::shared(tables),
+            &appointment,
+            &installed,
+        )?)
+    })
+    .await
+}
+
+/// Removes a file durably, if it exists.
+fn remove(file: &Path) -> anyhow::Result<()> {
+    match fs::remove_file(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed
+            .and_then(|()| fs::File::open(file.with_file_name("."))?.sync_all())
+            .with_context(|| file.display().to_string()),
+    }
+}
