@@ -20,5 +20,8 @@
   serial: 1
   vars: {axolotl_action: reboot}
   tasks:
+    - name: Check the other machines
+      ansible.builtin.import_role: {name: axolotl, tasks_from: present}
+
     - name: Reboot
       ansible.builtin.import_role: {name: axolotl, tasks_from: maintain}

@@ -51,6 +51,10 @@ def bare(number, **facts):
         "disks": [],
         "has_begun_restore": False,
         "fingerprints": {},
+        "has_registry": False,
+        "shares_user": False,
+        "runs_0_4": False,
+        "genesis": "",
     } | facts
 
 
@@ -73,7 +77,8 @@ def worker(number, **facts):
 
 def replica(number, **facts):
     running = [*worker(number)["running"], "axolotl-etcd", "axolotl-registry"]
-    return worker(number, running=running, has_etcd=True, has_authority_key=True, cluster=cluster(1, 2, 3)) | facts
+    parts = {"has_etcd": True, "has_authority_key": True, "has_registry": True}
+    return worker(number, running=running, enabled=running, cluster=cluster(1, 2, 3), **parts) | facts
 
 
 def three(kind, **facts):
@@ -90,6 +95,9 @@ def plan(machines, **wanted):
         "package": {"path": "axolotl.deb", "checksum": "v1"},
         "genesis": {"path": "genesis.json", "checksum": "g"},
         "missing_files": [],
+        "copied_keys": [],
+        "stage": "",
+        "ends_rotation": False,
         "settings": ["RUST_LOG"],
         "renews_at_once": False,
         "fingerprints": {"backup.pass": "abcd"},
@@ -284,6 +292,30 @@ class Refusals(PlanCase):
         self.refuses(plan(three(replica), action="upgrade", package=MISSING), "axolotl_package")
         for action in ("upgrade", "reboot"):
             self.refuses(plan([replica(1), replica(2), bare(3)], action=action), "m3 is not set up")
+
+
+class Secrets(PlanCase):
+    def test_a_rotation_needs_an_upgraded_site_and_its_first_run(self):
+        self.accepts(plan(three(replica), action="rotate"))
+        self.accepts(plan(three(replica), action="rotate", ends_rotation=True, stage="overlap"))
+        self.refuses(plan(three(replica), action="rotate", ends_rotation=True, stage="trust"), "No rotation waits")
+        self.refuses(plan([*three(replica), bare(4)], action="rotate"), "m4 is not set up")
+        self.refuses(plan([replica(1), replica(2), replica(3, shares_user=True)], action="rotate"), "m3 .*upgrade.yml")
+
+    def test_an_old_copy_of_the_site_directory_revives_no_token(self):
+        found = plan([replica(1), replica(2), replica(3, record=RECORD | {"rotation": {"step": 7}})])
+        self.refuses(found, "m3: its secrets were rotated after")
+        self.assertEqual(found["refreshable"], [])
+
+    def test_tokens_are_applied_without_a_quorum(self):
+        self.assertEqual(plan([replica(1, cluster=None), bare(2)])["refreshable"], ["m1"])
+
+    def test_only_a_run_that_sees_every_machine_migrates(self):
+        self.accepts(plan(three(replica, shares_user=True), action="upgrade"), migrating=["m1", "m2", "m3"])
+        self.accepts(plan([replica(1, shares_user=True)], action="upgrade", is_limited=True), migrating=[])
+
+    def test_a_lost_directory_comes_from_a_replica(self):
+        self.accepts(plan([worker(4, fingerprints={}), *three(replica)], **NO_DIRECTORY), keeper="m1")
 
 
 def listed(number, slot, **fields):

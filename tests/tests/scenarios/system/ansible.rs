@@ -6,6 +6,8 @@ mod by_hand;
 mod client;
 mod deployment;
 mod operations;
+mod rotation;
+mod secrets;
 mod site;
 
 use std::{
@@ -22,12 +24,15 @@ use self::{bed::Bed, operations::Operations, site::Site};
 const REFUSALS: &str = "refusals";
 /// Needs bare machines too, so it runs before the deployment.
 const BY_HAND: &str = "by-hand";
+/// These deploy sites of their own.
+const FROM_0_4: &str = "from-0.4";
+const SIGNER: &str = "signer";
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the stages that `AXOLOTL_FAULTS` names, separated by commas, or else those of this run.
 fn stages() -> anyhow::Result<Vec<&'static str>> {
-    let mut all = vec![REFUSALS, BY_HAND];
+    let mut all = vec![REFUSALS, BY_HAND, FROM_0_4, SIGNER];
     all.extend(operations::STAGES);
     let find = |name: &str| {
         let known = all.iter().copied().find(|stage| *stage == name);
@@ -66,8 +71,16 @@ async fn deploy_and_operate(bed: &Bed, stages: &[&str]) -> anyhow::Result<()> {
     if stages.contains(&BY_HAND) {
         timed(BY_HAND, Box::pin(by_hand::deploy(bed))).await?;
     }
+    if stages.contains(&FROM_0_4) {
+        timed(FROM_0_4, Box::pin(rotation::from_0_4(site.clone()))).await?;
+        bed.reset().await?;
+    }
+    if stages.contains(&SIGNER) {
+        timed(SIGNER, Box::pin(rotation::with_a_signer(site.clone()))).await?;
+        bed.reset().await?;
+    }
     let mut stages = stages.to_vec();
-    stages.retain(|stage| *stage != REFUSALS && *stage != BY_HAND);
+    stages.retain(|stage| operations::STAGES.contains(stage));
     if stages.is_empty() {
         return Ok(());
     }

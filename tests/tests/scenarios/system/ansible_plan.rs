@@ -1,4 +1,4 @@
-//! The layouts and refusals of the playbooks, without machines: `tests/machines/test_plan.py`.
+//! The playbooks' Python code, without machines: `tests/machines/test_*.py`.
 
 use std::time::Duration;
 
@@ -12,5 +12,13 @@ const RUN: Duration = Duration::from_secs(60);
 async fn plans_follow_from_the_facts() -> anyhow::Result<()> {
     let mut tests = Command::new("python3");
     tests.arg(repository().join("tests/machines/test_plan.py"));
+    python::run("unittest", &mut tests, RUN).await
+}
+
+#[tokio::test]
+async fn secrets_rotate_and_files_are_durable() -> anyhow::Result<()> {
+    let script = r#". scripts/lib/conda.sh; "$(ansible_environment)/bin/python" -B tests/machines/test_secrets.py"#;
+    let mut tests = Command::new("bash");
+    tests.args(["-ec", script]).current_dir(repository());
     python::run("unittest", &mut tests, RUN).await
 }

@@ -9,6 +9,7 @@ axolotl_node_settings: {}
 axolotl_registry_settings: {}
 axolotl_gateway_settings: {}
 axolotl_files: []
+axolotl_offline_keys: []
 axolotl_certificate_days: 365
 axolotl_renew_days: 90
 axolotl_timeout: 600

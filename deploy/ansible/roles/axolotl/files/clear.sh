@@ -2,6 +2,7 @@
 # Usage: clear.sh stop|supersede|retire
 # Stops and disables a machine's services. "supersede" also moves their data aside, and "retire" then deletes the site's secrets.
 set -eu
+umask 077
 for link in /etc/systemd/system/multi-user.target.wants/axolotl-*; do
     [ ! -L "$link" ] || systemctl --quiet disable "${link##*/}"
 done
@@ -10,7 +11,7 @@ systemctl stop 'axolotl-*.service'
 
 cd /var/lib/axolotl
 aside=superseded/$(date --utc +%Y%m%dT%H%M%SZ)
-for data in node-* chain etcd; do
+for data in node-* chain etcd gateway rotating; do
     [ -e "$data" ] || continue
     mkdir -p "$aside"
     mv "$data" "$aside"
@@ -18,6 +19,7 @@ done
 rm -f /etc/axolotl/applied /etc/axolotl/maintenance /etc/axolotl/node-* /etc/axolotl/site/site.json
 if [ "$1" = retire ]; then
     rm -rf restored superseded/*/chain superseded/*/etcd
-    rm -rf /etc/axolotl/axolotl.toml /etc/axolotl/machine.* /etc/axolotl/files /etc/axolotl/site
+    cd /etc/axolotl
+    rm -rf axolotl.toml machine.* files gateway node registry etcd site
 fi
 sync

@@ -24,13 +24,25 @@ ZONE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 RESERVED_SETTINGS = {
     *("ADVERTISE_ADDR", "DATA_DIR", "NODE_ID", "ROLE", "ZONE", "RUNTIME", "REGISTRY_URL", "REPLICA_URL", "STORE_URL"),
     *("PORT", "HTTP_PORT", "RPC_PORT", "GATEWAY_PORT", "TLS_PORT", "GENESIS_NODES", "TARGET_NODES", "GENESIS_TEMPLATE_FILE"),
-    *("ADMIN_TOKEN_FILE", "AUTHORITY_COMMAND", "AUTHORITY_KEY_FILE", "BACKUP_URL"),
+    *("ADMIN_TOKEN_FILE", "AUTHORITY_KEY_FILE", "BACKUP_URL"),
 }
+# With these, a service would go on using a secret that rotate.yml reports as replaced.
+UNROTATED_SETTINGS = {"BACKUP_PASSWORD_FILE", "JOIN_TOKEN_FILE", "STORE_CA_FILE", "STORE_CERT_FILE", "STORE_KEY_FILE"}
 WIPE = "Reinstall it, or stop its services and move /var/lib/axolotl and /etc/axolotl away."
 
 
 def node_ports(slot: int) -> dict[str, int]:
     return {"PORT": 50050 + slot, "HTTP_PORT": 8079 + slot, "RPC_PORT": 8545 + slot}
+
+
+def share_ca(ours: str, theirs: str) -> bool:
+    """During a rotation, a site has two CAs."""
+    one, other = ({"".join(block.split()) for block in pem.split("-----END CERTIFICATE-----")} for pem in (ours, theirs))
+    return bool(one & other - {""})
+
+
+def rotation_step(record: Json) -> int:
+    return int(record.get("rotation", {}).get("step", 0))
 
 
 @dataclass
@@ -43,6 +55,9 @@ class Site:
     def having(self, fact: str) -> list[str]:
         return [name for name, machine in self.machines.items() if machine[fact]]
 
+    def holding(self, secret: str) -> list[str]:
+        return [name for name, machine in self.machines.items() if secret in machine["fingerprints"]]
+
     def first(self, fact: str) -> Any:
         return next((self.machines[name][fact] for name in self.having(fact)), None)
 
@@ -50,7 +65,7 @@ class Site:
     def record(self) -> Json:
         """The machines' newest copy stands in for a record that was lost or moved."""
         copies: list[Json] = [machine["record"] for machine in self.machines.values()]
-        newest = max(copies, key=lambda copy: (copy.get("restored_at", ""), len(copy)))
+        newest = max(copies, key=lambda copy: (copy.get("restored_at", ""), rotation_step(copy), len(copy)))
         return self.wanted["record"] or newest
 
     @property
@@ -93,8 +108,14 @@ class Site:
     @property
     def source(self) -> str:
         """The replica that gives the others the authority key."""
-        holders = sorted(self.having("has_authority_key"), key=lambda name: not self.machines[name]["cluster"])
+        holders = sorted(self.having("has_registry"), key=lambda name: not self.machines[name]["cluster"])
         return next(name for name in [*self.restored, *holders, *self.replicas] if name in self.replicas)
+
+    @property
+    def keeper(self) -> str:
+        """The machine that can replace most of a lost site directory."""
+        merits = (self.having("site_ca"), self.holding("backup.pass"), self.having("record"), self.holding("site-ca.key"), [self.source])
+        return max(self.machines, key=lambda name: [name in merit for merit in merits])
 
     def slots(self, name: str) -> range:
         """All machines but one must be able to hold every seat. No node is dropped when machines are added."""
@@ -128,6 +149,8 @@ def faults_of_inventory(site: Site) -> Iterator[str]:
         yield f"The inventory cannot set {setting}, because the playbooks decide it."
     if wanted["renews_at_once"]:
         yield "axolotl_renew_days must be less than axolotl_certificate_days."
+    for path in wanted["copied_keys"]:
+        yield f"axolotl_files names the offline key {path}, which must never reach a machine."
     for path in wanted["missing_files"]:
         yield f"The inventory names a file that does not exist: {path}."
     if len({machine["address"] for machine in site.machines.values()}) < len(site.machines):
@@ -163,7 +186,9 @@ def faults_of_identity(site: Site, name: str) -> Iterator[str]:
         # A data disk that outlived its system may have the last blocks. The program checks their chain.
         if site.wanted["action"] != "restore" or machine["running"]:
             yield f"it holds a chain that these playbooks did not deploy. {WIPE}"
-    elif machine["has_data"] and machine["site_ca"] != (site.wanted["site_ca"] or site.first("site_ca")):
+    elif rotation_step(machine["record"]) > rotation_step(site.record):
+        yield f"its secrets were rotated after {directory} was copied. Use the directory with which rotate.yml ran."
+    elif machine["has_data"] and not share_ca(machine["site_ca"], site.wanted["site_ca"] or site.first("site_ca")):
         yield f"it belongs to another site than {directory}. Check the inventory and axolotl_site_dir."
     elif theirs and theirs != site.record.get("cluster_id"):
         yield (
@@ -172,8 +197,9 @@ def faults_of_identity(site: Site, name: str) -> Iterator[str]:
         )
     elif machine["has_data"]:
         for file, digest in site.wanted["fingerprints"].items():
-            if not digest.startswith(machine["fingerprints"].get(file, "")):
-                yield f"it uses another {file}, which cannot be changed. Delete {directory}/{file} to get the machine's copy."
+            is_editable = file == "admin_token" and not machine["runs_0_4"] and not machine["shares_user"]
+            if not is_editable and not digest.startswith(machine["fingerprints"].get(file, "")):
+                yield f"it uses another {file}, which only rotate.yml can change. Delete {directory}/{file} to get the machine's copy."
 
 
 def faults_of_cluster(site: Site) -> Iterator[str]:
@@ -215,10 +241,35 @@ def faults_of_restore(site: Site) -> Iterator[str]:
             "etcd has its quorum, so the site is not lost. site.yml rebuilds machines, and finishes an interrupted restore. "
             "To restore anyway, stop axolotl-etcd on every replica."
         )
-    if site.wanted["backup_url"] and not site.wanted["has_backup_password"] and not site.having("site_ca"):
+    if site.wanted["backup_url"] and not site.wanted["has_backup_password"] and not site.holding("backup.pass"):
         yield f"The backup's password is missing. Put it into {site.wanted['directory']}/backup.pass."
-    if not site.wanted["backup_url"] and not (site.having("disks") and site.having("has_authority_key")) and not is_staged:
+    can_sign = site.having("has_authority_key") or "AUTHORITY_COMMAND" in site.wanted["settings"]
+    if not site.wanted["backup_url"] and not (site.having("disks") and can_sign) and not is_staged:
         yield "No machine has data, or none has the authority key. Name the backup as axolotl_backup_url."
+
+
+def migrating(site: Site) -> list[str]:
+    """Settings name the other machines, so only a run that sees them all can write the new layout."""
+    return [] if site.wanted["is_limited"] else site.having("shares_user")
+
+
+def refreshable(site: Site) -> list[str]:
+    """The machines that may get tokens and certificates, whatever else is wrong with the site."""
+    is_ours = site.wanted["site_ca"] and not any(fault for name in site.machines for fault in faults_of_identity(site, name))
+    is_sound = is_ours and not site.wanted["renews_at_once"]
+    return [name for name in site.having("applied") if is_sound and site.machines[name]["address"] in site.machines[name]["addresses"]]
+
+
+def faults_of_rotation(site: Site) -> Iterator[str]:
+    for name, machine in site.machines.items():
+        if machine["runs_0_4"] or machine["shares_user"]:
+            yield f"{name} runs release 0.4, or has its layout. Run upgrade.yml, without --limit."
+        elif not machine["applied"] or set(site.units(name)) - set(machine["enabled"]):
+            yield f"{name} is not set up. Run site.yml."
+    for setting in sorted(UNROTATED_SETTINGS & set(site.wanted["settings"])):
+        yield f"The inventory sets {setting}, so rotate.yml cannot replace that secret. Remove the setting."
+    if site.wanted["ends_rotation"] and site.wanted["stage"] not in ("overlap", "end"):
+        yield "No rotation waits for its second run. Run rotate.yml without end_old_secrets first."
 
 
 def refusals(site: Site) -> Iterator[str]:
@@ -236,7 +287,10 @@ def refusals(site: Site) -> Iterator[str]:
             )
     if action in ("upgrade", "reboot"):
         yield from (f"{name} is not set up. Run site.yml." for name in site.machines if name not in site.having("applied"))
-        return
+        if action == "reboot" or not migrating(site):
+            return
+    if action == "rotate":
+        yield from faults_of_rotation(site)
     yield from faults_of_inventory(site)
     if site.wanted["is_limited"]:
         return
@@ -266,7 +320,11 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
         "machines": {name: layout(site, name) for name in site.machines},
         "replicas": site.replicas,
         "source": site.source,
-        "keeper": [*site.having("record"), *site.having("site_ca"), site.source][0],
+        "keeper": site.keeper,
+        "refreshable": refreshable(site),
+        "migrating": migrating(site),
+        "genesis_holders": site.having("genesis"),
+        "retires_replica": any(member["name"] == wanted["retiring"] for member in site.members),
         "spares": ceil(wanted["validators"] / len(machines)),
         "record": site.record,
         "new_chain": site.is_new_chain,
@@ -308,5 +366,5 @@ def admissions(status: Json, nodes: Mapping[str, Sequence[Json]], retiring: str)
 class FilterModule:
     """The entry point that Ansible looks for."""
 
-    def filters(self) -> dict[str, Callable[..., Json]]:
-        return {"axolotl_plan": plan, "axolotl_admissions": admissions}
+    def filters(self) -> dict[str, Callable[..., Any]]:
+        return {"axolotl_plan": plan, "axolotl_admissions": admissions, "axolotl_shares_ca": share_ca}

@@ -4,6 +4,7 @@
 import hashlib
 import json
 import platform
+import re
 import subprocess
 import time
 from pathlib import Path
@@ -14,18 +15,20 @@ from ansible.module_utils.basic import AnsibleModule  # type: ignore[import-not-
 ETC = Path("/etc/axolotl")
 DATA = Path("/var/lib/axolotl")
 REGISTRY = DATA / "chain/registry"
-# Services read these only when they start. Certificates and JSON-RPC tokens are reloaded.
+# Services read these only when they start. Certificates, tokens and the registry's CA are reloaded.
 READ_AT_START = (
     "axolotl.toml",
+    "gateway/axolotl.toml",
+    "node/axolotl.toml",
     "*.env",
     "package",
-    "files/*",
+    "**/files/*",
     "../systemd/system/axolotl-etcd.service",
-    "site/admin_token",
-    "site/read_token",
-    "site/backup.*",
-    "site/ca.pem",
+    "../systemd/system/axolotl-*.d/site.conf",
+    "registry/backup.*",
+    "site/site-ca.pem",
 )
+CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 TCP_LISTEN = "0A"
 
 
@@ -63,20 +66,18 @@ def settings_digest() -> str:
     return digest.hexdigest()
 
 
+def etcdctl() -> list[str]:
+    """Returns the command that reaches this machine's member."""
+    settings = dict(line.split("=", 1) for line in text(ETC / "etcd.env").splitlines() if "=" in line)
+    flags = {"endpoints": "ADVERTISE_CLIENT_URLS", "cacert": "TRUSTED_CA_FILE", "cert": "CERT_FILE", "key": "KEY_FILE"}
+    return ["etcdctl", *(f"--{flag}={settings.get(f'ETCD_{name}')}" for flag, name in flags.items())]
+
+
 def cluster() -> dict[str, Any] | None:
     """Returns etcd's id and members, if this machine's member is part of a quorum."""
-    settings = dict(line.split("=", 1) for line in text(ETC / "etcd.env").splitlines() if "=" in line)
-    etcdctl = (
-        "etcdctl",
-        f"--endpoints={settings['ETCD_ADVERTISE_CLIENT_URLS']}",
-        f"--cacert={ETC}/site/site-ca.pem",
-        f"--cert={ETC}/machine.pem",
-        f"--key={ETC}/machine.key",
-        "--command-timeout=10s",
-        "--write-out=json",
-    )
+    command = (*etcdctl(), "--command-timeout=10s", "--write-out=json")
     # A read needs a quorum, unlike the list of members.
-    listed = output(*etcdctl, "get", "health") and output(*etcdctl, "member", "list")
+    listed = output(*command, "get", "health") and output(*command, "member", "list")
     if not listed:
         return None
     found = json.loads(listed)
@@ -93,8 +94,10 @@ def nodes() -> list[dict[str, Any]]:
         slot = directory.name.removeprefix("node-")
         key = output("axolotl", "keys", "show", "--json", f"--data-dir={directory}")
         if slot.isdigit() and key:
-            peer_id = json.loads(key)["peer_id"]
-            found.append({"slot": int(slot), "peer_id": peer_id, "is_new": text(ETC / f"node-{slot}.approved") != peer_id})
+            keys, note = json.loads(key), ETC / f"node-{slot}.approved"
+            # A power cut could empty the notes of 0.4, and a revoked node must not be approved again.
+            is_new = not note.exists() or text(note) not in ("", keys["peer_id"])
+            found.append({"slot": int(slot), "peer_id": keys["peer_id"], "public_key": keys["public_key"], "is_new": is_new})
     return found
 
 
@@ -106,7 +109,8 @@ def mounts() -> list[str]:
 def survey() -> dict[str, Any]:
     release = platform.freedesktop_os_release() if hasattr(platform, "freedesktop_os_release") else {}
     running, applied = running_units(), text(ETC / "applied")
-    certificate = ETC / "machine.pem"
+    pems = list(ETC.glob("*/tls.pem"))
+    geneses = [*REGISTRY.glob("genesis.json"), *DATA.glob("node-*/genesis.json")]
     return {
         "system": [release.get("ID", ""), release.get("VERSION_ID", "")],
         "addresses": local_addresses(),
@@ -122,10 +126,20 @@ def survey() -> dict[str, Any]:
         "settings": settings_digest(),
         "applied": applied,
         "in_maintenance": (ETC / "maintenance").exists(),
-        "has_expired": certificate.exists() and not output("openssl", "x509", "-checkend", "0", "-in", str(certificate)),
+        "has_expired": not all(
+            output("openssl", "x509", "-checkend", "0", "-in", str(pem)) for pem in ETC.glob("machine.pem" if not pems else "etcd/tls.pem")
+        ),
+        "certificates": {pem.parent.name: "".join(CERTIFICATE.findall(text(pem))) for pem in pems},
+        # The playbooks of 0.4 ran all services as one user.
+        "shares_user": (ETC / "machine.key").exists(),
+        "runs_0_4": output("dpkg-query", "--show", "--showformat=${Version}", "axolotl").startswith("0.4"),
+        "has_named_tokens": any(len(text(ETC / "site" / name).split()) > 1 for name in ("admin_token", "read_token")),
+        "genesis": str(geneses[0]) if geneses else "",
+        "etcdctl": etcdctl(),
         "has_data": any(path.is_file() for name in ("chain", "node*", "etcd") for path in DATA.glob(f"{name}/**/*")),
         "has_etcd": (DATA / "etcd/member/wal").is_dir(),
         "has_authority_key": (REGISTRY / "authority_key").exists(),
+        "has_registry": any((REGISTRY / name).exists() for name in ("authority_key", "join_token", "store_witness.json")),
         "has_local_store": (REGISTRY / "store").is_dir(),
         "has_begun_restore": (DATA / "restored").is_dir(),
         "has_staged_restore": (DATA / "restored/registry/store").is_dir(),

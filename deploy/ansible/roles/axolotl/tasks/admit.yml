@@ -1,10 +1,11 @@
-# Sets axolotl_status to the status of the formed chain.
+# Sets axolotl_status.answer to the status of the formed chain.
 - name: Make the registry's nodes match the machines
   run_once: true
+  delegate_to: "{{ axolotl_plan.source }}"
   vars:
     axolotl_nodes: >-
       {{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, ['ansible_facts', 'axolotl', 'nodes']))) }}
-    axolotl_due: "{{ axolotl_status.stdout | from_json | axolotl_admissions(axolotl_nodes, axolotl_wanted.retiring) }}"
+    axolotl_due: "{{ axolotl_status.stdout | from_json | axolotl_admissions(axolotl_nodes, axolotl_retiring | default('')) }}"
   block:
     - name: Wait for new nodes to register
       ansible.builtin.command: "{{ axolotl_as_operator }} status --json"
@@ -31,28 +32,30 @@
       when: axolotl_due.approve | length > 0
       changed_when: true
 
-    # Together, these bar a key for good. During a recovery they are refused at once; a timeout is final.
-    - name: Remove the nodes of wiped disks and of a retiring machine
-      ansible.builtin.command: >-
-        {{ axolotl_as_operator }} nodes {{ item }} --json --yes --timeout {{ axolotl_timeout }}s {{ axolotl_due.remove | join(' ') }}
-      loop: [remove, revoke]
-      register: axolotl_result
-      until: axolotl_result.rc == 0 or (axolotl_result.stdout | default('{}', true) | from_json).state | default('') == 'pending'
-      retries: 20
-      delay: 3
+    # Together, these bar a key for good. During a recovery they are refused.
+    - name: Remove the nodes of wiped disks, old keys and a retiring machine
       when: axolotl_due.remove | length > 0
-      changed_when: true
+      block:
+        # A removed node is no longer listed, so after an interruption no run would revoke it.
+        - name: Revoke them, and request their removal
+          ansible.builtin.command: "{{ axolotl_as_operator }} nodes {{ item }} --json --yes --no-wait {{ axolotl_due.remove | join(' ') }}"
+          loop: [revoke, remove]
+          register: axolotl_result
+          until: axolotl_result.rc == 0
+          retries: 20
+          delay: 3
+          changed_when: true
+
+        - name: Wait until they are gone
+          axolotl_await: {goal: removed, subject: "{{ axolotl_due.remove }}"}
 
     - name: Wait for the genesis
-      ansible.builtin.command: "{{ axolotl_as_operator }} status --json"
+      axolotl_await: {goal: formed}
       register: axolotl_status
-      until: axolotl_status.rc == 0 and (axolotl_status.stdout | from_json).genesis_hash is string
-      retries: "{{ axolotl_timeout | int // 2 }}"
-      delay: 2
-      changed_when: false
 
 # A key is approved only once, so a run never undoes `axolotl nodes revoke`.
 - name: Note the approvals
-  ansible.builtin.copy: {dest: "/etc/axolotl/node-{{ item.slot }}.approved", content: "{{ item.peer_id }}", mode: "0644"}
+  axolotl_write:
+    files: [{path: "/etc/axolotl/node-{{ item.slot }}.approved", text: "{{ item.peer_id }}"}]
   loop: "{{ ansible_facts.axolotl.nodes | selectattr('is_new') | list }}"
   loop_control: {label: "{{ item.slot }}"}

@@ -1,11 +1,18 @@
+- name: Check the other machines
+  ansible.builtin.import_tasks: present.yml
+
 - name: Update a running machine
-  when: not axolotl_me.needs_setup
   ansible.builtin.include_tasks: configure.yml
+  when: not axolotl_me.needs_setup
 
 - name: Compare the settings with those that the services have read
   axolotl_facts:
 
 - name: Restart
   ansible.builtin.include_tasks: maintain.yml
-  vars: {axolotl_action: deploy}
-  when: ansible_facts.axolotl.settings != ansible_facts.axolotl.applied or ansible_facts.axolotl.in_maintenance
+  when: >-
+    ansible_facts.axolotl.settings != ansible_facts.axolotl.applied or ansible_facts.axolotl.in_maintenance or axolotl_old_slots | length > 0
+
+- name: Finish the migration
+  ansible.builtin.include_tasks: migrated.yml
+  when: ansible_facts.axolotl.shares_user

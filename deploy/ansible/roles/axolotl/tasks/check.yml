@@ -14,44 +14,29 @@
   ignore_unreachable: true
   any_errors_fatal: false
 
+- name: List the unreachable machines
+  ansible.builtin.set_fact:
+    axolotl_absent: >-
+      {{ ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, 'axolotl_connection')) | selectattr(1, 'unreachable')
+         | map('first') | list }}
+  run_once: true
+
+# One machine that is off must not keep a token from being revoked on the others.
 - name: Require every machine
   ansible.builtin.assert:
-    that: axolotl_connection is not unreachable
+    that: >-
+      axolotl_absent | length == 0 or
+      (axolotl_action | default('deploy') == 'deploy' and axolotl_record | length > 0 and axolotl_absent != ansible_play_hosts)
     fail_msg: >-
-      {{ inventory_hostname }} is unreachable, and nothing was changed. Repair or reinstall it. If it is gone for good,
+      {{ axolotl_absent | join(' and ') }} {{ 'is' if axolotl_absent | length == 1 else 'are' }} unreachable, and nothing was changed.
+      Repair or reinstall such a machine. If it is gone for good,
       {{ 'replace it in the inventory' if axolotl_action | default('') == 'restore' else 'retire it with remove.yml' }}.
     quiet: true
+  run_once: true
 
-- name: Note the time
-  ansible.builtin.set_fact:
-    axolotl_asked_at: "{{ now().timestamp() }}"
-
-- name: Survey the machines
-  axolotl_facts:
-
-- name: Describe each machine
-  ansible.builtin.set_fact:
-    axolotl_machine: >-
-      {{ dict(ansible_facts.axolotl,
-              name=inventory_hostname,
-              host=ansible_host | default(inventory_hostname),
-              address=axolotl_address | default(axolotl_connection.stdout.split()[-2] | default('')),
-              asked_at=axolotl_asked_at | float,
-              answered_at=now().timestamp()) }}
-
-# With expired certificates, a site that is intact would look lost.
-- name: Renew an expired certificate
-  when: ansible_facts.axolotl.has_expired and (ansible_facts.axolotl.time - axolotl_asked_at | float) | abs < 60
-  block:
-    - name: Renew
-      ansible.builtin.include_tasks: certificate.yml
-
-    - name: Ask etcd again
-      axolotl_facts:
-
-    - name: Update the description
-      ansible.builtin.set_fact:
-        axolotl_machine: "{{ dict(axolotl_machine, cluster=ansible_facts.axolotl.cluster) }}"
+- name: Go on without them
+  ansible.builtin.meta: end_host
+  when: inventory_hostname in axolotl_absent
 
 - name: Look for the package and the genesis template
   ansible.builtin.stat: {path: "{{ axolotl_local[item] }}", follow: true, get_mime: false, get_attributes: false}
@@ -61,16 +46,66 @@
   become: false
   run_once: true
 
-- name: Plan
-  ansible.builtin.set_fact:
-    axolotl_plan: "{{ ansible_play_hosts | map('extract', hostvars, 'axolotl_machine') | list | axolotl_plan(axolotl_wanted) }}"
+- name: Survey
+  ansible.builtin.import_tasks: survey.yml
+
+- name: Apply tokens, and renew certificates
+  axolotl_configure:
+    is_replica: "{{ 'admin_token' in ansible_facts.axolotl.fingerprints }}"
+    with_tokens: "{{ axolotl_action | default('deploy') == 'deploy' }}"
+  register: axolotl_refreshed
+  when:
+    - inventory_hostname in axolotl_plan.refreshable
+    - axolotl_action | default('deploy') == 'deploy' or ansible_facts.axolotl.has_expired
+    - (ansible_facts.axolotl.time - axolotl_asked_at | float) | abs < 60
+
+- name: Name the machines that this run has missed
+  vars:
+    axolotl_reached: >-
+      {{ ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, 'axolotl_refreshed')) | rejectattr(1, 'skipped')
+         | map('first') | list }}
+  ansible.builtin.fail:
+    msg: >-
+      {{ axolotl_absent | join(' and ') }} {{ 'is' if axolotl_absent | length == 1 else 'are' }} unreachable.
+      Tokens and certificates were applied on {{ axolotl_reached | join(', ') or 'no machine' }}, and nothing else was changed.
+      Any other machine accepts revoked tokens until site.yml has reached it. If one is gone for good, retire it with remove.yml.
+  when: axolotl_absent | length > 0
   run_once: true
+
+# With expired certificates, a site that is intact looks lost.
+- name: Survey again
+  ansible.builtin.include_tasks: survey.yml
+  when: ansible_play_hosts | map('extract', hostvars, 'axolotl_refreshed') | select('changed') | list | length > 0
 
 - name: Stop before any change if something is wrong
   ansible.builtin.fail:
     msg: "{{ axolotl_plan.refusals }}"
   when: axolotl_plan.refusals | length > 0
   run_once: true
+
+# They have the admin token, and the spares.
+- name: Survey the machines outside the limit
+  axolotl_facts:
+  loop: "{{ groups.axolotl | difference(ansible_play_hosts + [axolotl_retiring | default('')]) }}"
+  delegate_to: "{{ item }}"
+  delegate_facts: true
+  ignore_unreachable: true
+  any_errors_fatal: false
+  run_once: true
+
+- name: Read the genesis
+  ansible.builtin.command: axolotl genesis show --json {{ axolotl_surveys[axolotl_plan.genesis_holders[0]].genesis | quote }}
+  delegate_to: "{{ axolotl_plan.genesis_holders[0] | default(inventory_hostname) }}"
+  register: axolotl_genesis_shown
+  changed_when: false
+  run_once: true
+  when: axolotl_plan.genesis_holders | length > 0 and axolotl_action | default('') != 'restore'
+
+- name: Check the offline keys, if this run is known to move seats
+  ansible.builtin.import_tasks: offline_keys.yml
+  when: >-
+    axolotl_action is defined or axolotl_retiring is defined
+    or axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0 and axolotl_offline_keys | length > 0
 
 - name: Order the machines
   ansible.builtin.add_host: {name: "{{ item }}", groups: axolotl_rolling}

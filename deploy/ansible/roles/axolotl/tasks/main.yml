@@ -4,6 +4,10 @@
 - name: Install
   ansible.builtin.import_tasks: install.yml
 
+- name: Finish an interrupted change of the authority key
+  ansible.builtin.include_tasks: appoint.yml
+  when: axolotl_state.stage == 'authority' and axolotl_state.is_appointed and not axolotl_plan.founding
+
 - name: Configure
   ansible.builtin.include_tasks: configure.yml
   when: axolotl_me.needs_setup
@@ -14,7 +18,7 @@
   loop_control: {loop_var: axolotl_part}
   when: axolotl_plan.machines.values() | selectattr('needs_setup') | list | length > 0
 
-- name: Distribute the registry's credentials
+- name: Fetch the registry's credentials
   ansible.builtin.import_tasks: credentials.yml
 
 - name: Start nodes and gateway
@@ -28,7 +32,7 @@
   ansible.builtin.import_tasks: record.yml
   vars:
     axolotl_news:
-      genesis_hash: "{{ (axolotl_status.stdout | from_json).genesis_hash }}"
+      genesis_hash: "{{ axolotl_status.answer.genesis_hash }}"
       template: "{{ axolotl_record.template | default(axolotl_wanted.genesis.checksum) }}"
 
 - name: Retire a machine
@@ -40,7 +44,7 @@
   when: axolotl_reserved | length > 0 and axolotl_reserved not in axolotl_plan.in_maintenance
   run_once: true
   vars:
-    axolotl_reserved: "{{ (axolotl_status.stdout | from_json).maintenance.zone | default('') }}"
+    axolotl_reserved: "{{ axolotl_status.answer.maintenance.zone | default('') }}"
   block:
     - name: Respect an operator's maintenance
       ansible.builtin.assert:
@@ -49,5 +53,6 @@
         quiet: true
 
     - name: End the maintenance of a rebuilt or retired machine
-      ansible.builtin.command: "{{ axolotl_as_operator }} maintenance end {{ axolotl_reserved }} --json --timeout {{ axolotl_timeout }}s"
+      axolotl_await: {command: "maintenance end {{ axolotl_reserved | quote }} --timeout 2s"}
+      delegate_to: "{{ axolotl_plan.source }}"
       changed_when: true

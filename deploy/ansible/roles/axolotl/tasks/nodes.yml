@@ -1,6 +1,11 @@
+- name: Write the registry's CA and join token
+  ansible.builtin.import_tasks: files.yml
+
 - name: Create the nodes' keys
-  ansible.builtin.command:
-    cmd: "{{ axolotl_as_service }} keys init --data-dir /var/lib/axolotl/node-{{ item }}"
+  ansible.builtin.shell:
+    cmd: >-
+      install -d -o axolotl-node -g axolotl-node -m 700 /var/lib/axolotl/node-{{ item }} &&
+      runuser -u axolotl-node -- axolotl --config /etc/axolotl/node/axolotl.toml keys init --data-dir /var/lib/axolotl/node-{{ item }}
     chdir: /
     creates: /var/lib/axolotl/node-{{ item }}/node.key
   loop: "{{ axolotl_me.nodes | map(attribute='slot') | list }}"
@@ -12,6 +17,6 @@
 - name: Read the keys
   axolotl_facts:
 
-- name: Note the settings that the services have read
-  ansible.builtin.copy: {dest: /etc/axolotl/applied, content: "{{ ansible_facts.axolotl.settings }}", mode: "0644"}
+- name: Note the settings
+  ansible.builtin.import_tasks: applied.yml
   when: axolotl_me.was_off

@@ -1,12 +1,9 @@
 # Adds axolotl_news to site.json.
 - name: Write the record beside the inventory
-  ansible.builtin.copy:
-    dest: "{{ axolotl_local.site }}/site.json"
-    content: "{{ axolotl_plan.record | combine(axolotl_record, axolotl_news) | to_nice_json }}"
-    mode: "0600"
-  delegate_to: localhost
-  become: false
+  axolotl_directory: {step: record, record: "{{ axolotl_plan.record | combine(axolotl_record, axolotl_news) }}"}
   run_once: true
+  when: axolotl_news is defined
 
 - name: Copy the record to the machines
-  ansible.builtin.copy: {src: "{{ axolotl_local.site }}/site.json", dest: /etc/axolotl/site/site.json, mode: "0644"}
+  axolotl_write:
+    files: [{path: /etc/axolotl/site/site.json, text: "{{ axolotl_record | to_nice_json }}"}]

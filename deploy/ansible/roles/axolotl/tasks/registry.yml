@@ -56,6 +56,7 @@
     - name: Copy the authority key
       ansible.builtin.import_tasks: authority_key.yml
       vars: {axolotl_from: "{{ axolotl_plan.source }}"}
+      when: not axolotl_has_signer
 
     - name: Start the replica
       ansible.builtin.systemd: {name: axolotl-registry, state: started, enabled: true, daemon_reload: true}

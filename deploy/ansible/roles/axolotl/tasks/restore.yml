@@ -12,14 +12,17 @@
 - name: Restore, unless an interrupted run has done so
   when: axolotl_plan.staged | length == 0
   vars:
+    # As the registry's user, for the share and the signer, but with access to the nodes' disks.
     axolotl_restore: >-
-      {{ axolotl_as_service }} restore --json --claims /var/lib/axolotl/restored
-      {% if axolotl_backup_url %}{{ axolotl_backup_url | quote }}{% endif %}
+      setpriv --reuid axolotl --regid axolotl --init-groups --reset-env --inh-caps +dac_override,+fowner --ambient-caps +dac_override,+fowner
+      axolotl --config /etc/axolotl/axolotl.toml restore --json --claims /var/lib/axolotl/restored
+      {% if axolotl_backup_url %}{{ axolotl_state.backup_url | quote }}{% endif %}
       {% for disk in ansible_facts.axolotl.disks %} --disk {{ disk }}{% endfor %}
       {% if height is defined %} --height {{ height | string | quote }}{% endif %}
   block:
-    - name: Discard what a killed restore has half moved
+    - name: Discard what a killed restore of release 0.4 has half moved
       ansible.builtin.command: {cmd: rm -r /var/lib/axolotl/restored, removes: "/var/lib/axolotl/restored/node1/[!r]*"}
+      when: ansible_facts.axolotl.runs_0_4
 
     - name: Create the directories for the restored data
       ansible.builtin.file: {path: "/var/lib/axolotl/restored/{{ item }}", state: directory, owner: axolotl, mode: "0700"}
@@ -28,6 +31,11 @@
     # A wrong password or bucket must show while any survivors still serve.
     - name: Plan the restore
       ansible.builtin.include_tasks: restore_plan.yml
+
+    - name: Require a majority of the offline keys
+      axolotl_offline: {step: check, chain: "{{ axolotl_best.offline_keys }}"}
+      when: axolotl_best.offline_keys | default(none) is mapping
+      run_once: true
 
     - name: Require the consents
       ansible.builtin.assert:
@@ -49,16 +57,34 @@
     - name: Without a backup, take the authority key from a survivor
       ansible.builtin.include_tasks: authority_key.yml
       vars: {axolotl_from: "{{ axolotl_plan.key_holders[0] }}"}
-      when: not axolotl_backup_url and inventory_hostname == axolotl_best.machine
+      when: not axolotl_backup_url and not axolotl_has_signer and inventory_hostname == axolotl_best.machine
 
     - name: Restore on the machine with the last block
-      ansible.builtin.command:
-        cmd: >-
-          {{ axolotl_restore }} --old-site-is-off --accept-data-loss
-          {% if not axolotl_backup_url %} --authority-key {{ axolotl_registry_dir }}/authority_key{% endif %}
-        chdir: /
       when: inventory_hostname == axolotl_best.machine
-      changed_when: true
+      vars:
+        axolotl_consented: >-
+          {{ axolotl_restore }} --old-site-is-off --accept-data-loss
+          {% if not axolotl_backup_url and not axolotl_has_signer %} --authority-key {{ axolotl_registry_dir }}/authority_key{% endif %}
+        axolotl_to_approve: "{{ (axolotl_result.stdout | default('{}', true) | from_json).to_approve | default({}, true) }}"
+      block:
+        - name: Restore
+          ansible.builtin.command: {cmd: "{{ axolotl_consented }}", chdir: /}
+          register: axolotl_result
+          failed_when: axolotl_result.rc != 0 and axolotl_to_approve | length == 0
+          changed_when: true
+
+        - name: Approve the restart with the offline keys
+          axolotl_offline:
+            step: approve_restart
+            chain: "{{ axolotl_best.offline_keys }}"
+            record: "{{ axolotl_to_approve.record }}"
+            genesis: "{{ axolotl_to_approve.genesis }}"
+          when: axolotl_result.rc != 0
+
+        - name: Restore with the approvals
+          ansible.builtin.command: {cmd: "{{ axolotl_consented }}", chdir: /}
+          when: axolotl_result.rc != 0
+          changed_when: true
 
 - name: Read the restored genesis
   ansible.builtin.command: axolotl genesis show --json /var/lib/axolotl/restored/node1/genesis.json
@@ -81,11 +107,9 @@
   changed_when: true
 
 - name: Record that the site needs a new etcd cluster
-  ansible.builtin.copy:
-    dest: "{{ axolotl_local.site }}/site.json"
-    content: >-
-      {{ {'genesis_hash': (axolotl_result.stdout | from_json).genesis_hash, 'restored_at': now(true, '%Y%m%dT%H%M%SZ')} | to_nice_json }}
-    mode: "0600"
-  delegate_to: localhost
-  become: false
+  axolotl_directory:
+    step: record
+    record: >-
+      {{ dict(axolotl_record.items() | selectattr(0, 'in', ['archives', 'rotation']),
+              genesis_hash=(axolotl_result.stdout | from_json).genesis_hash, restored_at=now(true, '%Y%m%dT%H%M%SZ')) }}
   run_once: true

@@ -13,5 +13,5 @@
     - name: Stop its services, and delete its secrets
       ansible.builtin.script: clear.sh retire
       register: axolotl_cleared
-      when: axolotl_retired.stdout | default('') == axolotl_wanted.site_ca
+      when: axolotl_retired.stdout | default('') | axolotl_shares_ca(axolotl_state.site_ca)
       changed_when: true

@@ -98,6 +98,13 @@ impl Bed {
         self.apply("destroy", machines).await
     }
 
+    /// Replaces machines 1 to 3 by bare ones, and deletes their site directory and backup.
+    pub(super) async fn reset(&self) -> anyhow::Result<()> {
+        self.destroy(&[1, 2, 3]).await?;
+        self.operator("rm -rf hosts.site memory/backup/*").await?;
+        self.boot(&[1, 2, 3]).await
+    }
+
     async fn apply(&self, verb: &str, machines: &[u8]) -> anyhow::Result<()> {
         let mut command = self.command(verb);
         command.args(machines.iter().map(u8::to_string));

@@ -9,7 +9,6 @@ use super::bed::Bed;
 use crate::system::own_machines::{at, section};
 
 const PAGE: &str = "docs/run-your-own.md";
-const MACHINES: [u8; 3] = [1, 2, 3];
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Gives `scp` the bed's keys.
@@ -22,8 +21,7 @@ pub(super) async fn deploy(bed: &Bed) -> anyhow::Result<()> {
         follow(bed, step).await.with_context(|| at(PAGE, step))?;
     }
     bed.run(3, SEND).await?;
-    bed.destroy(&MACHINES).await?;
-    bed.boot(&MACHINES).await
+    bed.reset().await
 }
 
 /// Runs a step that is marked "operator", "machines 1 2" or "machines 1 2 until it succeeds".

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use reqwest::StatusCode;
 use serde_json::json;
 
-use super::{eventually, site::Site};
+use super::{eventually, secrets, site::Site};
 
 const TAKE_PORT: &str =
     "systemd-run --unit=squatter --socket-property=ListenStream=0.0.0.0:8545 sleep infinity";
@@ -89,6 +89,7 @@ pub(super) async fn deploy(site: &Site<'_>) -> anyhow::Result<()> {
     // The playbook saw it healthy, but one late probe of etcd fails the strict check until the next.
     eventually("a healthy site", || site.is_healthy()).await?;
     calls_need_tokens(site).await?;
+    secrets::are_separated(site).await?;
     let plain = "axolotl block 2>&1 | grep -F -- '--config /etc/axolotl/site/axolotl.toml'";
     site.on_each(plain).await?;
     site.is_converged().await

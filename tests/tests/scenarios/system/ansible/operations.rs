@@ -8,11 +8,12 @@ use axolotl_tests::{Acknowledged, checks, posts, wait};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::{bed::OPERATOR, client::Client, deployment, eventually, site::Site};
+use super::{bed::OPERATOR, client::Client, deployment, eventually, rotation, secrets, site::Site};
 
 /// Those that must raise no alert come first, because the registry does not repeat an alert about an event for a while.
-pub(super) const STAGES: [&str; 7] = [
-    "reboot", "upgrade", "settings", "rebuild", "replace", "two-lost", "all-lost",
+pub(super) const STAGES: [&str; 9] = [
+    "reboot", "upgrade", "settings", "revoke", "rebuild", "replace", "rotate", "two-lost",
+    "all-lost",
 ];
 const MAX_RECEIPT_WAIT: Duration = Duration::from_secs(30);
 /// A condition fires once it has lasted 20 s.
@@ -27,6 +28,17 @@ sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
 (cd next && find usr lib etc -type f -exec md5sum {} + >DEBIAN/md5sums)
 dpkg-deb -Znone --build next next.deb >/dev/null
 sha256sum <next/usr/bin/axolotl";
+
+const AS_LEAVER: &str = r#"ask() { curl -sk -o /dev/null -w '%{http_code}' -H 'Authorization: Bearer 0123456789abcdef' "$@"; }
+ask --json '{"jsonrpc":"2.0","id":1,"method":"eth_chainId"}' https://$at:8545
+ask https://$at:9443/backup/sources"#;
+/// Holds dpkg's lock until 25 s after a maintenance has begun.
+const LOCK_DPKG: &str = r#"systemd-run python3 -c '
+import fcntl, os, time
+lock = open("/var/lib/dpkg/lock-frontend", "w")
+fcntl.lockf(lock, fcntl.LOCK_EX)
+while not os.path.exists("/etc/axolotl/maintenance"): time.sleep(1)
+time.sleep(25)'"#;
 
 /// What the webhook has received.
 #[derive(Default)]
@@ -53,15 +65,15 @@ impl Alerts {
 }
 
 pub(super) struct Operations<'a> {
-    site: Site<'a>,
+    pub(super) site: Site<'a>,
     alerts: watch::Sender<Alerts>,
     /// The transfers of all stages so far.
     acknowledged: Vec<Acknowledged>,
 }
 
 impl<'a> Operations<'a> {
-    /// Deploys the site with a backup and an alert webhook.
-    pub(super) async fn deploy(mut site: Site<'a>) -> anyhow::Result<Self> {
+    /// Gives the site a backup and an alert webhook.
+    pub(super) async fn prepare(mut site: Site<'a>) -> anyhow::Result<Self> {
         let alerts = watch::Sender::new(Alerts::default());
         let inbox = alerts.clone();
         let webhook = posts::receive_at(OPERATOR, move |alert| {
@@ -70,12 +82,18 @@ impl<'a> Operations<'a> {
         });
         site.set("axolotl_alert_webhook_url", &webhook.await?);
         site.set("axolotl_backup_url", "/mnt/backup");
-        Box::pin(deployment::deploy(&site)).await?;
-        let operations = Self {
+        Ok(Self {
             site,
             alerts,
             acknowledged: Vec::new(),
-        };
+        })
+    }
+
+    /// Deploys such a site with offline keys.
+    pub(super) async fn deploy(mut site: Site<'a>) -> anyhow::Result<Self> {
+        site.use_offline_keys().await?;
+        let operations = Self::prepare(site).await?;
+        Box::pin(deployment::deploy(&operations.site)).await?;
         operations.settle().await?;
         Ok(operations)
     }
@@ -86,6 +104,8 @@ impl<'a> Operations<'a> {
             "reboot" => Box::pin(self.reboot()).await,
             "upgrade" => Box::pin(self.upgrade()).await,
             "settings" => Box::pin(self.change_settings()).await,
+            "revoke" => Box::pin(self.revoke()).await,
+            "rotate" => Box::pin(rotation::after_a_theft(self)).await,
             "rebuild" => Box::pin(self.rebuild_each()).await,
             "replace" => Box::pin(self.replace_machines()).await,
             "two-lost" => Box::pin(self.lose_two()).await,
@@ -94,12 +114,12 @@ impl<'a> Operations<'a> {
         }
     }
 
-    async fn start_load(&self) -> anyhow::Result<Client> {
+    pub(super) async fn start_load(&self) -> anyhow::Result<Client> {
         Client::start(self.site.gateways()?).await
     }
 
     /// Checks the site right after a playbook, and the client's longest wait.
-    async fn stop_load(&mut self, client: Client, during: &str) -> anyhow::Result<()> {
+    pub(super) async fn stop_load(&mut self, client: Client, during: &str) -> anyhow::Result<()> {
         self.site.is_healthy().await?;
         client.next_block().await?;
         let receipts = client.stop();
@@ -152,10 +172,11 @@ impl<'a> Operations<'a> {
     }
 
     /// Runs a playbook that must cause no quorum recovery and no alert.
-    async fn roll(&mut self, playbook: &str) -> anyhow::Result<()> {
+    pub(super) async fn roll(&mut self, playbook: &str) -> anyhow::Result<String> {
+        self.alerts.send_modify(|alerts| alerts.raised.clear());
         let before = self.recoveries().await?;
         let client = self.start_load().await?;
-        self.site.play(playbook).await?;
+        let report = self.site.play(playbook).await?;
         self.stop_load(client, playbook).await?;
         self.settle().await?;
         ensure!(
@@ -164,21 +185,52 @@ impl<'a> Operations<'a> {
         );
         let raised = self.alerts.borrow().raised.clone();
         ensure!(raised.is_empty(), "{playbook} raised {raised:?}");
-        Ok(())
+        Ok(report)
     }
 
     async fn reboot(&mut self) -> anyhow::Result<()> {
         self.site.on_each("touch /run/same-boot").await?;
         self.roll("reboot.yml").await?;
-        self.site
-            .on_each("test ! -e /run/same-boot")
-            .await
-            .map(drop)
+        self.site.on_each("test ! -e /run/same-boot").await?;
+        self.site.is_converged().await
+    }
+
+    /// Adds and revokes an application's token and an administrator's, while one machine is out of reach.
+    async fn revoke(&mut self) -> anyhow::Result<()> {
+        let (site, active) = (&self.site, self.site.registry().await?);
+        // Standby replicas forward calls, so the active one must get the edit.
+        let mut reached = site.machines.clone();
+        reached.sort_by_key(|machine| active.contains(&format!("10.0.0.{machine}:")));
+        let off = reached.remove(0);
+        site.bed.run(off, "systemctl stop ssh").await?;
+        for (edit, expected) in [
+            ("$a leaver 0123456789abcdef *", "200200"),
+            ("/leaver/d", "401401"),
+        ] {
+            site.bed
+                .operator(&format!(
+                    "sed -i '{edit}' hosts.site/rpc_token hosts.site/admin_token"
+                ))
+                .await?;
+            site.refuses("site.yml", &format!("m{off} is unreachable"))
+                .await?;
+            for machine in &reached {
+                let script = format!("at=10.0.0.{machine}; {AS_LEAVER}");
+                eventually("the edit", async || {
+                    let codes = site.bed.operator(&script).await?;
+                    ensure!(codes == expected, "m{machine} answers {codes}");
+                    Ok(())
+                })
+                .await?;
+            }
+        }
+        site.bed.run(off, "systemctl start ssh").await.map(drop)
     }
 
     async fn upgrade(&mut self) -> anyhow::Result<()> {
         let digest = self.site.bed.operator(REPACK).await?;
         self.site.set("axolotl_package", "next.deb");
+        self.site.bed.run(self.site.machines[0], LOCK_DPKG).await?;
         self.roll("upgrade.yml").await?;
         for unit in UNITS {
             let script =
@@ -203,6 +255,15 @@ impl<'a> Operations<'a> {
         }
         self.site.set("axolotl_certificate_days", "800");
         self.site.set("axolotl_renew_days", "400");
+        self.site
+            .loses_connection("site.yml", self.site.machines[0])
+            .await?;
+        for machine in &self.site.machines[1..] {
+            self.site
+                .bed
+                .run(*machine, "! grep log_format /etc/axolotl/node/axolotl.toml")
+                .await?;
+        }
         self.roll("site.yml").await?;
         for unit in UNITS {
             let script =
@@ -243,18 +304,19 @@ impl<'a> Operations<'a> {
     }
 
     /// Boots a bare machine, and lists it in the inventory.
-    async fn list_new_machine(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn list_new_machine(&mut self) -> anyhow::Result<()> {
         let machine = self.site.machines.last().context("no machines")? + 1;
         self.site.machines.push(machine);
         self.site.bed.boot(&[machine]).await
     }
 
-    async fn remove(&mut self, machine: u8) -> anyhow::Result<()> {
-        self.site
+    pub(super) async fn remove(&mut self, machine: u8) -> anyhow::Result<String> {
+        let report = self
+            .site
             .play(&format!("remove.yml -e machine=m{machine}"))
             .await?;
         self.site.machines.retain(|listed| *listed != machine);
-        Ok(())
+        Ok(report)
     }
 
     /// Adds a machine and removes a live one. Then removes a dead one, whose successor is still bare. Both have replicas.
@@ -265,6 +327,7 @@ impl<'a> Operations<'a> {
         self.list_new_machine().await?;
         self.site.play("site.yml").await?;
         self.site.is_healthy().await?;
+        secrets::are_separated(&self.site).await?;
         self.remove(live).await?;
         self.stop_load(client, "a machine added, a live one removed")
             .await?;
@@ -326,21 +389,25 @@ impl<'a> Operations<'a> {
     }
 
     /// Loses every machine under load. What the archive was reported to hold must come back.
-    async fn lose_all(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn destroy_all(&mut self) -> anyhow::Result<()> {
         let client = self.start_load().await?;
         let archived = self.wait_for_archive(client.next_block().await?).await?;
         self.site.bed.destroy(&self.site.machines).await?;
         self.acknowledged.extend(client.stop().acknowledged);
         self.acknowledged
             .retain(|sent| sent.block_number <= archived);
-        self.site.bed.boot(&self.site.machines).await?;
+        self.site.bed.boot(&self.site.machines).await
+    }
+
+    async fn lose_all(&mut self) -> anyhow::Result<()> {
+        self.destroy_all().await?;
         // Only site.json tells these machines from those of a new site.
         self.site.refuses("site.yml", "restore.yml").await?;
         self.restore().await?;
         self.site.is_converged().await
     }
 
-    async fn restore(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn restore(&mut self) -> anyhow::Result<()> {
         // The store that knew these alerts is lost, so nothing can resolve them.
         self.alerts.send_modify(|alerts| alerts.open.clear());
         self.site.play(RESTORE).await?;

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    path::PathBuf,
     process::Stdio,
     time::{Duration, Instant},
 };
@@ -26,9 +27,19 @@ const TAIL_LINES: usize = 40;
 const SECRETS: &str = r#"forms() { echo "$1"; printf %s "$1" | base64 --wrap=0 | head --bytes=-4; echo; }
 forms '-----BEGIN PRIVATE KEY'
 forms '-----BEGIN EC PRIVATE KEY'
-for file in hosts.site/*_token hosts.site/backup.pass; do
-    [ ! -s "$file" ] || forms "$(cat "$file")"
-done"#;
+for secret in $(grep -hosE '\b[0-9a-f]{64}\b' hosts.site/[anr]*_token hosts.site/*.pass hosts.site/rotation.json offline?.key | sort -u); do
+    forms $secret
+done
+[ ! -s hosts.site/join_token ] || forms "$(cat hosts.site/join_token)""#;
+
+const SIGNER: &str = r#"#!/bin/sh
+message=$(mktemp)
+cat >"$message"
+openssl pkeyutl -sign -rawin -inkey "$0.pem" -in "$message" | od -An -vtx1 | tr -d ' \n'
+rm "$message"
+"#;
+const CUT_SSH: &str = r"mkdir /run/systemd/system/axolotl-gateway.service.d
+printf '[Service]\nExecStartPre=-+/usr/bin/pkill -KILL -f ^sshd:.root\n' >/run/systemd/system/axolotl-gateway.service.d/cut.conf";
 
 #[derive(Clone)]
 pub(super) struct Site<'a> {
@@ -38,6 +49,7 @@ pub(super) struct Site<'a> {
     /// Variables that are added to the documented ones, or replace them.
     variables: BTreeMap<&'static str, String>,
     documented: String,
+    pub(super) playbooks: PathBuf,
 }
 
 fn host_lines(machines: &[u8]) -> String {
@@ -89,7 +101,49 @@ impl<'a> Site<'a> {
             machines,
             variables: BTreeMap::new(),
             documented,
+            playbooks: binaries::repository().join("deploy/ansible"),
         })
+    }
+
+    /// Gives the genesis three offline keys, and the inventory two of them: a file and a command.
+    pub(super) async fn use_offline_keys(&mut self) -> anyhow::Result<()> {
+        let signer = self.create_signer("offline2").await?;
+        let script = format!(
+            "new() {{ axolotl authority new-key $1 --json | jq -r .public_key; }}
+            axolotl genesis template --chain-id {CHAIN_ID} --dev --out guarded.json \\
+                --offline-key $(new offline1.key) --offline-key {signer} --offline-key $(new offline3.key)"
+        );
+        self.bed.operator(&script).await?;
+        self.set("axolotl_genesis", "guarded.json");
+        self.set(
+            "axolotl_offline_keys",
+            &format!("[offline1.key, {{command: offline2, public_key: {signer}}}]"),
+        );
+        Ok(())
+    }
+
+    /// Creates a signing program, with its key in `NAME.pem` beside it. Returns the public key.
+    pub(super) async fn create_signer(&self, name: &str) -> anyhow::Result<String> {
+        fs::write(self.bed.directory().join(name), SIGNER)?;
+        let script = format!(
+            "chmod +x {name}; openssl genpkey -algorithm ed25519 -out {name}.pem; printf 0x
+            openssl pkey -in {name}.pem -pubout -outform DER | tail -c 32 | od -An -vtx1 | tr -d ' \\n'"
+        );
+        self.bed.operator(&script).await
+    }
+
+    /// Runs a playbook, and cuts a machine's SSH connection while its services restart. The run must end there.
+    pub(super) async fn loses_connection(&self, playbook: &str, machine: u8) -> anyhow::Result<()> {
+        self.bed.run(machine, CUT_SSH).await?;
+        self.refuses(playbook, &format!("The connection to m{machine} was lost"))
+            .await?;
+        self.bed
+            .run(
+                machine,
+                "rm -r /run/systemd/system/axolotl-gateway.service.d; systemctl daemon-reload",
+            )
+            .await
+            .map(drop)
     }
 
     pub(super) fn set(&mut self, variable: &'static str, yaml: &str) {
@@ -116,7 +170,7 @@ impl<'a> Site<'a> {
             format!(r#"ansible-playbook -v -i hosts.yml "$2"/{playbook} >ansible.log 2>&1"#);
         let mut shell = self.bed.shell(&script)?;
         shell
-            .arg(binaries::repository().join("deploy/ansible"))
+            .arg(&self.playbooks)
             .stdin(Stdio::null())
             .kill_on_drop(true);
         let started = Instant::now();

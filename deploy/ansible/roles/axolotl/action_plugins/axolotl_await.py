@@ -1,0 +1,80 @@
+"""Repeats a command of the program until its `goal` holds, for `axolotl_timeout` at most. Meanwhile it approves the site's own moves.
+
+Returns the last result, with its JSON as `answer`.
+"""
+
+import json
+import shlex
+import sys
+import time
+from collections.abc import Callable
+from itertools import cycle
+from pathlib import Path
+from typing import Any
+
+# Ansible gives a role's plugins no way to share code.
+sys.path.append(str(Path(__file__).parents[1] / "lib"))
+
+from axolotl_site import Json, SiteError, offline
+from axolotl_site.action import Action
+
+AXOLOTL = ["axolotl", "--config", "/etc/axolotl/site/axolotl.toml"]
+# The gateway may restrict methods, and the machine's first node may be syncing.
+ENDPOINTS: tuple[list[str], ...] = ([], ["--rpc", "https://127.0.0.1:8546", "--rpc-token-file", "/etc/axolotl/site/node_token"])
+SUBMIT = 'file=$(mktemp); printf %s "$0" >"$file"; "$@" "$file"; rm "$file"'
+POLL_SECONDS = 1
+
+
+def is_healthy_enough(status: Json) -> bool:
+    """This run may be what repairs certificates or the backup. Earlier releases list no failed checks."""
+    codes = [check["code"] for check in status.get("failed_checks", [])]
+    return bool(codes) and all(code.startswith(("certificate_", "backup_")) for code in codes)
+
+
+def is_archived(status: Json, height: Any) -> bool:
+    archive = status.get("archive") or {}
+    return (archive.get("height") or 0) >= max(int(height), 1) and not archive.get("failure")
+
+
+# Conditions on the status, each with its `subject`.
+GOALS: dict[str, Callable[[Json, Any], bool]] = {
+    "formed": lambda status, _: bool(status.get("genesis_hash")),
+    "removed": lambda status, labels: not set(labels) & set(status["nodes"]),
+    "unseated": lambda status, zone: all(node["role"] != "validator" for node in status["nodes"].values() if node.get("zone") == zone),
+    "archived": is_archived,
+}
+
+
+class ActionModule(Action):
+    def perform(self, arguments: Json) -> Json:
+        seconds, goal = int(self.variable("axolotl_timeout")), arguments.get("goal")
+        deadline, line = time.monotonic() + seconds, [*AXOLOTL, *shlex.split(arguments.get("command", "status")), "--json"]
+        endpoints, fault = cycle(ENDPOINTS), ""
+        while True:
+            result = self.command(line)
+            answer, is_done = json.loads(result.get("stdout") or "{}"), result.get("rc") == 0
+            if goal == "healthy":
+                is_done = is_done or is_healthy_enough(answer)
+            elif goal:
+                is_done = is_done and GOALS[goal](answer, arguments.get("subject"))
+            if is_done:
+                return {"answer": answer}
+            if answer.get("state") == "failed":
+                return {"failed": True, "answer": answer, "msg": result["stderr"]}
+            if time.monotonic() > deadline:
+                causes = [result.get("stderr"), *(warning["message"] for warning in answer.get("warnings", [])), fault]
+                return {"failed": True, "answer": answer, "msg": [f"Timed out after {seconds} s.", *filter(None, causes)]}
+            try:
+                self.approve_moves(next(endpoints))
+            except SiteError as error:
+                # The change delay may still end in time.
+                fault = str(error)
+            time.sleep(POLL_SECONDS)
+
+    def approve_moves(self, endpoint: list[str]) -> None:
+        if not self.variable("axolotl_offline_keys"):
+            return
+        for change in json.loads(self.command([*AXOLOTL, "authority", "changes", "--json", *endpoint]).get("stdout") or "[]"):
+            if change["review"]["offline_keys"] and offline.is_own_move(change["review"], self.variable("axolotl_own_moves")):
+                approved = offline.approve(self.offline_keys(), change)
+                self.command(["sh", "-c", SUBMIT, approved, *AXOLOTL, "owner", "submit", *endpoint])

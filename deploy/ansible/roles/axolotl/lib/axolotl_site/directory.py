@@ -1,0 +1,157 @@
+"""The site directory: which secrets are valid, and which of them are in use."""
+
+import codecs
+import hashlib
+import json
+import os
+import secrets
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from . import Json, tokens
+from .certificates import Ca, public_keys
+
+# The stages of a rotation in which both old and new secrets are valid.
+OVERLAP = ("trust", "use", "overlap")
+
+
+def decoded(data: bytes) -> str:
+    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+
+
+def new_secret() -> str:
+    return secrets.token_hex(32)
+
+
+class Directory:
+    """`read` returns a file's content, decrypted if Ansible Vault protects it."""
+
+    def __init__(self, path: str, read: Callable[[Path], bytes] = Path.read_bytes) -> None:
+        self.path, self.read, self.changed = Path(path), read, False
+
+    def has(self, name: str) -> bool:
+        return (self.path / name).is_file()
+
+    def text(self, name: str) -> str:
+        return decoded(self.read(self.path / name)) if self.has(name) else ""
+
+    def save(self, name: str, text: str, mode: int = 0o600) -> None:
+        """Replaces a file atomically and durably, since it may be a secret's only copy."""
+        if self.has(name) and self.text(name) == text:
+            return
+        self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        staged = self.path / f".{name}.new"
+        with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
+            file.write(text.encode())
+            file.flush()
+            os.fsync(file.fileno())
+        staged.replace(self.path / name)
+        for directory in (self.path, self.path.parent):
+            descriptor = os.open(directory, os.O_RDONLY)
+            os.fsync(descriptor)
+            os.close(descriptor)
+        self.changed = True
+
+    def document(self, name: str) -> dict[str, Any]:
+        return dict(json.loads(self.text(name) or "{}"))
+
+    def save_document(self, name: str, document: Json) -> None:
+        self.save(name, json.dumps(document, indent=4, sort_keys=True))
+
+    @property
+    def record(self) -> dict[str, Any]:
+        return self.document("site.json")
+
+    @property
+    def rotation(self) -> dict[str, Any]:
+        """The secrets of the rotation that is under way, if any."""
+        found, noted = self.document("rotation.json"), self.record.get("rotation", {})
+        return found if found.get("number") == noted.get("number") and noted.get("stage") != "done" else {}
+
+    @property
+    def stage(self) -> str:
+        return self.record["rotation"]["stage"] if self.rotation else ""
+
+    def ca(self, faces_clients: bool = False) -> Ca:
+        """Returns the CA that issues certificates. Clients have until a rotation's second run to get the new one."""
+        if faces_clients and self.stage in OVERLAP:
+            return Ca(*self.rotation["old_ca"])
+        return Ca(self.text("site-ca.pem"), self.text("site-ca.key"))
+
+    @property
+    def site_cas(self) -> str:
+        pems = [self.rotation[age][0] for age in ("old_ca", "new_ca")] if self.stage in OVERLAP else [self.ca().pem]
+        return "".join(f"{pem.strip()}\n" for pem in pems)
+
+    @property
+    def all_cas(self) -> str:
+        return self.site_cas + self.text("registry-ca.pem")
+
+    def valid_tokens(self, name: str) -> str:
+        text = self.text(name)
+        return tokens.overlapping(text, self.rotation["tokens"]) if self.stage in OVERLAP else text
+
+    @property
+    def archive(self) -> Json:
+        """The newest archive that a rotation has started."""
+        archives: list[Json] = self.record.get("archives", [])
+        return archives[-1] if archives else {}
+
+    def backup_url(self, setting: str) -> str:
+        return self.archive["url"] if self.archive.get("setting") == setting else setting
+
+    @property
+    def backup_password(self) -> str:
+        return self.text(self.archive.get("password_file", "")) or self.text("backup.pass")
+
+    def complete(self, record: Json, fetch: Callable[[str], str], is_restore: bool) -> None:
+        """Fetches what is missing from a machine, and creates what no machine has."""
+        if not self.has(".gitignore"):
+            self.save(".gitignore", "*\n!site.json\n")
+        if record and not self.record:
+            self.save_document("site.json", record)
+        if not self.ca().issuer:
+            # Only machines of 0.4 have the key.
+            pem = self.ca().pem or fetch("site-ca.pem")
+            ca = Ca(pem, fetch("site-ca.key") or self.ca().key)
+            # A restore restarts every service, so it can add a CA in one step.
+            if not ca.issuer and (is_restore or not pem):
+                new = Ca.generate()
+                ca = Ca(f"{pem.strip()}\n{new.pem}".lstrip(), new.key)
+            if ca.issuer:
+                self.save("site-ca.key", ca.key)
+            self.save("site-ca.pem", ca.pem)
+        for name in (*tokens.FILES, "backup.pass"):
+            if not self.has(name):
+                self.save(name, fetch(name) or f"{new_secret()}\n")
+
+    def meet_registry(self, ca: str, join_token: str) -> None:
+        # Each replica signs its own certificate for the one key.
+        if public_keys(ca) != public_keys(self.text("registry-ca.pem")):
+            self.save("registry-ca.pem", ca)
+        self.save("join_token", join_token)
+        self.save("ca.pem", self.all_cas, 0o644)
+
+    def state(self, backup_url: str) -> Json:
+        """Returns what the tasks decide by. It holds no secret."""
+        is_rotating = self.record.get("rotation", {}).get("stage", "done") != "done"
+        shared = {name: self.text(name) for name in ("admin_token", "read_token", "node_token")}
+        shared["backup.pass"] = self.backup_password
+        return {
+            "record": self.record,
+            "stage": self.stage,
+            "old_nodes": self.rotation.get("old_nodes", []),
+            "is_appointed": "appointment" in self.rotation,
+            "has_old_join_token": self.rotation.get("old_join_token") == self.text("join_token"),
+            "backup_url": self.backup_url(backup_url),
+            "site_ca": self.site_cas.strip(),
+            "has_ca_key": bool(self.ca().issuer),
+            "has_backup_password": bool(self.backup_password),
+            "fingerprints": {
+                name: hashlib.sha256(text.strip().encode()).hexdigest()
+                for name, text in shared.items()
+                if text and not is_rotating
+            },
+            "has_named_tokens": is_rotating or any(len(shared[name].split()) > 1 for name in ("admin_token", "read_token")),
+        }

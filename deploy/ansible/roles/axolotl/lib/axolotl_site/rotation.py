@@ -1,0 +1,76 @@
+"""Moves the site directory through the stages of a rotation. Each step can be repeated, and takes effect with its write of site.json.
+
+| stage | the machines get |
+|---|---|
+| archive | the new archive and its password, and no other new secret |
+| authority | the appointed authority key |
+| trust | the new CA and tokens beside the old ones, and new node keys |
+| use | certificates of the new CA, except on gateways; they send the new tokens |
+| overlap | nothing: clients change over, until the second run |
+| end | only the new CA and tokens, and a new join token |
+"""
+
+from collections.abc import Sequence
+from dataclasses import astuple
+
+from . import Json, SiteError, tokens
+from .certificates import Ca
+from .directory import Directory, new_secret
+
+STAGES = ("archive", "authority", "trust", "use", "overlap", "end", "done")
+
+
+def archive_url(setting: str, number: int) -> str:
+    """The new archive lies below the setting's place, the only one that mount and bucket policy are known to allow."""
+    place, mark, query = setting.partition("?") if setting.startswith("s3://") else (setting, "", "")
+    return setting and f"{place.rstrip('/')}/rotation-{number}{mark}{query}"
+
+
+def note(site: Directory, number: int, stage: str, news: Json) -> None:
+    # The step lets a machine tell that the operator's directory is an old copy.
+    progress = {"number": number, "stage": stage, "step": number * len(STAGES) + STAGES.index(stage)}
+    site.save_document("site.json", {**site.record, **news, "rotation": progress})
+    site.save("backup.pass", site.backup_password)
+    site.save("ca.pem", site.all_cas, 0o644)
+
+
+def begin(site: Directory, backup_url: str, nodes: Sequence[str]) -> None:
+    """Creates and saves all new secrets, before any is used."""
+    number = site.record.get("rotation", {}).get("number", 0) + 1
+    rows = {name: tokens.rows(site.text(name)) for name in tokens.FILES}
+    for name, found in rows.items():
+        if len(found) > tokens.MAX_ROTATED:
+            raise SiteError(f"{site.path / name} has {len(found)} tokens, and a rotation takes {tokens.MAX_ROTATED} at most.")
+    secrets = {
+        "number": number,
+        "tokens": {row[1]: new_secret() for found in rows.values() for row in found},
+        "old_ca": astuple(site.ca()),
+        "new_ca": astuple(Ca.generate()),
+        "authority_key": new_secret(),
+        "old_nodes": list(nodes),
+    }
+    site.save_document("rotation.json", secrets)
+    old_file, new_file = site.archive.get("password_file", "backup.0.pass"), f"backup.{number}.pass"
+    site.save(old_file, site.backup_password)
+    site.save(new_file, f"{new_secret()}\n")
+    old = {"setting": backup_url, "url": site.backup_url(backup_url), "password_file": old_file}
+    new = {"setting": backup_url, "url": archive_url(backup_url, number), "password_file": new_file}
+    earlier = [archive for archive in site.record.get("archives", []) if archive != old]
+    note(site, number, STAGES[0], {"archives": [*earlier, old, new]})
+
+
+def advance(site: Directory) -> None:
+    """Enters the next stage. Every machine must have completed the current one."""
+    secrets, stage = site.rotation, STAGES[STAGES.index(site.stage) + 1]
+    if stage == "use":
+        for name, text in zip(("site-ca.pem", "site-ca.key"), secrets["new_ca"]):
+            site.save(name, text)
+    # Again at the end, in case an edit has brought an old secret back.
+    if stage in ("use", "end"):
+        for name in tokens.FILES:
+            site.save(name, tokens.replaced(site.text(name), secrets["tokens"]))
+    if stage == "end":
+        site.save_document("rotation.json", {**secrets, "old_join_token": site.text("join_token")})
+    note(site, secrets["number"], stage, {})
+    if stage == "done":
+        (site.path / "rotation.json").unlink()

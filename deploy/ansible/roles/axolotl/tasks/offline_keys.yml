@@ -1,0 +1,9 @@
+# Without the keys, a run can only outwait the change delay, and cannot appoint.
+- name: Require a majority of the offline keys
+  axolotl_offline: {step: check, chain: "{{ axolotl_chain.offline_keys }}"}
+  run_once: true
+  when:
+    - axolotl_has_offline_keys
+    - >-
+      axolotl_offline_keys | length > 0 or axolotl_action | default('') == 'rotate'
+      or axolotl_timeout | int * 1000 <= axolotl_chain.change_delay_ms

@@ -1,0 +1,27 @@
+# One at a time, so that settings which are refused stop only one replica.
+- name: Restart each replica with the new archive and its password
+  ansible.builtin.include_tasks: configure.yml
+  loop: "{{ axolotl_plan.replicas }}"
+  loop_control: {loop_var: axolotl_replica}
+  when: inventory_hostname == axolotl_replica
+
+- name: Start a replica that an interrupted run has stopped
+  ansible.builtin.systemd: {name: axolotl-registry, state: started}
+  when: "'axolotl-registry' in axolotl_me.stopped"
+
+- name: Verify the new archive
+  when: axolotl_backup_url | length > 0 and inventory_hostname == axolotl_plan.source
+  block:
+    - name: Wait for its first base snapshot
+      axolotl_await: {goal: archived, subject: 1}
+
+    - name: Read it back
+      ansible.builtin.command:
+        cmd: >-
+          {{ axolotl_as_service }} backup verify {{ axolotl_state.backup_url | quote }} --password-file /etc/axolotl/registry/backup.pass
+          {{ '--credentials-file /etc/axolotl/registry/backup.credentials' if axolotl_backup_credentials else '' }}
+        chdir: /
+      changed_when: false
+
+- name: Go on
+  ansible.builtin.import_tasks: advance.yml
