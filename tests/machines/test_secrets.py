@@ -120,6 +120,15 @@ class Rotation(SiteCase):
         site = self.new_site()
         list(rotate(site))
         self.assertEqual(site.backup_url("/mnt/other"), "/mnt/other")
+        self.assertEqual(site.backup_url("s3://bucket/chain/?region=us"), "s3://bucket/chain/rotation-1?region=us")
+
+    def test_no_password_is_overwritten_after_the_record_was_lost(self):
+        site = self.new_site()
+        list(rotate(site))
+        before = {path: path.read_text() for path in site.path.glob("backup.*.pass")}
+        (site.path / "site.json").unlink()
+        list(rotate(site))
+        self.assertEqual((len(before), before), (2, {path: path.read_text() for path in before}))
 
 
 class Files(SiteCase):

@@ -326,9 +326,7 @@ pub(crate) fn render(
             .as_ref()
             .map_or("not verified yet".to_owned(), |block| {
                 format!(
-                    "verified up to block {} {}",
-                    block.height,
-                    seen(&block.time, now)
+                    "verified {}, up to block {}", seen(&block.time, now), block.height
                 )
             });
         let progress = match archive.height {

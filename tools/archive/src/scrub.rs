@@ -1,7 +1,7 @@
 //! Rereads a writer's timeline, to find damage while the chain can still repair it.
 //!
 //! Segments were verified when they were written, and their encryption is authenticated, so reading one shows that it is intact.
-//! A failure of the storage ends the pass, and never counts as damage.
+//! Only an object that was read counts as damaged. An outage of the storage ends the pass.
 
 use std::{
     cmp::Reverse,
@@ -14,7 +14,7 @@ use axolotl_chain::{Holdings, RawBlock, Timelines, verify_history};
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Base, Segment, catalog::BASES, verify::verify_base};
+use crate::{Archive, ArchiveError, Base, Segment, catalog::BASES, key::KEY, verify::verify_base};
 
 /// Each request is paced as if it read this many bytes more.
 const REQUEST_BYTES: usize = 200 << 10;
@@ -41,6 +41,8 @@ pub enum Damage {
     Base(Box<Base>),
     /// Blocks.
     Blocks(Hole),
+    /// A part that the storage fails to read, although it reads others. It may be intact, so it is not replaced.
+    Unreadable(Box<Damage>),
 }
 
 /// Damage, and what it costs.
@@ -74,6 +76,12 @@ fn loss<T>(outcome: Result<T, ArchiveError>) -> Result<Option<ArchiveError>, Arc
     }
 }
 
+fn missing(block: Height) -> ArchiveError {
+    ArchiveError::Missing {
+        name: format!("the segment with block {block}"),
+    }
+}
+
 impl Scrub<'_> {
     /// Reads everything up to block `end`. It begins with what a restore of that block needs, and then calls `reached`.
     pub fn pass(
@@ -90,7 +98,7 @@ impl Scrub<'_> {
             });
         };
         for damage in [Damage::Genesis, Damage::Registry] {
-            if let Some(error) = self.check(&damage)? {
+            if let Some((damage, error)) = self.examine(damage)? {
                 note(damage, error, Some(Height(0)));
             }
         }
@@ -107,11 +115,10 @@ impl Scrub<'_> {
         let (mut reached, mut top) = (Some(reached), end);
         for (index, base) in bases.iter().enumerate() {
             let (damage, is_needed) = (Damage::Base(base.clone().into()), reached.is_some());
-            // A damaged base will be deleted, so one bad read is not enough.
-            if self.check(&damage)?.is_some()
-                && let Some(error) = self.check(&damage)?
-            {
-                self.archive.damaged_bases().insert(base.id.clone());
+            if let Some((damage, error)) = self.examine(damage)? {
+                if matches!(damage, Damage::Base(_)) {
+                    self.archive.damaged_bases().insert(base.id.clone());
+                }
                 note(
                     damage,
                     error,
@@ -119,23 +126,29 @@ impl Scrub<'_> {
                 );
                 continue;
             }
-            let mut note_hole = |heights: RangeInclusive<Height>, segment, error| {
-                let first = base.height().next().max(*heights.start());
+            let lost_from = |first: Height| is_needed.then_some(first.max(base.height().next()));
+            for heights in outline.gaps(timeline, base.height(), top) {
+                let first = *heights.start();
                 note(
-                    Damage::Blocks(Hole { heights, segment }),
-                    error,
-                    is_needed.then_some(first),
+                    Damage::Blocks(Hole {
+                        heights,
+                        segment: None,
+                    }),
+                    missing(first),
+                    lost_from(first),
                 );
-            };
-            for gap in outline.gaps(timeline, base.height(), top) {
-                let name = format!("the segment with block {}", gap.start());
-                note_hole(gap, None, ArchiveError::Missing { name });
             }
             self.archive
                 .batches(timeline, base.height().next(), |batch| {
                     for segment in batch.iter().filter(|segment| segment.last <= top) {
-                        if let Some(error) = loss(self.read_segment(segment))? {
-                            note_hole(segment.first..=segment.last, Some(*segment), error);
+                        let hole = Hole {
+                            heights: segment.first..=segment.last,
+                            segment: Some(*segment),
+                        };
+                        if self.read_segment(segment).is_err()
+                            && let Some((damage, error)) = self.examine(Damage::Blocks(hole))?
+                        {
+                            note(damage, error, lost_from(segment.first));
                         }
                     }
                     Ok(batch.last().is_some_and(|segment| segment.last <= top))
@@ -146,6 +159,19 @@ impl Scrub<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns what is wrong with a part. One bad read is not enough, since a damaged base will be deleted.
+    fn examine(&self, part: Damage) -> Result<Option<(Damage, ArchiveError)>, ArchiveError> {
+        if matches!(self.check(&part), Ok(None)) {
+            return Ok(None);
+        }
+        match self.check(&part) {
+            Err(error) if self.archive.store.has(KEY)? => {
+                Ok(Some((Damage::Unreadable(part.into()), error)))
+            }
+            checked => Ok(checked?.map(|error| (part, error))),
+        }
     }
 
     /// Returns the timeline's bases that are not known to be damaged, and the IDs of damaged manifests.
@@ -192,6 +218,7 @@ impl Scrub<'_> {
         let archive = self.archive;
         (self.pace)(REQUEST_BYTES);
         match part {
+            Damage::Unreadable(part) => self.check(part),
             Damage::Genesis => loss(archive.copy_genesis(&mut Paced(io::sink(), self.pace))),
             Damage::Registry => loss(archive.registry()),
             Damage::Manifest(id) => {
@@ -226,9 +253,7 @@ impl Scrub<'_> {
                     Ok(has_more)
                 })?;
                 let gap = catalog.gaps(timeline, Height(first.0 - 1), last).pop();
-                Ok(gap.map(|gap| ArchiveError::Missing {
-                    name: format!("the segment with block {}", gap.start()),
-                }))
+                Ok(gap.map(|gap| missing(*gap.start())))
             }
         }
     }

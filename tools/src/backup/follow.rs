@@ -101,6 +101,23 @@ struct Tail {
     failures: usize,
     /// The node of the last stream, if that failed.
     avoided: Option<NodeId>,
+    /// The last session, even if it has ended.
+    opened: Option<Arc<Session>>,
+}
+
+impl Tail {
+    /// Begins a session. Opening the same archive again must not clear its damage.
+    fn open(&mut self, mut session: Session) -> Arc<Session> {
+        if let Some(last) = self.opened.take()
+            && last.archive.fingerprint() == session.archive.fingerprint()
+        {
+            session.findings = Arc::clone(&last.findings);
+        }
+        let session = Arc::new(session);
+        (self.session, self.opened) = (Some(Arc::clone(&session)), Some(Arc::clone(&session)));
+        self.is_end_reported = false;
+        session
+    }
 }
 
 impl Archiver {
@@ -110,7 +127,7 @@ impl Archiver {
             match self.job.session().await {
                 Err(error) if error.downcast_ref().is_some_and(ArchiveError::is_transient) => {}
                 opened => {
-                    tail.session = Some(opened.with_context(|| self.job.url.to_string())?.into());
+                    tail.open(opened.with_context(|| self.job.url.to_string())?);
                 }
             }
         }
@@ -153,10 +170,7 @@ impl Archiver {
     async fn stream(&self, tail: &mut Tail) -> anyhow::Result<()> {
         let session = match &tail.session {
             Some(session) => Arc::clone(session),
-            None => {
-                tail.is_end_reported = false;
-                Arc::clone(tail.session.insert(self.job.session().await?.into()))
-            }
+            None => tail.open(self.job.session().await?),
         };
         if !tail.is_end_reported {
             session
@@ -352,7 +366,7 @@ impl Archiver {
             let Footing { session, line, .. } = state.footing.expect("it was awaited");
             let pause = scrub::pass(&session, &line, state.stored);
             sleep(SEGMENT_INTERVAL).await;
-            // Nothing is known about an archive that was opened again.
+            // An archive that was opened again may have changed meanwhile.
             let reopened = states.wait_for(|state| {
                 state
                     .footing

@@ -47,12 +47,17 @@ pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> b
                 }
             }
             Err(error) if error.is::<NeedsBase>() => needs_base = true,
-            Err(error) => session.findings.update(damage, |known| {
-                known.failure = Some(error_chain(error.as_ref()));
-            }),
+            Err(error) => fail(session, damage, &error),
         }
     }
     needs_base
+}
+
+fn fail(session: &Session, damage: &Damage, error: &anyhow::Error) {
+    let cause = error_chain(error.as_ref());
+    session
+        .findings
+        .update(damage, |known| known.failure = Some(cause.clone()));
 }
 
 struct Repair<'a> {
@@ -65,12 +70,21 @@ impl Repair<'_> {
     /// Returns whether there was anything to repair.
     async fn attempt(&self, pending: &Pending) -> anyhow::Result<bool> {
         let (session, damage) = (self.session, &pending.finding.damage);
+        let has_newer_base = self.newest.taken >= pending.since;
         match damage {
+            Damage::Unreadable(part) => {
+                let read = self.scrub.check(part);
+                if !matches!(read, Ok(None))
+                    && matches!(**part, Damage::Base(_) | Damage::Blocks(_))
+                {
+                    self.bypass(damage, has_newer_base)?;
+                }
+                // The next pass deals with any damage.
+                read.context("fix the storage or the object's permissions, or delete the object")?;
+                return Ok(false);
+            }
             Damage::Base(base) => {
-                self.bypass(
-                    damage,
-                    self.newest.id != base.id && self.newest.taken >= pending.since,
-                )?;
+                self.bypass(damage, self.newest.id != base.id && has_newer_base)?;
                 ensure!(
                     self.scrub.discard(base)?,
                     "no node has its oldest blocks. Replace it from a copy of the archive and restart, or delete bases/{}.* to accept the loss",
@@ -82,8 +96,13 @@ impl Repair<'_> {
                 let Some(loss) = self.scrub.check(damage)? else {
                     return Ok(false);
                 };
-                if !self.fill(hole).await? {
+                let filled = self.fill(hole).await;
+                if let Err(error) = &filled {
+                    fail(session, damage, error);
+                }
+                if !matches!(filled, Ok(true)) {
                     self.bypass(damage, self.newest.height() >= *hole.heights.end())?;
+                    filled?;
                     // A gap below a base is normal where nodes pruned while nothing was archived.
                     ensure!(
                         matches!(loss, ArchiveError::Missing { .. }),

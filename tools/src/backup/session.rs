@@ -30,7 +30,7 @@ pub(super) struct Session {
     pub(super) spec: Arc<ChainSpec>,
     pub(super) registry: RegistryClient,
     pub(super) options: TakeArgs,
-    pub(super) findings: Findings,
+    pub(super) findings: Arc<Findings>,
     password: Password,
 }
 
@@ -66,7 +66,7 @@ impl Session {
             registry,
             options,
             password,
-            findings: Findings::default(),
+            findings: Arc::default(),
         };
         if !session.archive.has_genesis()? {
             session.save_genesis().await?;

@@ -119,14 +119,6 @@ impl TokenFile {
         Self::read(path, TokenFormat::Plain)
     }
 
-    /// Returns the admin or read tokens of a file's content, which never change.
-    ///
-    /// # Errors
-    /// When it has no token, or has an invalid line.
-    pub fn parse_plain(content: &str) -> Result<Self, TokenFileFault> {
-        Self::new(None, content.to_owned(), TokenFormat::Plain)
-    }
-
     fn read(path: &Path, format: TokenFormat) -> Result<Self, TokenFileFault> {
         let regular = fs::metadata(path)?.is_file().then(|| path.to_owned());
         Self::new(

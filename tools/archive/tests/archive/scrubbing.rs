@@ -86,6 +86,28 @@ async fn a_lost_segment_is_found_and_written_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_segment_is_reported_and_hides_no_other() {
+    let fixture = filled();
+    let paths: Vec<_> = fixture
+        .catalog()
+        .segments
+        .iter()
+        .map(|segment| fixture.path.join(segment.name()))
+        .collect();
+    // Even root cannot open a link to itself.
+    fs::remove_file(&paths[2]).unwrap();
+    std::os::unix::fs::symlink(&paths[2], &paths[2]).unwrap();
+    fs::write(&paths[3], "rotten").unwrap();
+    let found = findings(&fixture)
+        .into_iter()
+        .map(|one| (matches!(one.damage, Damage::Unreadable(_)), one.lost_from));
+    assert_eq!(
+        Vec::from_iter(found),
+        [(true, Some(Height(7))), (false, Some(Height(9)))]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn other_blocks_do_not_replace_a_segment() {
     let fixture = filled();
     let segment = Segment {

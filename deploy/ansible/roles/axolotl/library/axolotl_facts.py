@@ -134,6 +134,7 @@ def survey() -> dict[str, Any]:
         "shares_user": (ETC / "machine.key").exists(),
         "runs_0_4": output("dpkg-query", "--show", "--showformat=${Version}", "axolotl").startswith("0.4"),
         "has_named_tokens": any(len(text(ETC / "site" / name).split()) > 1 for name in ("admin_token", "read_token")),
+        "appointed": json.loads(text(REGISTRY / "appointment.json") or "{}").get("key", ""),
         "genesis": str(geneses[0]) if geneses else "",
         "etcdctl": etcdctl(),
         "has_data": any(path.is_file() for name in ("chain", "node*", "etcd") for path in DATA.glob(f"{name}/**/*")),

@@ -5,3 +5,4 @@
     settings: "{{ lookup('template', 'operator.toml.j2', template_vars={'axolotl_by': 'host'}) }}"
   delegate_to: "{{ axolotl_plan.source }}"
   run_once: true
+  no_log: true

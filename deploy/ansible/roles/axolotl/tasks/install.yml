@@ -25,3 +25,4 @@
     record: "{{ axolotl_plan.record }}"
     is_restore: "{{ axolotl_action | default('') == 'restore' }}"
   when: inventory_hostname == axolotl_plan.keeper
+  no_log: true

@@ -6,7 +6,7 @@
 
 - name: Finish an interrupted change of the authority key
   ansible.builtin.include_tasks: appoint.yml
-  when: axolotl_state.stage == 'authority' and axolotl_state.is_appointed and not axolotl_plan.founding
+  when: axolotl_is_appointing and not axolotl_plan.founding
 
 - name: Configure
   ansible.builtin.include_tasks: configure.yml
@@ -34,6 +34,12 @@
     axolotl_news:
       genesis_hash: "{{ axolotl_status.answer.genesis_hash }}"
       template: "{{ axolotl_record.template | default(axolotl_wanted.genesis.checksum) }}"
+
+- name: Record that the retiring machine knows the current secrets
+  ansible.builtin.include_tasks: record.yml
+  vars:
+    axolotl_news: {removed: "{{ (axolotl_record.removed | default([]) + [axolotl_retiring]) | unique }}"}
+  when: axolotl_retiring is defined
 
 - name: Retire a machine
   ansible.builtin.include_tasks: retire.yml

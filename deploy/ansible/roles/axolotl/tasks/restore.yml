@@ -28,6 +28,24 @@
       ansible.builtin.file: {path: "/var/lib/axolotl/restored/{{ item }}", state: directory, owner: axolotl, mode: "0700"}
       loop: [node1, registry]
 
+    # An old copy of the site directory would drop every block since the rotation, and bring back the old secrets.
+    - name: Look for a newer archive
+      ansible.builtin.command:
+        cmd: "{{ axolotl_as_service }} backup list {{ axolotl_state.next_backup_url | quote }} {{ axolotl_backup_access }}"
+        chdir: /
+      register: axolotl_result
+      changed_when: false
+      failed_when: false
+      when: axolotl_backup_url | length > 0 and height is not defined and inventory_hostname == axolotl_plan.source
+
+    - name: Require the newest archive
+      ansible.builtin.assert:
+        that: axolotl_result is skipped or (axolotl_result.rc != 0 and 'password is wrong' not in axolotl_result.stderr)
+        fail_msg: >-
+          A rotation has started a newer archive, {{ axolotl_state.next_backup_url }}. Use the site directory with which rotate.yml ran,
+          or name the newest rotation-N in axolotl_backup_url. To restore the older archive anyway, add -e height=N.
+        quiet: true
+
     # A wrong password or bucket must show while any survivors still serve.
     - name: Plan the restore
       ansible.builtin.include_tasks: restore_plan.yml
@@ -110,6 +128,6 @@
   axolotl_directory:
     step: record
     record: >-
-      {{ dict(axolotl_record.items() | selectattr(0, 'in', ['archives', 'rotation']),
+      {{ dict(axolotl_record.items() | selectattr(0, 'in', ['archives', 'rotation', 'removed']),
               genesis_hash=(axolotl_result.stdout | from_json).genesis_hash, restored_at=now(true, '%Y%m%dT%H%M%SZ')) }}
   run_once: true

@@ -55,3 +55,16 @@
 
 - name: Apply the stage's tokens and certificates everywhere at once
   ansible.builtin.import_tasks: files.yml
+
+# An old admin token may have issued them.
+- name: End the validator tokens that no node has used
+  when: axolotl_state.stage == 'end' and inventory_hostname == axolotl_plan.source
+  block:
+    - name: List them
+      axolotl_await: {command: registry tokens list}
+      register: axolotl_tokens
+
+    - name: Revoke them
+      ansible.builtin.command: "{{ axolotl_as_operator }} registry tokens revoke {{ item }}"
+      loop: "{{ axolotl_tokens.answer.validators | default([]) | rejectattr('used_by') | map(attribute='id') | list }}"
+      changed_when: true

@@ -17,9 +17,7 @@
 
     - name: Read it back
       ansible.builtin.command:
-        cmd: >-
-          {{ axolotl_as_service }} backup verify {{ axolotl_state.backup_url | quote }} --password-file /etc/axolotl/registry/backup.pass
-          {{ '--credentials-file /etc/axolotl/registry/backup.credentials' if axolotl_backup_credentials else '' }}
+        cmd: "{{ axolotl_as_service }} backup verify {{ axolotl_state.backup_url | quote }} {{ axolotl_backup_access }}"
         chdir: /
       changed_when: false
 

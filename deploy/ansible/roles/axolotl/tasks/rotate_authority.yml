@@ -1,5 +1,10 @@
+# The store refuses a new key while a change of the validators is pending.
+- name: Wait until the site is healthy
+  ansible.builtin.include_tasks: healthy.yml
+  when: not axolotl_is_appointing
+
 - name: Appoint the saved key
-  when: not axolotl_state.is_appointed and inventory_hostname == axolotl_plan.genesis_holders[0]
+  when: not axolotl_state.appointed and inventory_hostname == axolotl_plan.genesis_holders[0]
   block:
     - name: Read the current generation
       axolotl_await: {goal: formed}

@@ -4,13 +4,10 @@
   when: axolotl_state.stage in ['trust', 'end']
 
 - name: Use the new CA and tokens
+  ansible.builtin.include_tasks: "{{ axolotl_part }}"
+  loop: [files.yml, advance.yml]
+  loop_control: {loop_var: axolotl_part}
   when: axolotl_state.stage == 'use'
-  block:
-    - name: Write them
-      ansible.builtin.import_tasks: files.yml
-
-    - name: Wait for the second run
-      ansible.builtin.include_tasks: advance.yml
 
 - name: Report
   ansible.builtin.import_tasks: report.yml

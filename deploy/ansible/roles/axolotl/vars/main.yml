@@ -57,5 +57,13 @@ axolotl_own_gateway: >-
 axolotl_registry_dir: /var/lib/axolotl/chain/registry
 axolotl_as_operator: axolotl --config /etc/axolotl/site/axolotl.toml
 axolotl_as_service: runuser -u axolotl -- axolotl --config /etc/axolotl/axolotl.toml
+axolotl_backup_access: >-
+  --password-file /etc/axolotl/registry/backup.pass
+  {{ '--credentials-file /etc/axolotl/registry/backup.credentials' if axolotl_backup_credentials else '' }}
+# Whether an interrupted run may have changed the authority key in the store.
+axolotl_is_appointing: >-
+  {{ axolotl_state.stage == 'authority' and axolotl_state.appointed | length > 0 and
+     (axolotl_state.appointed in axolotl_surveys.values() | map(attribute='appointed') or
+      axolotl_surveys.values() | selectattr('has_registry') | rejectattr('running', 'contains', 'axolotl-registry') | list | length > 0) }}
 axolotl_etcdctl: "{{ ansible_facts.axolotl.etcdctl | join(' ') }}"
 axolotl_has_consent: "{{ old_site_is_off | default(false) | bool and accept_data_loss | default(false) | bool }}"

@@ -107,7 +107,7 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     // The machines have the only good copy, and must not lose it.
     bed.operator("mv hosts.site/site-ca.key original.key; echo damaged >hosts.site/site-ca.key")
         .await?;
-    operations.roll("upgrade.yml").await?;
+    operations.roll("upgrade.yml -vvv").await?;
     bed.operator("cmp hosts.site/site-ca.key original.key")
         .await?;
     secrets::are_separated(&operations.site).await?;
@@ -120,7 +120,8 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     }
 
     secrets::steal(&operations.site, 1).await?;
-    bed.operator("rm hosts.site/site-ca.key").await?;
+    bed.operator("cp -a hosts.site outdated.site; rm hosts.site/site-ca.key")
+        .await?;
     let report = operations.roll("rotate.yml").await?;
     ensure!(
         report.contains("Not rotated: the authority key"),
@@ -134,7 +135,13 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     operations.roll(SECOND_RUN).await?;
     secrets::opens(&operations.site, |name| *name == "registry-ca").await?;
     check_old_archive(&operations.site).await?;
-    operations.run("all-lost").await
+    operations.destroy_all().await?;
+    let mut outdated = operations.site.clone();
+    outdated.set("axolotl_site_dir", "outdated.site");
+    outdated
+        .refuses("restore.yml", "A rotation has started a newer archive")
+        .await?;
+    operations.restore().await
 }
 
 /// Deploys a site whose authority key is behind a program, and restores it with nothing of the site directory but the password.

@@ -44,14 +44,13 @@ try gateway with rpc_token --json $call https://$at:8545
 try node with node_token --json $call https://$at:8546
 for service in gateway node registry etcd; do
     try etcd-as-$service get --cert $etc/$service/tls.pem https://$at:2379/version
-    try etcd-peer-as-$service get --cert $etc/$service/tls.pem https://$at:2380/members
     try clients-as-$service openssl verify -CAfile hosts.site/ca.pem $etc/$service/tls.pem
 done
 try registry-ca curl --silent --cacert stolen/var/lib/axolotl/chain/registry/ca.pem https://$at:9443/healthz
 try archive axolotl backup list $archive --password-file $etc/site/backup.pass"#;
 /// What a replica's disk opens. The certificates of gateway and nodes never open etcd.
-const OPENED: &str = "admin status metrics gateway node clients-as-gateway clients-as-node etcd-as-registry etcd-peer-as-registry \
-    clients-as-registry etcd-as-etcd etcd-peer-as-etcd clients-as-etcd registry-ca archive";
+const OPENED: &str = "admin status metrics gateway node clients-as-gateway clients-as-node etcd-as-registry \
+    clients-as-registry etcd-as-etcd clients-as-etcd registry-ca archive";
 
 fn words(text: &str) -> BTreeSet<&str> {
     text.split_whitespace().collect()

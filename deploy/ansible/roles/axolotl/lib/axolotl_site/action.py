@@ -13,7 +13,7 @@ from .offline import Key
 
 
 class Action(ActionBase):  # type: ignore[misc]
-    """Runs on the operator's computer. Secrets stay in this process, so no variable and no log has them."""
+    """Runs on the operator's computer. Secrets stay in this process, but -vvv prints what `fetch` reads unless the task has no_log."""
 
     def perform(self, arguments: Json) -> Json:
         raise NotImplementedError

@@ -24,6 +24,12 @@ def new_secret() -> str:
     return secrets.token_hex(32)
 
 
+def archive_url(setting: str, number: int) -> str:
+    """The new archive lies below the setting's place, the only one that mount and bucket policy are known to allow."""
+    place, mark, query = setting.partition("?") if setting.startswith("s3://") else (setting, "", "")
+    return setting and f"{place.rstrip('/')}/rotation-{number}{mark}{query}"
+
+
 class Directory:
     """`read` returns a file's content, decrypted if Ansible Vault protects it."""
 
@@ -98,8 +104,13 @@ class Directory:
         archives: list[Json] = self.record.get("archives", [])
         return archives[-1] if archives else {}
 
+    def is_rotated(self, setting: str) -> bool:
+        """Whether the newest archive lies below this place. Endpoint and region may have changed since."""
+        number = self.archive.get("number")
+        return bool(number) and self.archive["url"].split("?")[0] == archive_url(setting, self.archive["number"]).split("?")[0]
+
     def backup_url(self, setting: str) -> str:
-        return self.archive["url"] if self.archive.get("setting") == setting else setting
+        return archive_url(setting, self.archive["number"]) if self.is_rotated(setting) else setting
 
     @property
     def backup_password(self) -> str:
@@ -142,7 +153,9 @@ class Directory:
             "record": self.record,
             "stage": self.stage,
             "old_nodes": self.rotation.get("old_nodes", []),
-            "is_appointed": "appointment" in self.rotation,
+            "is_rotating": is_rotating,
+            "appointed": json.loads(self.rotation.get("appointment", "{}")).get("key", ""),
+            "next_backup_url": archive_url(backup_url, self.archive["number"] + 1 if self.is_rotated(backup_url) else 1),
             "has_old_join_token": self.rotation.get("old_join_token") == self.text("join_token"),
             "backup_url": self.backup_url(backup_url),
             "site_ca": self.site_cas.strip(),

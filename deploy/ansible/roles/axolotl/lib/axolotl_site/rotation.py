@@ -12,18 +12,13 @@
 
 from collections.abc import Sequence
 from dataclasses import astuple
+from itertools import count
 
 from . import Json, SiteError, tokens
 from .certificates import Ca
-from .directory import Directory, new_secret
+from .directory import Directory, archive_url, new_secret
 
 STAGES = ("archive", "authority", "trust", "use", "overlap", "end", "done")
-
-
-def archive_url(setting: str, number: int) -> str:
-    """The new archive lies below the setting's place, the only one that mount and bucket policy are known to allow."""
-    place, mark, query = setting.partition("?") if setting.startswith("s3://") else (setting, "", "")
-    return setting and f"{place.rstrip('/')}/rotation-{number}{mark}{query}"
 
 
 def note(site: Directory, number: int, stage: str, news: Json) -> None:
@@ -32,6 +27,13 @@ def note(site: Directory, number: int, stage: str, news: Json) -> None:
     site.save_document("site.json", {**site.record, **news, "rotation": progress})
     site.save("backup.pass", site.backup_password)
     site.save("ca.pem", site.all_cas, 0o644)
+
+
+def keep_password(site: Directory, password: str) -> str:
+    """Returns the file in which it is saved. No other password is overwritten, even if site.json has forgotten its archive."""
+    name = next(name for name in map("backup.{}.pass".format, count()) if site.text(name) in ("", password))
+    site.save(name, password)
+    return name
 
 
 def begin(site: Directory, backup_url: str, nodes: Sequence[str]) -> None:
@@ -50,13 +52,11 @@ def begin(site: Directory, backup_url: str, nodes: Sequence[str]) -> None:
         "old_nodes": list(nodes),
     }
     site.save_document("rotation.json", secrets)
-    old_file, new_file = site.archive.get("password_file", "backup.0.pass"), f"backup.{number}.pass"
-    site.save(old_file, site.backup_password)
-    site.save(new_file, f"{new_secret()}\n")
-    old = {"setting": backup_url, "url": site.backup_url(backup_url), "password_file": old_file}
-    new = {"setting": backup_url, "url": archive_url(backup_url, number), "password_file": new_file}
-    earlier = [archive for archive in site.record.get("archives", []) if archive != old]
-    note(site, number, STAGES[0], {"archives": [*earlier, old, new]})
+    archives = site.record.get("archives", [])
+    if not site.is_rotated(backup_url):
+        archives.append({"url": backup_url, "password_file": keep_password(site, site.backup_password)})
+    archives.append({"number": number, "url": archive_url(backup_url, number), "password_file": keep_password(site, f"{new_secret()}\n")})
+    note(site, number, STAGES[0], {"archives": archives, "removed": []})
 
 
 def advance(site: Directory) -> None:
