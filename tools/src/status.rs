@@ -326,7 +326,9 @@ pub(crate) fn render(
             .as_ref()
             .map_or("not verified yet".to_owned(), |block| {
                 format!(
-                    "verified {}, up to block {}", seen(&block.time, now), block.height
+                    "verified {}, up to block {}",
+                    seen(&block.time, now),
+                    block.height
                 )
             });
         let progress = match archive.height {

@@ -42,6 +42,12 @@ pub enum ArchiveError {
     /// The password does not open the key.
     #[error("the password is wrong; use the one with which this archive was started")]
     Password,
+    /// The password does not open the key, probably because of how its file was saved.
+    #[error("the password is wrong: the first line of its file {fault}")]
+    MisreadPassword {
+        /// What is odd about that line.
+        fault: &'static str,
+    },
     /// The password for a new archive is a line that anyone could guess.
     #[error(
         "the password is the first line of its file, and that line is {form}; put the secret itself on the first line"

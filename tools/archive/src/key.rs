@@ -43,6 +43,15 @@ pub(crate) fn check_new_password(password: &str) -> Result<(), ArchiveError> {
     Err(ArchiveError::NotAPassword { form })
 }
 
+fn wrong_password(password: &str) -> ArchiveError {
+    let fault = match password.trim() {
+        "" => "is empty",
+        trimmed if trimmed != password => "starts or ends with a space, which counts",
+        _ => return ArchiveError::Password,
+    };
+    ArchiveError::MisreadPassword { fault }
+}
+
 /// Whether `found` is a damaged copy of a key's object. Encrypting the key again changes both its salt and its last tag.
 pub(crate) fn is_damaged_copy(found: &[u8], intact: &[u8]) -> bool {
     const SALT_END: usize = "age-encryption.org/v1\n-> scrypt ".len() + 22;
@@ -80,7 +89,7 @@ impl Key {
         identity.set_max_work_factor(MAX_WORK_FACTOR);
         let text = Zeroizing::new(age::decrypt(&identity, object).map_err(
             |error| match error {
-                DecryptError::DecryptionFailed => ArchiveError::Password,
+                DecryptError::DecryptionFailed => wrong_password(password),
                 error => ArchiveError::damaged(KEY, error),
             },
         )?);

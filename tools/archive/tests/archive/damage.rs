@@ -194,6 +194,11 @@ async fn a_wrong_password_chain_or_snapshot_changes_nothing() {
     };
     let error = create("wrong", genesis).unwrap_err();
     assert!(matches!(error, ArchiveError::Password), "{error}");
+    let error = create(&format!("{PASSWORD} "), genesis).unwrap_err();
+    assert!(
+        matches!(error, ArchiveError::MisreadPassword { .. }),
+        "{error}"
+    );
     let error = create(PASSWORD, Hash([7; 32])).unwrap_err();
     assert!(
         matches!(error, ArchiveError::OtherChain { found, .. } if found == genesis),

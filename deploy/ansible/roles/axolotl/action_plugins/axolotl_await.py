@@ -39,6 +39,7 @@ def is_archived(status: Json, height: Any) -> bool:
 # Conditions on the status, each with its `subject`.
 GOALS: dict[str, Callable[[Json, Any], bool]] = {
     "formed": lambda status, _: bool(status.get("genesis_hash")),
+    "drained": lambda status, labels: all(status["nodes"].get(label, {}).get("role") != "validator" for label in labels),
     "removed": lambda status, labels: not set(labels) & set(status["nodes"]),
     "unseated": lambda status, zone: all(node["role"] != "validator" for node in status["nodes"].values() if node.get("zone") == zone),
     "archived": is_archived,

@@ -35,7 +35,20 @@
     # Together, these bar a key for good. During a recovery they are refused.
     - name: Remove the nodes of wiped disks, old keys and a retiring machine
       when: axolotl_due.remove | length > 0
+      vars:
+        # A retiring machine's spares could still get seats.
+        axolotl_needs_drain: >-
+          {{ axolotl_retiring is defined or 'validator' in axolotl_due.remove | map('extract', (axolotl_status.stdout | from_json).nodes, 'role') }}
       block:
+        - name: Drain them
+          axolotl_await: {command: "nodes drain --yes --no-wait {{ axolotl_due.remove | join(' ') }}"}
+          changed_when: true
+          when: axolotl_needs_drain
+
+        - name: Wait until their seats have moved
+          axolotl_await: {goal: drained, subject: "{{ axolotl_due.remove }}"}
+          when: axolotl_needs_drain
+
         # A removed node is no longer listed, so after an interruption no run would revoke it.
         - name: Revoke them, and request their removal
           ansible.builtin.command: "{{ axolotl_as_operator }} nodes {{ item }} --json --yes --no-wait {{ axolotl_due.remove | join(' ') }}"
