@@ -35,8 +35,11 @@ pub enum Damage {
     Genesis,
     /// The newest backup of the registry.
     Registry,
-    /// The manifest of the base with this ID.
-    Manifest(String),
+    /// The manifest of a base.
+    Manifest {
+        /// The base's ID.
+        id: String,
+    },
     /// The snapshot of a base.
     Base(Box<Base>),
     /// Blocks.
@@ -105,7 +108,7 @@ impl Scrub<'_> {
         let (mut bases, unreadable) = self.manifests()?;
         for (id, error) in unreadable {
             note(
-                Damage::Manifest(id),
+                Damage::Manifest { id },
                 error,
                 bases.is_empty().then_some(Height(0)),
             );
@@ -221,7 +224,7 @@ impl Scrub<'_> {
             Damage::Unreadable(part) => self.check(part),
             Damage::Genesis => loss(archive.copy_genesis(&mut Paced(io::sink(), self.pace))),
             Damage::Registry => loss(archive.registry()),
-            Damage::Manifest(id) => {
+            Damage::Manifest { id } => {
                 let error = loss(archive.manifest(&format!("{BASES}/{id}{}", Base::MANIFEST)))?;
                 Ok(error.filter(|error| matches!(error, ArchiveError::Damaged { .. })))
             }

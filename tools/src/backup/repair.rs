@@ -114,14 +114,16 @@ impl Repair<'_> {
             _ if self.scrub.check(damage)?.is_none() => return Ok(false),
             Damage::Genesis => session.save_genesis().await?,
             Damage::Registry => drop(session.save_registry(self.scrub.line.current()).await?),
-            Damage::Manifest(id) => self.scrub.rebuild_manifest(id).map_err(|error| match error
-                .lost_object()
-            {
-                Some(_) => {
-                    anyhow!("{error}. Delete bases/{id}.* to accept the loss of this base snapshot")
-                }
-                None => error.into(),
-            })?,
+            Damage::Manifest { id } => self.scrub.rebuild_manifest(id).map_err(
+                |error| match error.lost_object() {
+                    Some(_) => {
+                        anyhow!(
+                            "{error}. Delete bases/{id}.* to accept the loss of this base snapshot"
+                        )
+                    }
+                    None => error.into(),
+                },
+            )?,
         }
         match self.scrub.check(damage)? {
             Some(error) => Err(error).context("the storage does not keep what is written"),

@@ -157,7 +157,10 @@ async fn a_damaged_manifest_or_key_is_written_again() {
         "genesis.age",
         |kind| {
             if kind != Missing {
-                assert_eq!(only_finding(&fixture).damage, Damage::Manifest(id.clone()));
+                assert_eq!(
+                    only_finding(&fixture).damage,
+                    Damage::Manifest { id: id.clone() }
+                );
                 with_scrub(&fixture, |scrub| scrub.rebuild_manifest(id)).unwrap();
                 assert_eq!(fixture.catalog().bases, bases);
             }

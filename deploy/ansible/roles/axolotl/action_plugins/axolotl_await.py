@@ -1,6 +1,6 @@
 """Repeats a command of the program until its `goal` holds, for `axolotl_timeout` at most. Meanwhile it approves the site's own moves.
 
-Returns the last result, with its JSON as `answer`.
+`waits` marks a command that takes --timeout. Returns its last JSON as `answer`.
 """
 
 import json
@@ -23,6 +23,8 @@ AXOLOTL = ["axolotl", "--config", "/etc/axolotl/site/axolotl.toml"]
 ENDPOINTS: tuple[list[str], ...] = ([], ["--rpc", "https://127.0.0.1:8546", "--rpc-token-file", "/etc/axolotl/site/node_token"])
 SUBMIT = 'file=$(mktemp); printf %s "$0" >"$file"; "$@" "$file"; rm "$file"'
 POLL_SECONDS = 1
+# A maintenance needs every validator's heartbeat since its latest request, so it is cut short only while approvals are likely.
+APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 
 
 def is_healthy_enough(status: Json) -> bool:
@@ -50,9 +52,10 @@ class ActionModule(Action):
     def perform(self, arguments: Json) -> Json:
         seconds, goal = int(self.variable("axolotl_timeout")), arguments.get("goal")
         deadline, line = time.monotonic() + seconds, [*AXOLOTL, *shlex.split(arguments.get("command", "status")), "--json"]
-        endpoints, fault = cycle(ENDPOINTS), ""
+        endpoints, fault, expects_move = cycle(ENDPOINTS), "", bool(self.variable("axolotl_offline_keys"))
         while True:
-            result = self.command(line)
+            wait = ["--timeout", APPROVAL_WAIT if expects_move else HEARTBEAT_WAIT] if arguments.get("waits") else []
+            result = self.command([*line, *wait])
             answer, is_done = json.loads(result.get("stdout") or "{}"), result.get("rc") == 0
             if goal == "healthy":
                 is_done = is_done or is_healthy_enough(answer)
@@ -66,16 +69,19 @@ class ActionModule(Action):
                 causes = [result.get("stderr"), *(warning["message"] for warning in answer.get("warnings", [])), fault]
                 return {"failed": True, "answer": answer, "msg": [f"Timed out after {seconds} s.", *filter(None, causes)]}
             try:
-                self.approve_moves(next(endpoints))
+                expects_move = self.approve_moves(next(endpoints))
             except SiteError as error:
                 # The change delay may still end in time.
-                fault = str(error)
+                fault, expects_move = str(error), False
             time.sleep(POLL_SECONDS)
 
-    def approve_moves(self, endpoint: list[str]) -> None:
+    def approve_moves(self, endpoint: list[str]) -> bool:
+        """Returns whether there were any."""
         if not self.variable("axolotl_offline_keys"):
-            return
-        for change in json.loads(self.command([*AXOLOTL, "authority", "changes", "--json", *endpoint]).get("stdout") or "[]"):
-            if change["review"]["offline_keys"] and offline.is_own_move(change["review"], self.variable("axolotl_own_moves")):
-                approved = offline.approve(self.offline_keys(), change)
-                self.command(["sh", "-c", SUBMIT, approved, *AXOLOTL, "owner", "submit", *endpoint])
+            return False
+        changes = json.loads(self.command([*AXOLOTL, "authority", "changes", "--json", *endpoint]).get("stdout") or "[]")
+        guarded = (change for change in changes if change["review"]["offline_keys"])
+        moves = [change for change in guarded if offline.is_own_move(change["review"], self.variable("axolotl_own_moves"))]
+        for move in moves:
+            self.command(["sh", "-c", SUBMIT, offline.approve(self.offline_keys(), move), *AXOLOTL, "owner", "submit", *endpoint])
+        return bool(moves)

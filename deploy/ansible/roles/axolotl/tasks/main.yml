@@ -59,6 +59,6 @@
         quiet: true
 
     - name: End the maintenance of a rebuilt or retired machine
-      axolotl_await: {command: "maintenance end {{ axolotl_reserved | quote }} --timeout 2s"}
+      axolotl_await: {command: "maintenance end {{ axolotl_reserved | quote }}", waits: true}
       delegate_to: "{{ axolotl_plan.source }}"
       changed_when: true

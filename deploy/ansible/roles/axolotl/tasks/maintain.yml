@@ -18,7 +18,8 @@
 
 - name: Begin the maintenance
   axolotl_await:
-    command: maintenance begin {{ inventory_hostname | quote }} --timeout 2s --for {{ [3600, 4 * axolotl_timeout | int] | max }}s
+    command: maintenance begin {{ inventory_hostname | quote }} --for {{ [3600, 4 * axolotl_timeout | int] | max }}s
+    waits: true
   delegate_to: "{{ axolotl_neighbour }}"
   register: axolotl_begin
   changed_when: axolotl_begin.msg is not defined
@@ -82,7 +83,7 @@
       ansible.builtin.include_tasks: admit.yml
 
 - name: End the maintenance
-  axolotl_await: {command: "maintenance end {{ inventory_hostname | quote }} --timeout 2s"}
+  axolotl_await: {command: "maintenance end {{ inventory_hostname | quote }}", waits: true}
   delegate_to: "{{ axolotl_neighbour }}"
   changed_when: true
 

@@ -33,10 +33,7 @@ const AS_LEAVER: &str = r#"ask() { curl -sk -o /dev/null -w '%{http_code}' -H 'A
 ask --json '{"jsonrpc":"2.0","id":1,"method":"eth_chainId"}' https://$at:8545
 ask https://$at:9443/backup/sources"#;
 /// Holds dpkg's lock until 25 s after a maintenance has begun.
-const LOCK_DPKG: &str = r#"systemd-run python3 -c '
-import fcntl, os, time
-lock = open("/var/lib/dpkg/lock-frontend", "w")
-fcntl.lockf(lock, fcntl.LOCK_EX)
+const LOCK_DPKG: &str = r#"systemd-run python3 -c 'import fcntl, os, time; fcntl.lockf(os.open("/var/lib/dpkg/lock-frontend", os.O_WRONLY), fcntl.LOCK_EX)
 while not os.path.exists("/etc/axolotl/maintenance"): time.sleep(1)
 time.sleep(25)'"#;
 
