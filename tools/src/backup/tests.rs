@@ -259,7 +259,7 @@ async fn a_registry_without_a_password_or_a_socket_is_said_to_need_the_setting()
 #[tokio::test]
 async fn a_backup_without_the_authority_key_says_so() {
     let site = Site::new().await;
-    let warns = |outcome: &Outcome| outcome.text("is valid").contains("--authority-key");
+    let warns = |outcome: &Outcome| outcome.text("is valid").contains("needs that signer");
     assert!(!warns(&site.take(0, None).await.unwrap()));
 
     let keyless = registry_backup::encrypt(PASSWORD, None, b"{}");
