@@ -24,6 +24,7 @@ use crate::{
         default_gas_limit,
     },
     membership::{EpochRecord, MAX_MEMBERS, Member},
+    origin::{MAX_ORIGIN, Origin},
     owners::{Charter, Founder, OwnerFault, Ownership},
     params::{AccountAddress, Wei},
     quorum::QuorumRule,
@@ -376,6 +377,7 @@ pub struct GenesisDocument {
     value: Value,
     axolotl: AxolotlGenesis,
     chain: ChainRef,
+    origin: Origin,
 }
 
 impl GenesisDocument {
@@ -428,6 +430,13 @@ impl GenesisDocument {
             field("axolotl", FieldFault::Unreadable { detail })
         })?;
         axolotl.check()?;
+        let origin = Origin::of_document(&value).ok_or(field(
+            "number",
+            FieldFault::Range {
+                min: 0,
+                max: MAX_ORIGIN,
+            },
+        ))?;
         let chain = ChainRef {
             id: ChainId(id),
             genesis: hash,
@@ -436,6 +445,7 @@ impl GenesisDocument {
             value,
             axolotl,
             chain,
+            origin,
         })
     }
 
@@ -469,10 +479,16 @@ impl GenesisDocument {
         self.chain
     }
 
+    /// Returns the height of the genesis block.
+    pub fn origin(&self) -> Origin {
+        self.origin
+    }
+
     /// Returns the record of epoch 0.
     pub fn epoch(&self) -> EpochRecord {
         let ownership = self.axolotl.ownership();
         EpochRecord {
+            base_height: self.origin.height(),
             ownership: ownership.expect("the document was checked").map(Box::new),
             ..EpochRecord::genesis(&self.chain, self.axolotl.validators.clone())
         }

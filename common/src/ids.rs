@@ -78,7 +78,7 @@ number! {
     ChainId(u64)
 }
 number! {
-    /// Height of a block; the genesis has height 0.
+    /// Height of a block; the genesis block has that of the chain's [`crate::Origin`].
     Height(u64)
 }
 number! {

@@ -19,7 +19,7 @@ use alloy_consensus::{EMPTY_OMMER_ROOT_HASH, Header};
 use alloy_primitives::{Address, B64, B256, Bytes, U256};
 use alloy_trie::EMPTY_ROOT_HASH;
 use axolotl_common::{
-    Authorities, ChainParams, ChainRef,
+    Authorities, ChainParams, ChainRef, Origin,
     genesis::{GenesisDocument, check_numbers},
     limits::{BlockLimits, MAX_MAX_BLOCK_BYTES, Unstorable, default_gas_limit},
 };
@@ -284,7 +284,12 @@ impl ChainSpec {
         self.chain.id.0
     }
 
-    /// Hash of block 0.
+    /// Returns the height of the genesis block.
+    pub fn origin(&self) -> Origin {
+        self.genesis.origin()
+    }
+
+    /// Hash of the genesis block.
     pub fn genesis_hash_block(&self) -> B256 {
         self.genesis_block.hash()
     }

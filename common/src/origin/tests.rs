@@ -1,0 +1,30 @@
+use serde_json::json;
+
+use super::*;
+
+#[test]
+fn the_number_is_read_in_each_of_geths_forms() {
+    for (number, expected) in [
+        (json!(null), Some(0)),
+        (json!(""), Some(0)),
+        (json!("0X00"), Some(0)),
+        (json!(26), Some(26)),
+        (json!("26"), Some(26)),
+        (json!("0x1a"), Some(26)),
+        (json!(MAX_ORIGIN), Some(MAX_ORIGIN)),
+        (json!(MAX_ORIGIN + 1), None),
+        (json!(-1), None),
+        (json!("0x"), None),
+        (json!("latest"), None),
+    ] {
+        let origin = Origin::of_document(&json!({ "number": number }));
+        assert_eq!(origin.map(|origin| origin.height().0), expected, "{number}");
+    }
+}
+
+#[test]
+fn a_full_copy_needs_the_first_decided_block() {
+    let origin = Origin::at(Height(100));
+    assert!(origin.holds_all(Height(101)));
+    assert!(!origin.holds_all(Height(102)));
+}
