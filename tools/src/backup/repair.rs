@@ -20,12 +20,8 @@ struct NeedsBase;
 /// Tries every pending repair; returns whether one needs a base after `newest`.
 pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> bool {
     let pace = Pace::new(session.options.cpu_percent);
-    let scrub = Scrub {
-        archive: &session.archive,
-        spec: &session.spec,
-        line,
-        pace: &|bytes| pace.read(bytes),
-    };
+    let read = |bytes| pace.read(bytes);
+    let scrub = session.scrub(line, &read);
     let (repair, mut needs_base) = (
         Repair {
             session,

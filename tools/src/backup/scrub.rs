@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use axolotl_archive::{Damage, Finding, Scrub};
+use axolotl_archive::{Damage, Finding};
 use axolotl_chain::Timelines;
 use axolotl_client::output;
 use axolotl_common::{
@@ -149,12 +149,8 @@ impl Findings {
 /// Reads the archive up to block `end`. Returns the pause that keeps the scrub within its cost.
 pub(super) fn pass(session: &Session, line: &Timelines, end: Height) -> Duration {
     let (pace, findings) = (Pace::new(session.options.cpu_percent), &session.findings);
-    let scrub = Scrub {
-        archive: &session.archive,
-        spec: &session.spec,
-        line,
-        pace: &|bytes| pace.read(bytes),
-    };
+    let read = |bytes| pace.read(bytes);
+    let scrub = session.scrub(line, &read);
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let is_complete = Cell::new(true);
     let outcome = scrub.pass(

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_archive::{Archive, ArchiveError, Base, Store};
+use axolotl_archive::{Archive, ArchiveError, Base, Scrub, Store};
 use axolotl_chain::{SnapshotContents, Timeline, Timelines};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
@@ -161,6 +161,16 @@ impl Session {
             contents,
             summary,
         })
+    }
+
+    /// Returns a scrub of the archive, which calls `pace` with the bytes that it reads.
+    pub(super) fn scrub<'a>(&'a self, line: &'a Timelines, pace: &'a dyn Fn(usize)) -> Scrub<'a> {
+        Scrub {
+            archive: &self.archive,
+            spec: &self.spec,
+            line,
+            pace,
+        }
     }
 
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
