@@ -119,9 +119,6 @@ impl Scrub<'_> {
         for (index, base) in bases.iter().enumerate() {
             let (damage, is_needed) = (Damage::Base(base.clone().into()), reached.is_some());
             if let Some((damage, error)) = self.examine(damage)? {
-                if matches!(damage, Damage::Base(_)) {
-                    self.archive.damaged_bases().insert(base.id.clone());
-                }
                 note(
                     damage,
                     error,
@@ -165,7 +162,8 @@ impl Scrub<'_> {
     }
 
     /// Returns what is wrong with a part. One bad read is not enough, since a damaged base will be deleted.
-    fn examine(&self, part: Damage) -> Result<Option<(Damage, ArchiveError)>, ArchiveError> {
+    /// Listings and later passes leave such a base out, so the caller must keep the finding.
+    pub fn examine(&self, part: Damage) -> Result<Option<(Damage, ArchiveError)>, ArchiveError> {
         if matches!(self.check(&part), Ok(None)) {
             return Ok(None);
         }
@@ -173,7 +171,12 @@ impl Scrub<'_> {
             Err(error) if self.archive.store.has(KEY)? => {
                 Ok(Some((Damage::Unreadable(part.into()), error)))
             }
-            checked => Ok(checked?.map(|error| (part, error))),
+            checked => Ok(checked?.map(|error| {
+                if let Damage::Base(base) = &part {
+                    self.archive.damaged_bases().insert(base.id.clone());
+                }
+                (part, error)
+            })),
         }
     }
 

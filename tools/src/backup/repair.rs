@@ -30,9 +30,10 @@ pub(super) async fn all(session: &Session, line: &Timelines, newest: &Base) -> b
         },
         false,
     );
-    for pending in session.findings.pending() {
+    for mut pending in session.findings.pending() {
+        let outcome = Box::pin(repair.attempt(&mut pending)).await;
         let damage = &pending.finding.damage;
-        match Box::pin(repair.attempt(&pending)).await {
+        match outcome {
             Ok(is_repaired) => {
                 session.findings.remove(damage);
                 if is_repaired {
@@ -63,22 +64,30 @@ struct Repair<'a> {
 }
 
 impl Repair<'_> {
-    /// Returns whether there was anything to repair.
-    async fn attempt(&self, pending: &Pending) -> anyhow::Result<bool> {
-        let (session, damage) = (self.session, &pending.finding.damage);
+    /// Returns whether there was anything to repair. Updates the finding if an unreadable part turns out to be damaged.
+    async fn attempt(&self, pending: &mut Pending) -> anyhow::Result<bool> {
+        let (session, damage) = (self.session, &pending.finding.damage.clone());
         let has_newer_base = self.newest.taken >= pending.since;
         match damage {
-            Damage::Unreadable(part) => {
-                let read = self.scrub.check(part);
-                if !matches!(read, Ok(None))
-                    && matches!(**part, Damage::Base(_) | Damage::Blocks(_))
-                {
-                    self.bypass(damage, has_newer_base)?;
+            Damage::Unreadable(part) => match self.scrub.examine(Damage::clone(part)) {
+                Ok(None) => return Ok(false),
+                Ok(Some((Damage::Unreadable(_), error))) | Err(error) => {
+                    if matches!(**part, Damage::Base(_) | Damage::Blocks(_)) {
+                        self.bypass(damage, has_newer_base)?;
+                    }
+                    return Err(error).context(
+                        "fix the storage or the object's permissions, or delete the object",
+                    );
                 }
-                // The next pass deals with any damage.
-                read.context("fix the storage or the object's permissions, or delete the object")?;
-                return Ok(false);
-            }
+                Ok(Some((found, error))) => {
+                    (pending.finding.damage, pending.finding.cause) = (found, error.to_string());
+                    pending.failure = None;
+                    session
+                        .findings
+                        .update(damage, |known| known.clone_from(pending));
+                    return Box::pin(self.attempt(pending)).await;
+                }
+            },
             Damage::Base(base) => {
                 self.bypass(damage, self.newest.id != base.id && has_newer_base)?;
                 ensure!(

@@ -9,6 +9,8 @@ use std::{
     },
 };
 
+use axolotl_archive::{Base, Credentials, Damage, Store};
+use axolotl_chain::{Timeline, Timelines};
 use axolotl_common::{
     Hash, Height,
     registry_api::{ArchiveProgress, ArchiveReceipt, ArchivedBlock, BackupSource, Problem},
@@ -127,21 +129,33 @@ impl Site {
     }
 
     async fn take(&self, keep: usize, password: Option<&str>) -> anyhow::Result<Outcome> {
-        let options = TakeArgs {
-            keep: NonZeroUsize::new(keep),
-            state_only: false,
-            source: None,
-            cpu_percent: 100,
-            max_rate: 1 << 30,
-        };
         let password = password.map(|text| Password::new(text.to_owned()));
         take::take(
             &self.registry,
             &self.directory(),
-            &options,
+            &take_args(keep),
             password.as_ref(),
         )
         .await
+    }
+
+    /// Starts an archive with all that a restore needs.
+    async fn archive(&self) -> (Session, Base) {
+        let genesis = self.place.path("genesis.json");
+        let (_, spec) = crate::snapshot::genesis_of(&genesis).unwrap();
+        let membership = serde_json::json!({
+            "genesis_hash": spec.chain.genesis, "authority_key": authority().public(), "quorum": 3, "records": [],
+        });
+        self.reply("/membership", whole(membership.to_string().into_bytes()));
+        self.reply("/genesis/summary", whole(fs::read(genesis).unwrap()));
+        let url = BackupUrl::Directory(self.directory());
+        let store = Store::create(&url, &Credentials::default()).unwrap();
+        let password = Password::new(PASSWORD.to_owned());
+        let opening = Session::open(self.registry.clone(), store, None, password, take_args(0));
+        let session = Box::pin(opening).await.unwrap();
+        session.save_registry(Timeline::ORIGINAL).await.unwrap();
+        let base = session.take_base().await.unwrap().base;
+        (session, base)
     }
 
     fn reported(&self) -> String {
@@ -167,6 +181,16 @@ impl Site {
         change(&mut manifest);
         fs::write(path.join(MANIFEST), serde_json::to_vec(&manifest).unwrap()).unwrap();
         path
+    }
+}
+
+fn take_args(keep: usize) -> TakeArgs {
+    TakeArgs {
+        keep: NonZeroUsize::new(keep),
+        state_only: false,
+        source: None,
+        cpu_percent: 100,
+        max_rate: 1 << 30,
     }
 }
 
@@ -377,5 +401,41 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
         let reported = Box::pin(follow::report(&site.registry, progress, save)).await;
         assert_eq!(reported.is_ok(), is_saved);
         assert_eq!(site.asked.lock().unwrap().len(), calls);
+    }
+}
+
+fn pending(session: &Session) -> Vec<Damage> {
+    let all = session.findings.pending().into_iter();
+    all.map(|one| one.finding.damage).collect()
+}
+
+fn lost_from(session: &Session) -> Option<Height> {
+    let mut progress = ArchiveProgress::default();
+    session.findings.amend(&mut progress, "the archive");
+    progress.lost_from
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_part_that_turns_out_damaged_is_repaired() {
+    let (site, line) = (Site::new().await, Timelines::default());
+    let (session, base) = site.archive().await;
+    let only_entry = |path: PathBuf| path.read_dir().unwrap().next().unwrap().unwrap().path();
+    let registry = only_entry(only_entry(site.directory().join("registry")));
+    for (part, path) in [
+        (Damage::Genesis, site.directory().join("genesis.age")),
+        (Damage::Registry, registry),
+    ] {
+        // Even root cannot open a link to itself.
+        fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        scrub::pass(&session, &line, base.height());
+        assert!(!repair::all(&session, &line, &base).await);
+        assert_eq!(pending(&session), [Damage::Unreadable(part.into())]);
+
+        fs::remove_file(&path).unwrap();
+        fs::write(&path, "rotten").unwrap();
+        assert!(!repair::all(&session, &line, &base).await);
+        scrub::pass(&session, &line, base.height());
+        assert_eq!((pending(&session), lost_from(&session)), (vec![], None));
     }
 }
