@@ -1,7 +1,7 @@
 //! Repairs what the scrub has found, from the running chain. A repair counts once it has been read back.
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_archive::{ArchiveError, Base, Damage, Hole, Scrub, SegmentWriter};
+use axolotl_archive::{ArchiveError, Base, Damage, Finding, Hole, Scrub, SegmentWriter};
 use axolotl_chain::{Frame, RawBlock, Timelines};
 use axolotl_client::output;
 use axolotl_common::{NodeId, error_chain};
@@ -89,7 +89,7 @@ impl Repair<'_> {
                 }
             },
             Damage::Base(base) => {
-                self.bypass(damage, self.newest.id != base.id && has_newer_base)?;
+                self.bypass(damage, has_newer_base)?;
                 ensure!(
                     self.scrub.discard(base)?,
                     "no node has its oldest blocks. Replace it from a copy of the archive and restart, or delete bases/{}.* to accept the loss",
@@ -138,11 +138,32 @@ impl Repair<'_> {
 
     /// Asks for a base that makes the newest block restorable in spite of the damage, unless there is one.
     fn bypass(&self, damage: &Damage, has_base: bool) -> anyhow::Result<()> {
-        ensure!(has_base, NeedsBase);
+        ensure!(has_base && self.is_newest_intact()?, NeedsBase);
         self.session
             .findings
             .update(damage, |known| known.finding.lost_from = None);
         Ok(())
+    }
+
+    /// Reads the newest base back, unless its condition is known.
+    fn is_newest_intact(&self) -> anyhow::Result<bool> {
+        let (findings, base) = (&self.session.findings, self.newest);
+        if let Some(is_intact) = findings.is_intact(base) {
+            return Ok(is_intact);
+        }
+        let Some((damage, error)) = self.scrub.examine(Damage::Base(base.clone().into()))? else {
+            findings.note_intact(base);
+            return Ok(true);
+        };
+        // Another upload does not help a storage that fails to read.
+        if matches!(damage, Damage::Base(_)) {
+            findings.add(Finding {
+                damage,
+                cause: error.to_string(),
+                lost_from: None,
+            });
+        }
+        Err(error).context("the newest base snapshot cannot be read back")
     }
 
     /// Copies the blocks of a hole; returns whether any node still has them.

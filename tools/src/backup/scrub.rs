@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use axolotl_archive::{Damage, Finding};
+use axolotl_archive::{Base, Damage, Finding};
 use axolotl_chain::Timelines;
 use axolotl_client::output;
 use axolotl_common::{
@@ -73,6 +73,8 @@ pub(super) struct Findings(Mutex<Known>);
 struct Known {
     pending: Vec<Pending>,
     verified: Option<VerifiedBlock>,
+    /// ID of the last base that a repair has read back. A repair that keeps failing must not download it each time.
+    read_back: Option<String>,
 }
 
 impl Findings {
@@ -81,7 +83,7 @@ impl Findings {
     }
 
     /// Returns whether there was room for it.
-    fn add(&self, finding: Finding) -> bool {
+    pub(super) fn add(&self, finding: Finding) -> bool {
         let pending = &mut self.lock().pending;
         if let Some(known) = pending
             .iter_mut()
@@ -120,6 +122,21 @@ impl Findings {
         self.lock()
             .pending
             .retain(|known| known.finding.damage != *damage);
+    }
+
+    /// Returns whether a base is known to be intact or to be faulty; `None` if it must be read.
+    pub(super) fn is_intact(&self, base: &Base) -> Option<bool> {
+        let (known, part) = (self.lock(), Damage::Base(base.clone().into()));
+        let faults = [Damage::Unreadable(part.clone().into()), part];
+        let mut pending = known.pending.iter();
+        if pending.any(|one| faults.contains(&one.finding.damage)) {
+            return Some(false);
+        }
+        (known.read_back.as_ref() == Some(&base.id)).then_some(true)
+    }
+
+    pub(super) fn note_intact(&self, base: &Base) {
+        self.lock().read_back = Some(base.id.clone());
     }
 
     /// Corrects a report. Damage is a failure while it costs the newest block, or once its repair has failed.

@@ -439,3 +439,26 @@ async fn an_unreadable_part_that_turns_out_damaged_is_repaired() {
         assert_eq!((pending(&session), lost_from(&session)), (vec![], None));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_base_counts_only_after_it_is_read_back() {
+    let (site, line) = (Site::new().await, Timelines::default());
+    let (session, first) = site.archive().await;
+    let path = |base: &Base| site.directory().join(base.name());
+    fs::write(path(&first), "rotten").unwrap();
+    scrub::pass(&session, &line, first.height());
+    assert!(repair::all(&session, &line, &first).await);
+
+    let second = session.take_base().await.unwrap().base;
+    fs::write(path(&second), "rotten").unwrap();
+    repair::all(&session, &line, &second).await;
+    assert_eq!(lost_from(&session), Some(Height(0)));
+    assert!(path(&first).exists());
+    assert!(repair::all(&session, &line, &second).await);
+
+    let third = session.take_base().await.unwrap().base;
+    assert!(!repair::all(&session, &line, &third).await);
+    assert!(pending(&session).is_empty());
+    let exists = [&first, &second, &third].map(|base| path(base).exists());
+    assert_eq!(exists, [false, false, true]);
+}
