@@ -1,7 +1,8 @@
-"""The site directory, a rotation's stages, and the writing of files. It needs Ansible's Python and root, but no machine."""
+"""The site directory, a rotation's stages, waits, and the writing of files. It needs Ansible's Python and root, but no machine."""
 
 import json
 import re
+import runpy
 import subprocess
 import sys
 import unittest
@@ -9,6 +10,7 @@ from base64 import b64decode
 from itertools import count, pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "deploy/ansible/roles/axolotl/lib"))
 
@@ -167,6 +169,30 @@ class Approvals(unittest.TestCase):
             self.assertFalse(is_approved(members), members)
         for fields in ({"chain": "0xbb"}, {"kind": {"params": {}}}, {"ownership": {"owners": []}}):
             self.assertFalse(is_approved("ebcd", **fields), fields)
+
+
+class Waiting(runpy.run_path(str(ROLE / "action_plugins/axolotl_await.py"))["ActionModule"]):
+    """Waits for a maintenance that never becomes ready, on a simulated clock."""
+
+    def __init__(self, keys):
+        self.variable = {"axolotl_timeout": 60, "axolotl_offline_keys": keys}.get
+        self.now, self.timeouts = 0, []
+
+    def command(self, line):
+        self.timeouts.append(line[-1])
+        self.now += int(line[-1].removesuffix("s")) + 0.1
+        return {"rc": 1, "stdout": '{"state": "pending"}'}
+
+    def begin(self):
+        with patch("time.monotonic", lambda: self.now), patch("time.sleep"):
+            return self.perform({"command": "maintenance begin m1", "waits": True})
+
+
+class Waits(unittest.TestCase):
+    def test_without_offline_keys_a_request_is_sent_once(self):
+        action = Waiting([])
+        self.assertEqual(action.begin()["msg"], ["Timed out after 60 s."])
+        self.assertEqual(action.timeouts, ["60s"])
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@
 """
 
 import json
+import math
 import shlex
 import sys
 import time
@@ -23,7 +24,7 @@ AXOLOTL = ["axolotl", "--config", "/etc/axolotl/site/axolotl.toml"]
 ENDPOINTS: tuple[list[str], ...] = ([], ["--rpc", "https://127.0.0.1:8546", "--rpc-token-file", "/etc/axolotl/site/node_token"])
 SUBMIT = 'file=$(mktemp); printf %s "$0" >"$file"; "$@" "$file"; rm "$file"'
 POLL_SECONDS = 1
-# A maintenance needs every validator's heartbeat since its latest request, so it is cut short only while approvals are likely.
+# A maintenance needs every validator's heartbeat since its latest request, so it is cut short only to collect approvals.
 APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 
 
@@ -52,10 +53,14 @@ class ActionModule(Action):
     def perform(self, arguments: Json) -> Json:
         seconds, goal = int(self.variable("axolotl_timeout")), arguments.get("goal")
         deadline, line = time.monotonic() + seconds, [*AXOLOTL, *shlex.split(arguments.get("command", "status")), "--json"]
-        endpoints, fault, expects_move = cycle(ENDPOINTS), "", bool(self.variable("axolotl_offline_keys"))
+        can_approve = bool(self.variable("axolotl_offline_keys"))
+        endpoints, fault, expects_move = cycle(ENDPOINTS), "", can_approve
         while True:
-            wait = ["--timeout", APPROVAL_WAIT if expects_move else HEARTBEAT_WAIT] if arguments.get("waits") else []
-            result = self.command([*line, *wait])
+            if can_approve:
+                wait = APPROVAL_WAIT if expects_move else HEARTBEAT_WAIT
+            else:
+                wait = f"{max(math.ceil(deadline - time.monotonic()), 1)}s"
+            result = self.command([*line, "--timeout", wait] if arguments.get("waits") else line)
             answer, is_done = json.loads(result.get("stdout") or "{}"), result.get("rc") == 0
             if goal == "healthy":
                 is_done = is_done or is_healthy_enough(answer)
@@ -69,7 +74,7 @@ class ActionModule(Action):
                 causes = [result.get("stderr"), *(warning["message"] for warning in answer.get("warnings", [])), fault]
                 return {"failed": True, "answer": answer, "msg": [f"Timed out after {seconds} s.", *filter(None, causes)]}
             try:
-                expects_move = self.approve_moves(next(endpoints))
+                expects_move = can_approve and self.approve_moves(next(endpoints))
             except SiteError as error:
                 # The change delay may still end in time.
                 fault, expects_move = str(error), False
@@ -77,8 +82,6 @@ class ActionModule(Action):
 
     def approve_moves(self, endpoint: list[str]) -> bool:
         """Returns whether there were any."""
-        if not self.variable("axolotl_offline_keys"):
-            return False
         changes = json.loads(self.command([*AXOLOTL, "authority", "changes", "--json", *endpoint]).get("stdout") or "[]")
         guarded = (change for change in changes if change["review"]["offline_keys"])
         moves = [change for change in guarded if offline.is_own_move(change["review"], self.variable("axolotl_own_moves"))]
