@@ -188,11 +188,35 @@ class Waiting(runpy.run_path(str(ROLE / "action_plugins/axolotl_await.py"))["Act
             return self.perform({"command": "maintenance begin m1", "waits": True})
 
 
+class Approving(Waiting):
+    """Has a move to approve. A shell script stands in for `axolotl owner submit`."""
+
+    def __init__(self, script):
+        super().__init__(["key"])
+        self.script, self.offline_keys = script, list
+
+    def command(self, line):
+        if "changes" in line:
+            return {"rc": 0, "stdout": json.dumps([{"epoch": 7, "review": {"offline_keys": {"threshold": 1}}}])}
+        if "submit" in line:
+            done = subprocess.run([*line[: line.index("axolotl")], "sh", "-c", self.script], capture_output=True, text=True, check=False)
+            return {"rc": done.returncode, "stderr": done.stderr}
+        return super().command(line)
+
+
 class Waits(unittest.TestCase):
     def test_without_offline_keys_a_request_is_sent_once(self):
         action = Waiting([])
         self.assertEqual(action.begin()["msg"], ["Timed out after 60 s."])
         self.assertEqual(action.timeouts, ["60s"])
+
+    def test_a_failed_submission_is_reported_and_is_no_approval(self):
+        refused = "Submitting the approval of epoch 7 failed: refused"
+        for script, faults, wait in (('grep -q signed "$0"', [], "3s"), ("printf refused >&2; exit 1", [refused], "15s")):
+            action = Approving(script)
+            with patch.object(offline, "is_own_move", return_value=True), patch.object(offline, "approve", return_value="signed"):
+                self.assertEqual(action.begin()["msg"][1:], faults)
+            self.assertEqual(set(action.timeouts[1:]), {wait})
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ from axolotl_site.action import Action
 AXOLOTL = ["axolotl", "--config", "/etc/axolotl/site/axolotl.toml"]
 # The gateway may restrict methods, and the machine's first node may be syncing.
 ENDPOINTS: tuple[list[str], ...] = ([], ["--rpc", "https://127.0.0.1:8546", "--rpc-token-file", "/etc/axolotl/site/node_token"])
-SUBMIT = 'file=$(mktemp); printf %s "$0" >"$file"; "$@" "$file"; rm "$file"'
+SUBMIT = 'file=$(mktemp) || exit; printf %s "$0" >"$file" && "$@" "$file"; status=$?; rm "$file"; exit "$status"'
 POLL_SECONDS = 1
 # A maintenance needs every validator's heartbeat since its latest request, so it is cut short only to collect approvals.
 APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
@@ -69,22 +69,29 @@ class ActionModule(Action):
             if is_done:
                 return {"answer": answer}
             if answer.get("state") == "failed":
-                return {"failed": True, "answer": answer, "msg": result["stderr"]}
+                return {"failed": True, "answer": answer, "msg": f"{result['stderr']}\n{fault}".strip()}
             if time.monotonic() > deadline:
                 causes = [result.get("stderr"), *(warning["message"] for warning in answer.get("warnings", [])), fault]
                 return {"failed": True, "answer": answer, "msg": [f"Timed out after {seconds} s.", *filter(None, causes)]}
             try:
                 expects_move = can_approve and self.approve_moves(next(endpoints))
+                if expects_move:
+                    fault = ""
             except SiteError as error:
                 # The change delay may still end in time.
                 fault, expects_move = str(error), False
             time.sleep(POLL_SECONDS)
 
     def approve_moves(self, endpoint: list[str]) -> bool:
-        """Returns whether there were any."""
+        """Returns whether there were any. Raises SiteError unless the node took every approval."""
         changes = json.loads(self.command([*AXOLOTL, "authority", "changes", "--json", *endpoint]).get("stdout") or "[]")
         guarded = (change for change in changes if change["review"]["offline_keys"])
         moves = [change for change in guarded if offline.is_own_move(change["review"], self.variable("axolotl_own_moves"))]
+        faults = []
         for move in moves:
-            self.command(["sh", "-c", SUBMIT, offline.approve(self.offline_keys(), move), *AXOLOTL, "owner", "submit", *endpoint])
+            result = self.command(["sh", "-c", SUBMIT, offline.approve(self.offline_keys(), move), *AXOLOTL, "owner", "submit", *endpoint])
+            if result.get("rc") != 0:
+                faults.append(f"Submitting the approval of epoch {move['epoch']} failed: {result.get('stderr') or result.get('msg')}")
+        if faults:
+            raise SiteError("\n".join(faults))
         return bool(moves)
